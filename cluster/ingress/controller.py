@@ -1,6 +1,6 @@
 """
-Keeps this node's HAProxy at what the cluster's objects say. Endpoints go there by themselves; everything else is put
-together anew and compared.
+Keeps this node's HAProxy at what the cluster's objects say. Endpoints go there by themselves, also during a reload;
+everything else is put together anew and compared.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from cluster.api.ingress_names import SERVICE_LABEL
 from cluster.client.informer import Informer
 from cluster.client.metrics import Gauge
-from cluster.ingress.endpoints import endpoints_of
+from cluster.ingress.endpoints import address_of, endpoints_of
 from cluster.ingress.haproxy.configuration import Refusal
 from cluster.ingress.haproxy.keeper import HaproxyKeeper, ReloadFailed
 from cluster.ingress.parts import joined, services_of
@@ -32,6 +32,12 @@ def service_of(each: Object) -> Key:
     return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(SERVICE_LABEL) or "")
 
 
+async def _gathered(change: asyncio.Event) -> None:
+    await change.wait()
+    await asyncio.sleep(GATHER)
+    change.clear()
+
+
 class IngressController:
     """
     Args:
@@ -51,20 +57,19 @@ class IngressController:
     ) -> None:
         self._keeper, self._services, self._slices = keeper, services, slices
         self._sources, self._refused, self._silent = sources, refused, silent
-        self._wake = asyncio.Event()
+        self._all_changed, self._endpoints_changed = asyncio.Event(), asyncio.Event()
         self._later: asyncio.TimerHandle | None = None
-        self._all = True
         self._touched: set[Key] = set()
         self._targets: dict[Key, set[ServicePort]] = {}
         """Service -> its ports that routes lead to."""
+        self._addresses: dict[ServicePort, Endpoint] = {}
         slices.add_index("by-service", lambda each: [str(service_of(each))])
         slices.add_handler(self._slice_changed, lambda _, new: self._slice_changed(new), self._slice_changed)
         services.add_handler(self._service_changed, lambda _, new: self._service_changed(new), self._service_changed)
 
     def look_again(self) -> None:
         """At everything."""
-        self._all = True
-        self._wake.set()
+        self._all_changed.set()
 
     def _look_after(self, seconds: float) -> None:
         """Once, however often that is asked for."""
@@ -83,30 +88,35 @@ class IngressController:
 
     def _service_changed(self, service: Object) -> None:
         self._touch(key_of(service))
+        if any(self._address(one) != self._addresses.get(one) for one in self._targets.get(key_of(service), ())):
+            self.look_again()
 
     def _touch(self, service: Key) -> None:
         if service in self._targets:
             self._touched.add(service)
-            self._wake.set()
+            self._endpoints_changed.set()
 
     async def run(self) -> None:
         """Until cancelled. The informers run already."""
         await self._services.wait_synced()
         await self._slices.wait_synced()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._keep_endpoints())
+            while True:
+                await _gathered(self._all_changed)
+                await self._try_all()
+
+    async def _keep_endpoints(self) -> None:
         unsaved = False
         while True:
             try:
                 async with asyncio.timeout(SAVE if unsaved else None):
-                    await self._wake.wait()
+                    await self._endpoints_changed.wait()
             except TimeoutError:
                 self._keeper.save()
                 unsaved = False
                 continue
-            await asyncio.sleep(GATHER)
-            self._wake.clear()
-            if self._all:
-                await self._try_all()
-                continue
+            await _gathered(self._endpoints_changed)
             touched, self._touched = self._touched, set()
             for target in sorted(target for service in touched for target in self._targets.get(service, ())):
                 endpoints = self._endpoints(target)
@@ -135,19 +145,23 @@ class IngressController:
         known = [part for part in parts if part is not None]
         if len(known) < len(parts):
             return  # whoever is not ready tells when it is
-        self._all = False
-        self._touched.clear()
         targets = services_of(known)
         self._targets = {}
         for target in targets:
             self._targets.setdefault(Key(target.namespace, target.service), set()).add(target)
-        traffic = joined(known, {target: self._endpoints(target) for target in targets})
+        self._addresses = {target: found for target in targets if (found := self._address(target))}
+        traffic = joined(known, {target: self._endpoints(target) for target in targets}, self._addresses)
         ROUTES.set(len(traffic.routes))
         applied = await self._keeper.apply(traffic)
         if applied.again_after:
             self._look_after(applied.again_after)
         else:
             self._refused(applied.refusals)
+            if self._keeper.needs_reload:
+                self.look_again()
+
+    def _address(self, target: ServicePort) -> Endpoint | None:
+        return address_of(target, self._services.get(Key(target.namespace, target.service)))
 
     def _endpoints(self, target: ServicePort, silent: Collection[str] | None = None) -> tuple[Endpoint, ...]:
         key = Key(target.namespace, target.service)

@@ -1,4 +1,4 @@
-"""Which Pods are behind a Service's port: by its EndpointSlices, not through its address. Pure."""
+"""Which Pods are behind a Service's port, by its EndpointSlices; and which address leads to them. Pure."""
 
 from collections.abc import Collection, Iterable
 
@@ -14,9 +14,10 @@ def endpoints_of(
 
     Those on nodes that are `silent` are taken when there are no others.
     """
-    name = _port_name(service, wanted.port)
-    if name is None:
+    found_port = _port(service, wanted.port)
+    if found_port is None:
         return ()
+    name = found_port.get("name") or ""
     ready, ending, doubtful = set(), set(), set()
     for each in slices:
         number = next((port.get("port") for port in each.get("ports") or () if (port.get("name") or "") == name), None)
@@ -35,9 +36,18 @@ def endpoints_of(
     return tuple(sorted(ready or ending or doubtful))
 
 
-def _port_name(service: Object | None, wanted: str) -> str | None:
-    """Of the Service's port with this number or name."""
-    for port in ((service or {}).get("spec") or {}).get("ports") or ():
+def address_of(wanted: ServicePort, service: Object | None) -> Endpoint | None:
+    """Where kube-proxy takes connections for all of its Pods; None where it does not."""
+    port, spec = _port(service, wanted.port), (service or {}).get("spec") or {}
+    if port is None or spec.get("clusterIP") in (None, "", "None") or spec.get("internalTrafficPolicy") == "Local":
+        return None
+    return Endpoint(spec["clusterIP"], port["port"])
+
+
+def _port(service: Object | None, wanted: str) -> Object | None:
+    """The Service's port with this number or name."""
+    ports: list[Object] = ((service or {}).get("spec") or {}).get("ports") or []
+    for port in ports:
         if wanted in (str(port.get("port")), port.get("name")) and (port.get("protocol") or "TCP") == "TCP":
-            return port.get("name") or ""
+            return port
     return None

@@ -26,11 +26,16 @@ def services_of(parts: Iterable[Traffic]) -> frozenset[ServicePort]:
     )
 
 
-def joined(parts: Iterable[Traffic], endpoints: Mapping[ServicePort, tuple[Endpoint, ...]]) -> Traffic:
+def joined(
+    parts: Iterable[Traffic],
+    endpoints: Mapping[ServicePort, tuple[Endpoint, ...]],
+    addresses: Mapping[ServicePort, Endpoint],
+) -> Traffic:
     parts = list(parts)
     return Traffic(
         listeners=tuple(listener for part in parts for listener in part.listeners),
         routes=in_order(route for part in parts for route in part.routes),
         defaults={table: route for part in parts for table, route in part.defaults.items()},
         endpoints=endpoints,
+        addresses=addresses,
     )

@@ -266,6 +266,8 @@ class Traffic:
     """By table: what becomes of requests that no route matches; without one 404."""
     endpoints: Mapping[ServicePort, tuple[Endpoint, ...]] = field(default_factory=dict)
     """A Service without any answers 503."""
+    addresses: Mapping[ServicePort, Endpoint] = field(default_factory=dict)
+    """Of those Services that have one which leads to all of their Pods."""
 
 
 def priority(route: Route) -> tuple[object, ...]:

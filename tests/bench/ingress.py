@@ -6,6 +6,7 @@ are rolled, and while endpoints, certificates and a thousand Ingresses change.
 import asyncio
 import contextlib
 import datetime as dt
+import itertools
 import socket
 import ssl
 import statistics
@@ -30,7 +31,7 @@ from tests.http_load import load
 INGRESSES = resources.named("ingresses.networking.k8s.io")
 DEPLOYMENTS = resources.named("deployments.apps")
 NAMESPACE, HOST, OWN = "default", "web.example.com", "own.example.com"
-RELOADS, ROLLOUTS, CHANGES = 30, 3, 20
+RELOADS, ROLLOUTS, CHANGES = 30, 10, 20
 MANY, PATHS = 1_000, 2
 PATIENCE = 120.0  # seconds
 PAGE = "mkdir /tmp/www; echo page > /tmp/www/index.html; exec busybox httpd -f -p 80 -h /tmp/www"
@@ -77,25 +78,47 @@ async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node:
 
         await until(lambda: _begins(says(HOST), "200"))
         async with _own_service(api, says, place):
-            async with load(f"http://{address}/", host=OWN, every=0.5) as results:
-                first, number = await reloads(), 0
+            async with load(f"http://{address}/", host=OWN, every=0.5) as results, _reloading(api, "own"):
+                first = await reloads()
                 while (done := await reloads() - first) < RELOADS:
-                    number += 1
-                    change = {"metadata": {"annotations": {ANNOTATION: str(100 + number)}}}
-                    await api.patch(INGRESSES, "own", change, namespace=NAMESPACE)
                     await asyncio.sleep(1)
             _tell(figures, f"{done} reloads", results)
         async with load(f"http://{address}/", host=HOST, every=0.5) as results:
-            for _ in range(ROLLOUTS):
-                for what in ("restart", "status"):
-                    await asyncio.to_thread(cluster.kubectl, "rollout", what, "deployment/web")
+            await _roll(cluster)
         _tell(figures, f"{ROLLOUTS} rollouts", results)
+        async with load(f"http://{address}/", host=HOST, every=0.5) as results, _reloading(api, "web"):
+            first = await reloads()
+            await _roll(cluster)
+            done = await reloads() - first
+        _tell(figures, f"{ROLLOUTS} rollouts with {done} reloads in them", results)
 
         await _endpoints(figures, api, says, place, reloads)
         first = await reloads()
         await _certificates(figures, api, address)
         figures.add("ingress: renewed certificates, reloads", await reloads() - first, "reloads")
         await _many(figures, cluster, api, says, place, reloads)
+
+
+async def _roll(cluster: LocalCluster) -> None:
+    for _ in range(ROLLOUTS):
+        for what in ("restart", "status"):
+            await asyncio.to_thread(cluster.kubectl, "rollout", what, "deployment/web")
+
+
+@contextlib.asynccontextmanager
+async def _reloading(api: ApiClient, ingress: str) -> AsyncIterator[None]:
+    """As often as HAProxy will, until the block ends."""
+
+    async def change() -> None:
+        for seconds in itertools.count(100):
+            metadata = {"annotations": {ANNOTATION: str(seconds)}}
+            await api.patch(INGRESSES, ingress, {"metadata": metadata}, namespace=NAMESPACE)
+            await asyncio.sleep(1)
+
+    async with asyncio.TaskGroup() as tasks:
+        changing = tasks.create_task(change())
+        yield
+        changing.cancel()
 
 
 @contextlib.asynccontextmanager

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 NOWHERE = "nowhere"
+BY_SERVICE = "service"
+"""The server of a backend that is no Pod, but the Service's own address."""
 AUTHORIZE, MIRROR = "authorize.lua", "mirror.lua"
 HERE = "@here@"
 """Stands for the folder of a generation's files until they are written."""
@@ -44,6 +46,8 @@ def global_lines(places: Places, programs: Collection[str], callers: bool) -> It
     if callers:
         yield "  tune.ssl.cachesize 0"  # as no-tls-tickets
     yield "  ssl-default-bind-options ssl-min-ver TLSv1.2"
+    if AUTHORIZE not in programs:  # nobody asks by HTTPS; reading the host's CAs is three quarters of a reload
+        yield "  httpclient.ssl.verify none"
     if places.user:
         yield f"  user {places.user}"
     yield from (f"  lua-load {HERE}/{name}" for name in programs)

@@ -6,14 +6,17 @@ can change while HAProxy runs, and so can the servers of a backend and what is i
 structure, and a change of it needs a reload.
 
 Sites that look at more than paths, or at expressions, have a line for each of their routes instead.
+
+A worker that leaves after a reload answers one more request on each connection that a client has kept, up to a minute
+later, and cannot be told of Pods any more. It sends those to the Service's own address.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import chain, groupby
 from pathlib import Path
 
-from cluster.ingress.haproxy.beginning import AUTHORIZE, HERE, MIRROR, NOWHERE, Places, global_lines
+from cluster.ingress.haproxy.beginning import AUTHORIZE, BY_SERVICE, HERE, MIRROR, NOWHERE, Places, global_lines
 from cluster.ingress.haproxy.filters import lines_of, mirror_pool, users_of
 from cluster.ingress.haproxy.streams import POOL_LINES, PROTOCOLS, stream_port
 from cluster.ingress.haproxy.words import Unspeakable, argument, digest, map_key, quoted, token
@@ -54,6 +57,8 @@ class Pool:
     """Who wanted it first."""
     lines: tuple[str, ...] = ()
     server_options: str = ""
+    keeps_clients: bool = False
+    """Each with its Pod, which the Service's address would not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +119,7 @@ def configure(traffic: Traffic, places: Places) -> Configuration:
         unset = "!{ var(txn.to) -m found }"
         rule = f"http-request set-var(txn.to) str({_destination(made, route)}) if {unset}"
         choices.append(Line(f"{rule} {{ var(txn.table) -m str -- {quoted(table)} }}", route.owner))
+    made.pools = {name: _by_service_at_last(pool, traffic.addresses) for name, pool in made.pools.items()}
     everything = (*traffic.routes, *traffic.defaults.values())
     programs = [AUTHORIZE] if any(route.options.leave for route in everything) else []
     if any(route.mirrors for route in everything):
@@ -241,7 +247,15 @@ def _pool(route: Route, share: Share) -> Pool:
         name = f"{share.target.namespace}_{share.target.service}_{share.target.port}"
     if lines or options:
         name += f"_{digest(lines, options)}"
-    return Pool(name, share.target, route.owner, lines, options)
+    return Pool(name, share.target, route.owner, lines, options, bool(route.options.cookie))
+
+
+def _by_service_at_last(pool: Pool, addresses: Mapping[ServicePort, Endpoint]) -> Pool:
+    address = addresses.get(pool.target) if isinstance(pool.target, ServicePort) else None
+    if address is None or pool.keeps_clients:
+        return pool
+    server = f"server {BY_SERVICE} {server_name(address)} weight 0{pool.server_options}"
+    return replace(pool, lines=(*pool.lines, f"use-server {BY_SERVICE} if {{ stopping }}", server))
 
 
 # --- ports --------------------------------------------------------------------------------------------------------

@@ -1,8 +1,8 @@
 """
 Keeps HAProxy at what is wanted: at once where that goes while it runs, else by a reload.
 
-Files are written before anything is told, so that a HAProxy that starts anew has all of it. No command is given while
-a reload is under way: it would reach the worker that leaves.
+Files are written before anything is told, so that a HAProxy that starts anew has all of it. Endpoints do not wait for
+a reload: the worker that leaves is told of them while it serves, and the new one once more when it has taken over.
 """
 
 import asyncio
@@ -12,14 +12,14 @@ import logging
 import os
 import signal
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.client.metrics import Counter
 from cluster.ingress.haproxy.beginning import Places
 from cluster.ingress.haproxy.configuration import MAPS, Configuration, Refusal, configure
-from cluster.ingress.haproxy.generations import Generation, Generations
+from cluster.ingress.haproxy.generations import Endpoints, Generation, Generations
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
 from cluster.ingress.haproxy.words import digest
 from cluster.ingress.routes import Endpoint, Owner, ServicePort, Traffic
@@ -55,7 +55,7 @@ class Applied:
 
 class HaproxyKeeper:
     """
-    Its methods are called one after the other, by one task.
+    One task calls `prepare` and `apply`; another one may tell of endpoints meanwhile.
 
     Args:
         folder: For files; whoever starts HAProxy gives it `haproxy.cfg` from there.
@@ -70,6 +70,12 @@ class HaproxyKeeper:
         """What the worker was started with, and its maps and certificates since."""
         self._generation: Generation | None = None
         self._endpoints: dict[ServicePort, tuple[Endpoint, ...]] = {}
+        self._untold: set[ServicePort] = set()
+        """Services whose endpoints the worker does not have."""
+        self._telling = asyncio.Lock()
+        self._reloading = False
+        self._told_meanwhile: set[ServicePort] = set()
+        """Since the last reload began: nobody knows which worker heard it."""
         self.reloads = 0
         self._reloaded = -BETWEEN_RELOADS
         self._unused: set[tuple[str, str]] = set()
@@ -101,18 +107,18 @@ class HaproxyKeeper:
         before = self._runs
         changed = before is None or self.needs_reload or made.structure != before.structure
         pause = self._reloaded + BETWEEN_RELOADS - time.monotonic()
+        self._untold |= _differing(self._endpoints, traffic.endpoints)
+        self._endpoints = dict(traffic.endpoints)
+        await self._tell_endpoints()
         if changed and pause > 0:
-            for service, endpoints in traffic.endpoints.items():
-                await self.set_endpoints(service, endpoints)
             return Applied(again_after=pause)
-        known, self._endpoints = self._endpoints, dict(traffic.endpoints)
-        if before is None or self._generation is None or changed:
+        if before is None or self._generation is None or changed or self._runs is None:
             made = await self._reload(traffic)
         else:
             self._runs = made
             self.save()
             try:
-                await self._change(self._generation.folder, before, made, known)
+                await self._change(self._generation.folder, before, made)
             except RuntimeRefused as why:
                 log.warning("HAProxy is reloaded, since it did not take a change: %s", why)
                 made = await self._reload(traffic)
@@ -124,13 +130,8 @@ class HaproxyKeeper:
         if self._endpoints.get(service) == endpoints:
             return
         self._endpoints[service] = endpoints
-        if self._runs is None:
-            return
-        try:
-            await self._set_servers(self._runs, service)
-        except RuntimeRefused as why:
-            log.warning("HAProxy has other endpoints of %s until it is reloaded: %s", service, why)
-            self._runs = None
+        self._untold.add(service)
+        await self._tell_endpoints()
 
     async def give_up(self, service: ServicePort, endpoints: Iterable[Endpoint]) -> None:
         """Requests that wait for Pods which cannot answer any more end: whoever sent them may try again."""
@@ -145,20 +146,13 @@ class HaproxyKeeper:
 
     def save(self) -> None:
         """What has changed since the reload, for a HAProxy that starts anew."""
-        if self._runs is not None and self._generation is not None:
+        if self._runs is not None and self._generation is not None and not self._reloading:
             self._generation.write(self._runs, self._endpoints)
             self._generations.put_in_force(self._generation)
 
     # --- while it runs -------------------------------------------------------------------------------------
 
-    async def _change(
-        self,
-        folder: Path,
-        before: Configuration,
-        made: Configuration,
-        known: Mapping[ServicePort, tuple[Endpoint, ...]],
-    ) -> None:
-        """`known`: the endpoints that HAProxy has."""
+    async def _change(self, folder: Path, before: Configuration, made: Configuration) -> None:
         for name in MAPS:
             if before.maps[name] != made.maps[name]:
                 await self._socket.set_map(folder / name, made.maps[name])
@@ -167,9 +161,21 @@ class HaproxyKeeper:
             if before.certificates[name] != pem:
                 await self._socket.set_certificate(folder / name, pem)
                 CHANGES.inc("certificate")
-        for service in {pool.target for pool in made.pools.values() if isinstance(pool.target, ServicePort)}:
-            if known.get(service, ()) != self._endpoints.get(service, ()):
-                await self._set_servers(made, service)
+
+    async def _tell_endpoints(self) -> None:
+        """Those that the worker does not have. What it refuses comes with a reload."""
+        async with self._telling:
+            while self._untold and self._runs is not None:
+                service = self._untold.pop()
+                self._told_meanwhile.add(service)
+                if service not in self._endpoints:  # its routes go; until then they lead where they did
+                    continue
+                try:
+                    await self._set_servers(self._runs, service)
+                except RuntimeRefused as why:
+                    level = logging.DEBUG if self._reloading else logging.WARNING  # one that leaves takes nothing
+                    log.log(level, "HAProxy has other endpoints of %s until it is reloaded: %s", service, why)
+                    self._runs = None
 
     async def _set_servers(self, made: Configuration, service: ServicePort) -> None:
         wanted = self._endpoints.get(service, ())
@@ -184,16 +190,28 @@ class HaproxyKeeper:
     async def _reload(self, traffic: Traffic) -> Configuration:
         self._reloaded = time.monotonic()  # of a refused one as well: checking takes time
         made, generation = await self._valid(traffic)
+        written = dict(self._endpoints)
+        if written != traffic.endpoints:
+            generation.write(made, written)
         self._generations.put_in_force(generation)
-        self._runs = None
         RELOADS.inc()
         self.reloads += 1
+        self._reloading, self._told_meanwhile = True, set()
         try:
             await self._start_worker(generation.name)
+            async with self._telling:
+                self._runs, self._generation = made, generation
+                self._untold = _differing(written, self._endpoints) | self._told_meanwhile
+                self._unused.clear()
+        except ReloadFailed:
+            self._runs = None
+            raise
         finally:
+            self._reloading = False
             self._generations.forget_others(generation)
-        self._runs, self._generation = made, generation
-        self._unused.clear()
+        await self._tell_endpoints()
+        if self._endpoints != written:
+            self.save()
         self._reloaded = time.monotonic()
         return made
 
@@ -259,6 +277,10 @@ class HaproxyKeeper:
             ),
             defaults={table: route for table, route in traffic.defaults.items() if route.owner not in spoilers},
         )
+
+
+def _differing(known: Endpoints, wanted: Endpoints) -> set[ServicePort]:
+    return {service for service, endpoints in wanted.items() if known.get(service) != endpoints}
 
 
 def _routes_of(traffic: Traffic, owner: Owner) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from cluster.ingress.haproxy.beginning import BY_SERVICE
 from cluster.ingress.routes import Endpoint
 
 PAYLOAD = 12_000
@@ -61,7 +62,7 @@ class RuntimeSocket:
         found = []
         for line in (await self.ask(f"show servers state {backend}")).splitlines():
             words = line.split()
-            if len(words) > 6 and words[1] == backend:
+            if len(words) > 6 and words[1] == backend and words[3] != BY_SERVICE:
                 found.append(Server(words[3], not int(words[6]) & _MAINTENANCE))
         return found
 

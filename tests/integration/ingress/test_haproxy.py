@@ -1,7 +1,9 @@
 import asyncio
 import datetime as dt
 import json
+import os
 import re
+import signal
 import ssl
 from dataclasses import replace
 from pathlib import Path
@@ -10,6 +12,7 @@ import aiohttp
 from aiohttp import web
 
 from cluster.grafana.render import board
+from cluster.ingress.haproxy.keeper import BETWEEN_RELOADS
 from cluster.ingress.ingresses import put_together, read_ingress
 from cluster.ingress.options import Cors, Leave, Options
 from cluster.ingress.routes import (
@@ -70,6 +73,57 @@ async def test_routes_and_endpoints_change_while_it_runs(front: Front) -> None:
         assert await front.get("shop.example.com", "/api") == "one shop.example.com /api"
         assert await front.get("shop.example.com", "/v2") == "two shop.example.com /v2"
         assert front.keeper.reloads == before
+
+
+def leading_to_api(front: Front, timeout: int, pod: Endpoint, address: Endpoint | None = None) -> Traffic:
+    """Another timeout is a reload."""
+    only = replace(route(API, Host("shop"), "/"), options=Options(response_timeout=timeout))
+    return Traffic((front.listener,), (only,), {}, {API: (pod,)}, {API: address} if address else {})
+
+
+async def reloaded(front: Front, traffic: Traffic) -> None:
+    while pause := (await front.keeper.apply(traffic)).again_after:
+        await asyncio.sleep(pause)
+
+
+async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) -> None:
+    async with pods("old", "new") as (old, new):
+        await reloaded(front, leading_to_api(front, 10, old.endpoint))
+        master, before = int((tmp_path / "pid").read_text()), front.keeper.reloads
+        os.kill(master, signal.SIGSTOP)  # its worker serves on, and the reload takes as long as we like
+        try:
+            reload = asyncio.create_task(reloaded(front, leading_to_api(front, 20, old.endpoint)))
+            while front.keeper.reloads == before:
+                await asyncio.sleep(0.01)
+            await front.keeper.set_endpoints(API, (new.endpoint,))
+            front.keeper.save()
+            assert await front.get("shop", Connection="close") == "new shop /"
+            assert not reload.done()
+        finally:
+            os.kill(master, signal.SIGCONT)
+        await reload
+        assert await front.get("shop", Connection="close") == "new shop /"
+        assert not front.keeper.needs_reload
+        for_the_next_start = (tmp_path / "files/haproxy.cfg").read_text()
+        assert f":{new.port}" in for_the_next_start
+        assert f":{old.port}" not in for_the_next_start
+
+
+async def test_a_connection_that_is_kept_over_a_reload_outlives_all_pods(front: Front, tmp_path: Path) -> None:
+    async with pods("new", "service") as (new, service):
+        async with pods("old") as (old,):
+            await reloaded(front, leading_to_api(front, 10, old.endpoint, service.endpoint))
+            await asyncio.sleep(BETWEEN_RELOADS)  # the worker before takes no connection any more
+            assert await front.get("shop") == "old shop /"
+            stopped = (tmp_path / "log").read_text().count("Proxy nowhere stopped")
+            await reloaded(front, leading_to_api(front, 20, old.endpoint, service.endpoint))
+            while (tmp_path / "log").read_text().count("Proxy nowhere stopped") == stopped:
+                await asyncio.sleep(0.01)
+            await front.keeper.set_endpoints(API, (new.endpoint,))
+        assert await front.get("shop") == "service shop /"
+        assert {await front.get("shop") for _ in range(20)} == {"new shop /"}
+        await front.keeper.set_endpoints(API, ())
+        assert await front.get("shop") == "503"
 
 
 async def test_a_route_that_is_refused_leaves_its_requests_to_no_broader_one(front: Front) -> None:

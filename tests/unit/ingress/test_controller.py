@@ -1,12 +1,15 @@
-"""What is odd in one object ends the ingress of nobody."""
+"""What is odd in one object ends the ingress of nobody, and endpoints wait for nothing."""
 
 import asyncio
+
+import pytest
 
 from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.ingress.controller import RETRY, IngressController
+from cluster.ingress.endpoints import address_of
 from cluster.ingress.haproxy.keeper import Applied
-from cluster.ingress.routes import Traffic
+from cluster.ingress.routes import ANY_HOST, Endpoint, Owner, Route, ServicePort, Share, Traffic
 from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 
@@ -47,3 +50,62 @@ def test_a_source_that_fails_is_asked_again() -> None:
         await asyncio.gather(*running, return_exceptions=True)
 
     virtual_time.run(play())
+
+
+WEB = ServicePort("shop", "web", "http")
+PORTS = [{"name": "http", "port": 80}]
+
+
+class SlowKeeper(Keeper):
+    """Its reloads end when the test says so."""
+
+    def __init__(self) -> None:
+        self.asked: asyncio.Queue[Traffic] = asyncio.Queue()
+        self.told: asyncio.Queue[tuple[Endpoint, ...]] = asyncio.Queue()
+        self.reloaded = asyncio.Event()
+
+    async def apply(self, traffic: Traffic) -> Applied:
+        self.asked.put_nowait(traffic)
+        await self.reloaded.wait()
+        return Applied()
+
+    async def set_endpoints(self, _: ServicePort, endpoints: tuple[Endpoint, ...]) -> None:
+        self.told.put_nowait(endpoints)
+
+
+def test_a_service_that_comes_during_a_reload_has_its_pods_at_once_and_its_address_afterwards() -> None:
+    async def play() -> None:
+        client, keeper = MemoryClient(MemoryApi()), SlowKeeper()
+        traffic = Traffic(routes=(Route("ingress", Owner("1", "shop", "web"), ANY_HOST, shares=(Share(WEB),)),))
+        services, slices = (Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES))
+        controller = IngressController(keeper, services, slices, [lambda: traffic], lambda _: None)
+        controller.look_again()
+        running = [asyncio.create_task(one.run()) for one in (services, slices, controller)]
+        async with asyncio.timeout(1):
+            assert (await keeper.asked.get()).addresses == {}
+            metadata = {"name": "web", "namespace": "shop", "labels": {"kubernetes.io/service-name": "web"}}
+            spec = {"clusterIP": "192.0.2.80", "ports": PORTS}
+            await client.create(resources.SERVICES, {"metadata": metadata, "spec": spec})
+            pods = {"addressType": "IPv4", "ports": PORTS, "endpoints": [{"addresses": ["192.0.2.1"]}]}
+            await client.create(resources.ENDPOINT_SLICES, {"metadata": metadata, **pods})
+            assert await keeper.told.get() == (Endpoint("192.0.2.1", 80),)
+            keeper.reloaded.set()
+            assert (await keeper.asked.get()).addresses == {WEB: Endpoint("192.0.2.80", 80)}
+        for task in running:
+            task.cancel()
+        await asyncio.gather(*running, return_exceptions=True)
+
+    virtual_time.run(play())
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"clusterIP": "None", "ports": PORTS},
+        {"type": "ExternalName", "ports": PORTS},
+        {"clusterIP": "192.0.2.80", "ports": PORTS, "internalTrafficPolicy": "Local"},
+        {"clusterIP": "192.0.2.80", "ports": [{"name": "other", "port": 80}]},
+    ],
+)
+def test_no_address_leads_to_all_pods_of_these(spec) -> None:
+    assert address_of(WEB, {"spec": spec}) is None
