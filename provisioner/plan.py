@@ -202,8 +202,9 @@ def units_to_start(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> li
 
 
 def units_to_restart(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> list[str]:
-    """Of `units`, those that run from inputs that have changed since."""
-    return [unit for unit in units if unit in units_of(host) and facts.unit(unit).active and facts.unit(unit).stale]
+    """Of `units`, those that run from inputs that have changed since, or say that they fail."""
+    running = {unit: facts.unit(unit) for unit in units if unit in units_of(host) and facts.unit(unit).active}
+    return [unit for unit, known in running.items() if known.stale or known.fault]
 
 
 def units_to_stop(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> list[str]:

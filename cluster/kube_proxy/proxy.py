@@ -20,6 +20,7 @@ from cluster.kube_proxy.table import Rules
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.timestamps import parse_time
 from cluster.net.families import Family, family_of
+from cluster.process.systemd import notify_failing
 
 log = logging.getLogger(__name__)
 
@@ -78,6 +79,8 @@ class ServiceProxy:
         self.last_success = 0.0
         """time.time() of the last good synchronisation; 0 before the first."""
         self.failing_since = 0.0
+        self.is_refused = False
+        """The kernel does not take the whole table either."""
         """time.time() since when synchronisations fail; 0 while they do not."""
 
     def touch(self, key: Key) -> None:
@@ -110,9 +113,12 @@ class ServiceProxy:
             try:
                 await self.sync()
                 pause = RETRY
+                self._tell_refusal("")
                 timeout = LEAVERS_WAIT if self._table.has_leavers else CHECK_PERIOD
             except NftablesError as error:
                 SYNC_FAILURES.inc()
+                if self.failing_since:  # once may be somebody else's doing
+                    self._tell_refusal(str(error))
                 self.failing_since = self.failing_since or time.time()
                 log.error("%s. The whole table is replaced in %.0f s.", error, pause)
                 self._table.forget_kernel()
@@ -125,6 +131,11 @@ class ServiceProxy:
                 await asyncio.sleep(GATHER)
             except TimeoutError:
                 await self._check_table()
+
+    def _tell_refusal(self, why: str) -> None:
+        if bool(why) != self.is_refused:
+            self.is_refused = bool(why)
+            notify_failing(why)
 
     async def _check_table(self) -> None:
         if self.last_success and not await asyncio.to_thread(table_exists, self._nftables, TABLE, self._family):

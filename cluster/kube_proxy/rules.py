@@ -61,6 +61,12 @@ def base_table(settings: ProxySettings) -> str:
         else ""
     )
     endpoints = "\n".join(_endpoint_maps(protocol) for protocol in PROTOCOLS)
+    # One a protocol: beside ranges nft 1.0.6 swaps two bytes of the protocol's one, which newer kernels refuse.
+    admitted = "\n".join(
+        f"  set admitted-{protocol} {{ type ipv4_addr . inet_service . ipv4_addr; flags interval; }}"
+        for protocol in PROTOCOLS
+    )
+    admission = "\n".join(f"    ip daddr . {one} dport . ip saddr @admitted-{one} return" for one in PROTOCOLS)
     # A TCP client is reset, since the kernel sends it an ICMP error once a second at most.
     return f"""
   map service-ips {{
@@ -94,10 +100,7 @@ def base_table(settings: ProxySettings) -> str:
   set firewalled {{
     type ipv4_addr . inet_proto . inet_service
   }}
-  set admitted {{
-    type ipv4_addr . inet_proto . inet_service . ipv4_addr
-    flags interval
-  }}
+{admitted}
   set nodeport-ips {{
     type ipv4_addr
     flags interval
@@ -136,7 +139,7 @@ def base_table(settings: ProxySettings) -> str:
   }}
 
   chain admission {{
-    ip daddr . meta l4proto . th dport . ip saddr @admitted return
+{admission}
     drop
   }}
   chain firewall {{
@@ -207,7 +210,7 @@ def _compile_frontend(rules: Rules, key: Key, frontend: Frontend, cluster_cidr: 
     if frontend.source_ranges is not None:
         rules.put("firewalled", what)
         for network in frontend.source_ranges:
-            rules.put("admitted", f"{what} . {network}")
+            rules.put(f"admitted-{frontend.protocol}", f"{frontend.address} . {frontend.port} . {network}")
     if not frontend.backends:
         verdict = "goto discard" if frontend.exists_elsewhere else "goto refuse"
         rules.put("unserved-nodeports" if nodeport else "unserved-ips", what, verdict)

@@ -242,9 +242,9 @@ async def _follow_connections(proxy: ServiceProxy) -> None:
 
 
 async def _announce(proxies: Sequence[ServiceProxy]) -> None:
-    """READY=1 after the first synchronisation, or after READY_AT_LAST without it."""
+    """READY=1 after the first synchronisation or its refusal, or after READY_AT_LAST without either."""
     deadline = asyncio.get_running_loop().time() + READY_AT_LAST
-    while not all(proxy.last_success for proxy in proxies):
+    while not all(proxy.last_success or proxy.is_refused for proxy in proxies):
         if asyncio.get_running_loop().time() > deadline:
             notify("STATUS=no apiserver answers yet: the rules of the last run stay")
             break

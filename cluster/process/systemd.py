@@ -7,6 +7,9 @@ Every service calls `notify_ready` once. Without NOTIFY_SOCKET (started by hand)
 import os
 import socket
 
+FAILING = "failing: "
+"""So begins the status of a service that runs, and cannot do its work. `provision` looks for it."""
+
 
 def notify(state: str) -> bool:
     """Send one state, e.g. "READY=1" or "STATUS=…". Returns whether systemd listens at all."""
@@ -22,6 +25,16 @@ def notify(state: str) -> bool:
 
 def notify_ready() -> bool:
     return notify("READY=1")
+
+
+def notify_failing(why: str) -> bool:
+    """Empty: no more."""
+    return notify(f"STATUS={FAILING}{' '.join(why.split())[:300]}" if why else "STATUS=")
+
+
+def fault_in(status: str) -> str:
+    """What `notify_failing` was told; empty for any other status."""
+    return status.removeprefix(FAILING) if status.startswith(FAILING) else ""
 
 
 def notify_stopping() -> bool:

@@ -182,7 +182,8 @@ def moment(microseconds: str) -> str:
 
 
 def units(names: "list[str]") -> "dict[str, dict[str, str]]":
-    properties = "Id,ActiveState,ActiveEnterTimestampMonotonic,ActiveExitTimestampMonotonic,MainPID,FragmentPath"
+    moments = "ActiveEnterTimestampMonotonic,ActiveExitTimestampMonotonic"
+    properties = f"Id,ActiveState,StatusText,{moments},MainPID,FragmentPath"
     argv = ["systemctl", "show", f"--property={properties}", *(f"{name}.service" for name in names)]
     done = subprocess.run(argv, capture_output=True, text=True, check=True)
     found = {}
@@ -202,6 +203,7 @@ def units(names: "list[str]") -> "dict[str, dict[str, str]]":
             "active": told["ActiveState"],
             "started": told["ActiveEnterTimestampMonotonic"],
             "ended": moment(told.get("ActiveExitTimestampMonotonic", "0")) if told["ActiveState"] != "active" else "",
+            "status": told.get("StatusText", ""),
             "running_inputs": running,
             "wanted_inputs": wanted,
         }

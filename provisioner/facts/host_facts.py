@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from cluster.process.systemd import fault_in
 from cluster.stored_formats import HOST_FILES, today
 from inventory.model import HostSpec, Role
 from provisioner.bundle.versions import ReleaseVersions, versions_in
@@ -81,6 +82,8 @@ class UnitFacts:
     """Microseconds on the host's monotonic clock."""
     ended: str = ""
     """RFC 3339 by the host's clock: when it ran last, if it does not and has since the boot."""
+    fault: str = ""
+    """Why it cannot do its work although it runs, in its own words."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -165,6 +168,7 @@ def parse_facts(told: Mapping[str, Any], before: float, after: float) -> HostFac
             inputs=unit["running_inputs"],
             started=int(unit["started"] or 0),
             ended=unit.get("ended", ""),
+            fault=fault_in(unit.get("status", "")),
         )
         for name, unit in told["units"].items()
     }

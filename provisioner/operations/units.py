@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from cluster.process.systemd import fault_in
 from provisioner.errors import ProvisionError
 from provisioner.transports.base import Transport
 
@@ -20,6 +21,18 @@ async def start_units(transport: Transport, units: Sequence[str]) -> None:
 
 async def restart_units(transport: Transport, units: Sequence[str]) -> None:
     await _systemctl(transport, "restart", units)
+
+
+async def require_working(transport: Transport, unit: str) -> None:
+    """Raises ProvisionError where one that has started says that it cannot do its work."""
+    status = await transport.run(["systemctl", "show", "--property=StatusText", "--value", *_services([unit])])
+    if why := fault_in(status.stdout.strip()):
+        raise ProvisionError(
+            f"{unit} runs, and cannot do its work",
+            why=why,
+            next_step=f"Read `journalctl -u {unit}` on the host, correct the cause, then run again.",
+            host=transport.host,
+        )
 
 
 async def stop_units(transport: Transport, units: Sequence[str]) -> None:

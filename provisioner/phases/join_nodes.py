@@ -16,13 +16,14 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import BGP_UNIT, INGRESS_UNITS, NODE_EXPORTER_UNIT, NODE_UNITS, RUNTIME_UNITS
-from provisioner.operations.units import restart_units, start_units, stop_units
+from provisioner.operations.units import require_working, restart_units, start_units, stop_units
 from provisioner.phases.ship_logs import start_log_shippers
 from provisioner.plan import units_to_restart, units_to_start, units_to_stop
 from provisioner.polling import still_pending
 from provisioner.run import Run
 from provisioner.transports.base import Transport
 
+PROXY_UNIT = "kube-proxy"
 INGRESS_KEEPER = "cluster-ingress"
 INGRESS_FOLDERS = ("/var/lib/hanse/ingress", "/run/hanse-ingress")
 """HAProxy's configurations, with the certificates of Ingresses and their keys; and its socket."""
@@ -71,6 +72,8 @@ async def _bring_up(run: Run, units: Sequence[str]) -> None:
             await restart_units(transport, changed)
         if idle := units_to_start(host, facts, units):
             await start_units(transport, idle)
+        if PROXY_UNIT in (*changed, *idle):
+            await require_working(transport, PROXY_UNIT)
 
     await for_each(run.spec.with_role(Role.NODE), one)
 

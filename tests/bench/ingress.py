@@ -80,8 +80,8 @@ async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node:
         async with _own_service(api, says, place):
             async with load(f"http://{address}/", host=OWN, every=0.5) as results, _reloading(api, "own"):
                 first = await reloads()
-                while (done := await reloads() - first) < RELOADS:
-                    await asyncio.sleep(1)
+                await until(lambda: _reaches(reloads(), first + RELOADS), every=1, patience=10 * RELOADS)
+                done = await reloads() - first
             _tell(figures, f"{done} reloads", results)
         async with load(f"http://{address}/", host=HOST, every=0.5) as results:
             await _roll(cluster)
@@ -238,6 +238,10 @@ async def _address(api: ApiClient) -> str:
 
 async def _begins(text: Awaitable[str], expected: str) -> bool:
     return (await text).startswith(expected)
+
+
+async def _reaches(count: Awaitable[int], least: int) -> bool:
+    return await count >= least
 
 
 async def _shows_another(address: str, before: bytes | None) -> bool:

@@ -3,6 +3,7 @@ Nodes in trouble of their own: one that no master hears, most of them silent at 
 when it should, only then, and nothing that must be there once is there twice.
 """
 
+import shlex
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -101,6 +102,27 @@ def deploy(cluster: Operator) -> None:
         cluster.kubectl("rollout", "status", what, "-n", "faults", "--timeout=60s")
     cluster.kubectl("uncordon", *others)
     assert {pod["spec"]["nodeName"] for pod in pods(cluster, "moves") + pods(cluster, "once")} == {NODE}
+
+
+def test_a_kernel_that_refuses_the_rules_of_services_is_told(cluster: Operator) -> None:
+    """Nobody else may change a table that a living process owns."""
+    nft = "env LD_LIBRARY_PATH=/opt/hanse/current/lib /opt/hanse/current/bin/nft"
+    own = f"(echo 'add table ip hanse-proxy {{ flags owner; }}'; sleep 600) | {nft} -i"
+    on_host(cluster, VICTIM, f"systemctl stop kube-proxy; {nft} delete table ip hanse-proxy")
+    on_host(cluster, VICTIM, f"systemd-run --unit=owner sh -c {shlex.quote(own)}")
+    try:
+        wait_for("the table is taken", lambda: "hanse-proxy" in on_host(cluster, VICTIM, f"{nft} list tables"), 30)
+        for _ in ("it is started", "it runs already"):
+            done = cluster.provision("cluster", NAME)
+            assert done.code == 1
+            assert "kube-proxy runs, and cannot do its work" in done.err
+            assert "nftables refused the ruleset" in done.err
+        status = cluster.provision("status", NAME)
+        assert status.code == 1
+        assert "kube-proxy: nftables refused" in status.out
+    finally:
+        on_host(cluster, VICTIM, "systemctl stop owner")
+    wait_for("all is well", lambda: cluster.provision("status", NAME).code == 0, 60)
 
 
 def test_a_node_that_no_master_hears(cluster: Operator) -> None:

@@ -90,8 +90,8 @@ class Opening:
         if isinstance(self.ports, NamedPort):
             yield self.ports
 
-    def line(self, direction: Direction) -> str:
-        """The conditions of an nftables rule; empty: everything."""
+    def lines(self, direction: Direction) -> list[str]:
+        """The conditions of its nftables rules; an empty one: everything."""
         side = "saddr" if direction is Direction.INGRESS else "daddr"
         words = []
         if isinstance(self.peer, PodsByLabel):
@@ -101,9 +101,12 @@ class Opening:
         if isinstance(self.ports, NamedPort):
             words.append(f"ip daddr . meta l4proto . th dport @{self.ports.name}")
         elif self.ports is not None:
-            ports = ", ".join(f"{p} . {first}" + (f"-{last}" if last > first else "") for p, first, last in self.ports)
-            words.append(f"meta l4proto . th dport {{ {ports} }}")
-        return " ".join(words)
+            # One a protocol: newer kernels refuse what nft 1.0.6 makes of a protocol and a range in one key.
+            ranges: dict[str, list[str]] = {}
+            for protocol, first, last in self.ports:
+                ranges.setdefault(protocol, []).append(f"{first}-{last}" if last > first else str(first))
+            return [" ".join([*words, f"{one} dport {{ {', '.join(ranges[one])} }}"]) for one in ranges]
+        return [" ".join(words)]
 
     def admits(self, peer: str, destination: str, protocol: str, port: int, has: Has) -> bool:
         """The same judgement as the kernel's. `peer`: the other side's address, whoever began."""

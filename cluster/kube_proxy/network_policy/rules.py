@@ -229,7 +229,7 @@ class PolicyRules:
 
 def _chain(direction: Direction, openings: Iterable[Opening]) -> tuple[str, ...]:
     verdict = _PASS[direction]
-    lines = sorted({opening.line(direction) for opening in openings})
+    lines = sorted({line for opening in openings for line in opening.lines(direction)})
     if "" in lines:
         return (verdict,)
     return (*(f"{line} {verdict}" for line in lines), "drop")

@@ -98,7 +98,7 @@ async def read_status(run: Run) -> ClusterStatus:
     )
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
-            status.node = why.get(host.name, "Ready")
+            status.node = why.get(host.name) or status.node or "Ready"
             look_at_node(status, next((node for node in nodes or () if node["metadata"]["name"] == host.name), None))
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
@@ -136,6 +136,7 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
                 status.release = facts.release
                 remember_shown(run.home.pki, host.name, facts.certificates)
                 status.idle_units = [unit for unit in units_of(host) if not facts.unit(unit).active]
+                status.node = "; ".join(f"{name}: {unit.fault}" for name, unit in facts.units.items() if unit.fault)
                 status.since = min(filter(None, (facts.unit(unit).ended for unit in status.idle_units)), default="")
                 if host.has(Role.ETCD):
                     status.etcd = "healthy" if await etcd.is_healthy(transport) else "unhealthy"

@@ -5,6 +5,7 @@ import os
 import re
 import signal
 import ssl
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -82,8 +83,17 @@ def leading_to_api(front: Front, timeout: int, pod: Endpoint, address: Endpoint 
 
 
 async def reloaded(front: Front, traffic: Traffic) -> None:
-    while pause := (await front.keeper.apply(traffic)).again_after:
-        await asyncio.sleep(pause)
+    if (await front.keeper.apply(traffic)).again_after:
+        await asyncio.sleep(BETWEEN_RELOADS)
+        assert not (await front.keeper.apply(traffic)).again_after
+
+
+async def until(holds: Callable[[], bool]) -> None:
+    async with asyncio.timeout(patience(5)):
+        while True:
+            if holds():
+                return
+            await asyncio.sleep(0.01)
 
 
 async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) -> None:
@@ -93,8 +103,7 @@ async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) 
         os.kill(master, signal.SIGSTOP)  # its worker serves on, and the reload takes as long as we like
         try:
             reload = asyncio.create_task(reloaded(front, leading_to_api(front, 20, old.endpoint)))
-            while front.keeper.reloads == before:
-                await asyncio.sleep(0.01)
+            await until(lambda: front.keeper.reloads > before)
             await front.keeper.set_endpoints(API, (new.endpoint,))
             front.keeper.save()
             assert await front.get("shop", Connection="close") == "new shop /"
@@ -110,15 +119,16 @@ async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) 
 
 
 async def test_a_connection_that_is_kept_over_a_reload_outlives_all_pods(front: Front, tmp_path: Path) -> None:
+    def workers_left() -> int:
+        return (tmp_path / "log").read_text().count("Proxy nowhere stopped")
+
     async with pods("new", "service") as (new, service):
         async with pods("old") as (old,):
             await reloaded(front, leading_to_api(front, 10, old.endpoint, service.endpoint))
-            await asyncio.sleep(BETWEEN_RELOADS)  # the worker before takes no connection any more
+            await until(lambda: workers_left() == 1)
             assert await front.get("shop") == "old shop /"
-            stopped = (tmp_path / "log").read_text().count("Proxy nowhere stopped")
             await reloaded(front, leading_to_api(front, 20, old.endpoint, service.endpoint))
-            while (tmp_path / "log").read_text().count("Proxy nowhere stopped") == stopped:
-                await asyncio.sleep(0.01)
+            await until(lambda: workers_left() == 2)
             await front.keeper.set_endpoints(API, (new.endpoint,))
         assert await front.get("shop") == "service shop /"
         assert {await front.get("shop") for _ in range(20)} == {"new shop /"}

@@ -19,6 +19,8 @@ from typing import Any
 
 import pytest
 
+from cluster.kube_proxy.nftables import LibraryNftables
+from cluster.process.systemd import fault_in
 from tests.integration.network.api import ClusterApi, cluster_api
 from tests.integration.network.namespaces import (
     Echo,
@@ -31,8 +33,10 @@ from tests.integration.network.namespaces import (
     eventually,
     lacking,
     namespaces,
+    program,
     service,
 )
+from tests.patience import patience
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
@@ -445,3 +449,23 @@ def test_cleanup_takes_the_table_away(lab: Lab) -> None:
     lab.node.run(sys.executable, "-m", "cluster.kube_proxy", "--cleanup")
     lab.start()
     assert "table ip hanse-proxy" in lab.table()
+
+
+def test_systemd_is_told_while_the_kernel_refuses_the_table(lab: Lab) -> None:
+    """Nobody else may change a table that a living process owns."""
+    lab.stop()
+    lab.node.run(sys.executable, "-m", "cluster.kube_proxy", "--cleanup")
+    owner = lab.node.inside(LibraryNftables)
+    owner.run("add table ip hanse-proxy { flags owner; }\n")
+    flags = [f"--kubeconfig={lab.api.kubeconfig}", "--hostname-override=n1", f"--node-ip={NODE}", "--pod-network=none"]
+    argv = ["ip", "netns", "exec", lab.node.name, sys.executable, "-m", "cluster.kube_proxy", *flags]
+    address = str(lab.directory / "notify")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+        channel.bind(address)
+        channel.settimeout(patience(20))
+        with program(argv, lab.directory / "refusals.log", {"NOTIFY_SOCKET": address}):
+            assert fault_in(channel.recv(1000).decode().removeprefix("STATUS=")).startswith("nftables refused")
+            assert channel.recv(1000) == b"READY=1"
+            owner.run("delete table ip hanse-proxy\n")
+            assert channel.recv(1000) == b"STATUS="
+    lab.start()

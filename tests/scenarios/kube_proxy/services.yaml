@@ -67,30 +67,30 @@
   rules:
     service-ips: {"192.0.2.7 . tcp . 80": goto external-tcp-1}
     firewalled: {"192.0.2.7 . tcp . 80": ""}
-    admitted: {"192.0.2.7 . tcp . 80 . 10.0.0.0/8": ""}
+    admitted-tcp: {"192.0.2.7 . 80 . 10.0.0.0/8": ""}
 - name: who names networks of IPv6 alone lets nobody in by IPv4
   spec: {clusterIP: 10.96.0.20, type: LoadBalancer, loadBalancerSourceRanges: ["2001:db8::/32"]}
   ingress: [{ip: 192.0.2.7}]
   endpoints: [{addresses: [10.244.0.2]}]
   rules: {firewalled: {"192.0.2.7 . tcp . 80": ""}}
-  absent: [admitted]
+  absent: [admitted-tcp]
 - name: source ranges within others are no more than those, which nftables would refuse
   spec: {clusterIP: 10.96.0.20, type: LoadBalancer, loadBalancerSourceRanges: [10.1.0.0/16, 10.0.0.0/8, 10.0.0.0/8]}
   ingress: [{ip: 192.0.2.7}]
   endpoints: [{addresses: [10.244.0.2]}]
-  whole: {admitted: {"192.0.2.7 . tcp . 80 . 10.0.0.0/8": ""}}
+  whole: {admitted-tcp: {"192.0.2.7 . 80 . 10.0.0.0/8": ""}}
 - name: source ranges may be said by an annotation
   annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: "192.0.2.0/25, 192.0.2.128/25"}
   spec: {clusterIP: 10.96.0.20, type: LoadBalancer}
   ingress: [{ip: 192.0.2.7}]
   endpoints: [{addresses: [10.244.0.2]}]
-  rules: {admitted: {"192.0.2.7 . tcp . 80 . 192.0.2.0/24": ""}}
+  rules: {admitted-tcp: {"192.0.2.7 . 80 . 192.0.2.0/24": ""}}
 - name: a network of everybody is no restriction
   spec: {clusterIP: 10.96.0.20, type: LoadBalancer, loadBalancerSourceRanges: [0.0.0.0/0, "2001:db8::/32"]}
   ingress: [{ip: 192.0.2.7}]
   endpoints: [{addresses: [10.244.0.2]}]
   rules: {service-ips: {"192.0.2.7 . tcp . 80": goto external-tcp-1}}
-  absent: [firewalled, admitted]
+  absent: [firewalled, admitted-tcp]
 - name: a Service of another proxy is left alone
   labels: {service.kubernetes.io/service-proxy-name: cluster-dns}
   spec: {clusterIP: 10.96.0.10}

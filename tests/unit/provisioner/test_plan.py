@@ -102,6 +102,14 @@ def test_a_unit_that_runs_from_old_files_is_restarted_and_a_dead_one_started(spe
     assert [str(change) for change in plan] == ["dev-1: start etcd", "dev-1: restart kubelet"]
 
 
+def test_a_unit_that_says_that_it_fails_is_restarted(spec: ClusterSpec) -> None:
+    units = {**finished(spec).facts["dev-1"].units, "kube-proxy": UnitFacts(active=True, fault="nftables refused")}
+
+    plan = make_plan(spec, with_facts(finished(spec), "dev-1", units=units))
+
+    assert [str(change) for change in plan] == ["dev-1: restart kube-proxy"]
+
+
 def test_a_new_release_concerns_every_host(spec: ClusterSpec) -> None:
     plan = make_plan(spec, dataclasses.replace(finished(spec), release="new"))
 
