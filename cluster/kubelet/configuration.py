@@ -64,6 +64,10 @@ class KubeletSettings:
     """0 turns it off."""
     anonymous_auth: bool = False
     authorization_mode: str = "Webhook"
+    serves_node_logs: bool = True
+    """The files of /var/log, to whoever may read nodes/log."""
+    serves_journal: bool = False
+    """What its services have said, as well."""
     max_pods: int = 110
     shutdown_periods: tuple[tuple[int, int], ...] = ()
     """(priority, seconds) that pods have when the machine goes down; empty ends them with everything else."""
@@ -138,7 +142,7 @@ class KubeletSettings:
         )
 
 
-_FILE_FIELDS: Mapping[str, str] = {
+FILE_FIELDS: Mapping[str, str] = {
     "address": "address",
     "port": "port",
     "healthzBindAddress": "healthz_address",
@@ -148,6 +152,8 @@ _FILE_FIELDS: Mapping[str, str] = {
     "tlsPrivateKeyFile": "tls_key_file",
     "rotateCertificates": "rotate_certificates",
     "serverTLSBootstrap": "rotate_server_certificate",
+    "enableSystemLogHandler": "serves_node_logs",
+    "enableSystemLogQuery": "serves_journal",
     "maxPods": "max_pods",
     "staticPodPath": "pod_manifest_path",
     "podCIDR": "pod_cidr",
@@ -181,7 +187,7 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
             " give --config a file of that kind"
         )
     found: dict[str, Any] = {}
-    for theirs, ours in _FILE_FIELDS.items():
+    for theirs, ours in FILE_FIELDS.items():
         if document.get(theirs) is not None:
             found[ours] = document[theirs]
     if document.get("clusterDNS"):
@@ -206,7 +212,7 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
 
 
 _CPU_OPTIONS = ("full-pcpus-only", "strict-cpu-reservation")
-_CHOICES: Mapping[str, tuple[str, tuple[str, ...]]] = {
+CHOICES: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "cpuManagerPolicy": ("cpu_policy", ("none", "static")),
     "memoryManagerPolicy": ("memory_policy", ("None", "Static")),
     "topologyManagerPolicy": ("topology_policy", ("none", "best-effort", "restricted", "single-numa-node")),
@@ -217,7 +223,7 @@ _CHOICES: Mapping[str, tuple[str, tuple[str, ...]]] = {
 def _managers(document: Mapping[str, Any]) -> dict[str, Any]:
     """What containers have for themselves. Raises SettingsError."""
     found: dict[str, Any] = {}
-    for theirs, (ours, choices) in _CHOICES.items():
+    for theirs, (ours, choices) in CHOICES.items():
         if (value := document.get(theirs)) is not None:
             if value not in choices:
                 raise SettingsError(f"{theirs} {value!r} is not one of {', '.join(choices)}")

@@ -77,6 +77,20 @@ def test_a_node_is_debugged_from_a_pod(person: Operator, namespace: str) -> None
     assert person.kubectl("logs", wait_for("the debugger ends", finished, 30), "-n", namespace).strip() == node
 
 
+def test_a_node_shows_its_logs_and_settings(person: Operator) -> None:
+    node = person.get("nodes")["items"][-1]["metadata"]["name"]
+
+    def page(path: str) -> str:
+        return person.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/{path}")
+
+    assert '<a href="pods/">' in page("logs/")
+    said = page("logs/?query=kubelet&boot=0&tailLines=1").splitlines()
+    assert len(said) == 1
+    assert f" {node} " in said[0]
+    assert "Started kubelet.service" in page("logs/?query=kubelet&pattern=^Started")
+    assert json.loads(page("configz"))["kubeletconfig"]["authorization"] == {"mode": "Webhook"}
+
+
 def test_permissions_are_listed_and_reconciled(person: Operator, namespace: str) -> None:
     account = f"system:serviceaccount:{namespace}:default"
     reader = ("create", "role", "reader", "--verb=get,list", "--resource=pods,pods/log", "-n", namespace)

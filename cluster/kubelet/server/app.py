@@ -22,8 +22,9 @@ from cluster.kubelet.node.stats import Rates, read_node_usage, summary
 from cluster.kubelet.pods.accessors import find_container
 from cluster.kubelet.pods.worker import PodWorker
 from cluster.kubelet.runtime.interface import Container, ContainerState, RuntimeFault
-from cluster.kubelet.server import local_volumes
+from cluster.kubelet.server import local_volumes, node_logs
 from cluster.kubelet.server.authorization import ServerAccess
+from cluster.kubelet.server.configz import configz
 from cluster.kubelet.server.metric_pages import MetricPages
 from cluster.kubelet.server.port_forward import bridge_ports
 from cluster.kubelet.server.remote_command import (
@@ -56,6 +57,8 @@ class KubeletServer:
         self._routes: dict[str, Callable[[web.BaseRequest, list[str]], Answer]] = {
             "healthz": self._healthz,
             "pods": self._pods,
+            "configz": self._configz,
+            "logs": self._node_logs,
             "containerLogs": self._logs,
             "exec": self._exec,
             "attach": self._attach,
@@ -140,6 +143,12 @@ class KubeletServer:
                 request.transport.abort()
         return response
 
+    async def _node_logs(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
+        settings = self._kubelet.settings
+        if not settings.serves_node_logs:
+            raise web.HTTPMethodNotAllowed(request.method, [], text="logs endpoint is disabled.\n")
+        return await node_logs.answer(request, parts, may_query=settings.serves_journal)
+
     # --- exec, attach, port-forward ------------------------------------------------------------------------
 
     async def _exec(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
@@ -205,6 +214,9 @@ class KubeletServer:
         items = [{**w.pod, "status": w.last_status} for w in self._kubelet.workers.values()]
         body = orjson.dumps({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items})
         return web.Response(body=body, content_type="application/json")
+
+    async def _configz(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
+        return web.Response(body=orjson.dumps(configz(self._kubelet.settings)), content_type="application/json")
 
     async def _metrics(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         page = await self._pages.page(parts)

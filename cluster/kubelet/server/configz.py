@@ -1,0 +1,43 @@
+"""/configz: the settings that are in force, in the words of a KubeletConfiguration. Pure."""
+
+from cluster.kubelet.configuration import CHOICES, FILE_FIELDS, KubeletSettings
+from cluster.kubelet.node.eviction_signals import Signal
+from cluster.machinery.objects import Object
+
+
+def configz(settings: KubeletSettings) -> Object:
+    names = {**FILE_FIELDS, **{theirs: ours for theirs, (ours, _) in CHOICES.items()}}
+    own = {Signal.MEMORY.value: settings.eviction_memory, Signal.NODEFS.value: settings.eviction_disk}
+    return {
+        "kubeletconfig": {
+            "apiVersion": "kubelet.config.k8s.io/v1beta1",
+            "kind": "KubeletConfiguration",
+            **{theirs: getattr(settings, ours) for theirs, ours in names.items()},
+            "readOnlyPort": 0,
+            "authentication": {
+                "anonymous": {"enabled": settings.anonymous_auth},
+                "webhook": {"enabled": bool(settings.kubeconfig)},
+                "x509": {"clientCAFile": settings.client_ca_file},
+            },
+            "authorization": {"mode": settings.authorization_mode},
+            "clusterDNS": list(settings.cluster_dns),
+            "allowedUnsafeSysctls": list(settings.allowed_unsafe_sysctls),
+            "registerWithTaints": list(settings.taints),
+            "shutdownGracePeriodByPodPriority": [
+                {"priority": priority, "shutdownGracePeriodSeconds": seconds}
+                for priority, seconds in settings.shutdown_periods
+            ],
+            "evictionHard": own | {str(signal): amount for signal, amount in settings.eviction_hard.items()},
+            "evictionSoft": dict(settings.eviction_soft),
+            "evictionSoftGracePeriod": {name: f"{time:g}s" for name, time in settings.eviction_soft_grace.items()},
+            "evictionMinimumReclaim": dict(settings.eviction_minimum_reclaim),
+            "evictionMaxPodGracePeriod": settings.eviction_max_grace,
+            "evictionPressureTransitionPeriod": f"{settings.eviction_transition:g}s",
+            "cpuManagerPolicyOptions": dict.fromkeys(sorted(settings.cpu_options), "true"),
+            "cpuManagerReconcilePeriod": f"{settings.cpu_reconcile_interval:g}s",
+            "reservedSystemCPUs": settings.reserved_cpus,
+            "reservedMemory": [
+                {"numaNode": node, "limits": {"memory": str(size)}} for node, size in settings.reserved_memory.items()
+            ],
+        }
+    }

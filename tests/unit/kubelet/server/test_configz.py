@@ -1,0 +1,32 @@
+"""What a kubelet says of its settings would give another one the same."""
+
+import orjson
+import pytest
+
+from cluster.kubelet.configuration import KubeletSettings, from_configuration
+from cluster.kubelet.server.configz import configz
+
+UNUSUAL = {
+    "maxPods": 7,
+    "clusterDNS": ["192.0.2.10"],
+    "enableSystemLogHandler": False,
+    "authentication": {"anonymous": {"enabled": True}, "x509": {"clientCAFile": "/ca.crt"}},
+    "allowedUnsafeSysctls": ["net.core.*"],
+    "registerWithTaints": [{"key": "a", "effect": "NoSchedule"}],
+    "shutdownGracePeriod": "30s",
+    "shutdownGracePeriodCriticalPods": "10s",
+    "evictionHard": {"memory.available": "1Gi", "imagefs.available": "5%"},
+    "evictionSoft": {"memory.available": "2Gi"},
+    "evictionSoftGracePeriod": {"memory.available": "1m30s"},
+    "cpuManagerPolicy": "static",
+    "cpuManagerPolicyOptions": {"full-pcpus-only": "true"},
+    "reservedSystemCPUs": "0-1",
+    "reservedMemory": [{"numaNode": 0, "limits": {"memory": "1Gi"}}],
+}
+
+
+@pytest.mark.parametrize("document", [{}, UNUSUAL])
+def test_it_is_read_as_what_was_given(document) -> None:
+    settings = KubeletSettings(node_name="one", **from_configuration(document))
+    told = orjson.loads(orjson.dumps(configz(settings)))["kubeletconfig"]
+    assert KubeletSettings(node_name="one", **from_configuration(told)) == settings
