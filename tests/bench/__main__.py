@@ -16,6 +16,7 @@ from tests.bench import (
     federation_dns,
     fleet,
     logs,
+    monitoring,
     placement,
     provisioning,
     scheduling,
@@ -40,6 +41,7 @@ SUITES = {
     "ways-in": ways_in.measure,
     "web-page": web_page.measure,
     "logs": logs.measure,
+    "monitoring": monitoring.measure,
 }
 
 

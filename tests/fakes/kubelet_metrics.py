@@ -17,6 +17,8 @@ from cluster.kubelet.node.resource_metrics import resource_metrics
 from cluster.kubelet.node.stats import NodeUsage, Running
 from cluster.kubelet.runtime.interface import Container, ContainerState, ContainerUsage
 from cluster.machinery.objects import Object
+from cluster.machinery.status_errors import NotFound
+from cluster.net.server_verification import verifying_context
 from cluster.pki.authority import make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 
@@ -74,6 +76,23 @@ class FakeKubelet:
     async def serve_for(self, client: ApiClient, node: str) -> None:
         """The node says that its kubelet is here."""
         await client.patch(resources.NODES, node, {"status": where(self.port)}, subresource="status")
+
+
+class Addresses:
+    """Satisfies `Kubelets`."""
+
+    def __init__(self, ports: Mapping[str, int]) -> None:
+        self._ports = ports
+        self._tls = verifying_context()
+        self._tls.check_hostname, self._tls.verify_mode = False, ssl.CERT_NONE
+
+    def context(self) -> ssl.SSLContext:
+        return self._tls
+
+    def address_of(self, node_name: str) -> tuple[str, int]:
+        if node_name not in self._ports:
+            raise NotFound(f"no address of {node_name}")
+        return "127.0.0.1", self._ports[node_name]
 
 
 def where(port: int) -> Object:

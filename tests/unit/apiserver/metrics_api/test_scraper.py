@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import ssl
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -10,27 +9,8 @@ import pytest
 
 from cluster.apiserver.metrics_api import scraper
 from cluster.apiserver.metrics_api.scraper import Scraper, has_kubelet
-from cluster.machinery.status_errors import NotFound
-from cluster.net.server_verification import verifying_context
-from tests.fakes.kubelet_metrics import FakeKubelet, where
+from tests.fakes.kubelet_metrics import Addresses, FakeKubelet, where
 from tests.patience import patience
-
-
-class Addresses:
-    """Satisfies `Kubelets`."""
-
-    def __init__(self, ports: Mapping[str, int]) -> None:
-        self._ports = ports
-        self._tls = verifying_context()
-        self._tls.check_hostname, self._tls.verify_mode = False, ssl.CERT_NONE
-
-    def context(self) -> ssl.SSLContext:
-        return self._tls
-
-    def address_of(self, node_name: str) -> tuple[str, int]:
-        if node_name not in self._ports:
-            raise NotFound(f"no address of {node_name}")
-        return "127.0.0.1", self._ports[node_name]
 
 
 async def test_silent_nodes_hide_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

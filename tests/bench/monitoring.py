@@ -1,0 +1,94 @@
+"""
+Five real hosts with a hundred Pods are watched: how soon `kubectl top` and the first board have figures, and what
+Prometheus uses. `--full` watches for an hour, else for five minutes.
+"""
+
+import asyncio
+import contextlib
+import json
+import re
+import time
+
+import psutil
+
+from cluster.api import resources
+from cluster.client.rest import ApiClient
+from cluster.grafana import render
+from tests.bench import metrics_api
+from tests.bench.figures import Figures, process_cpu_seconds, resident_memory
+from tests.bench.local_cluster import LocalCluster
+from tests.bench.waiting import until
+
+CLUSTER = LocalCluster("monitoring")
+NODES, PODS = 5, 100
+LOOK = 5.0  # seconds between two looks at its memory
+WEB = "--image=hanse.local/web:1"
+
+
+def measure(figures: Figures) -> None:
+    asyncio.run(metrics_api.of_hollow_nodes(figures))
+    with contextlib.suppress(Exception):  # there may be none of an earlier run
+        CLUSTER.provision("destroy", CLUSTER.name, "--purge")
+    try:
+        CLUSTER.provision("cluster", CLUSTER.name, "--nodes", str(NODES), "--no-merge")
+        asyncio.run(_measure(figures))
+    finally:
+        CLUSTER.provision("destroy", CLUSTER.name, "--purge")
+
+
+async def _measure(figures: Figures) -> None:
+    async with ApiClient.from_kubeconfig(CLUSTER.kubeconfig) as api:
+        began = time.monotonic()
+        await until(lambda: _top_has_all_nodes(api), every=0.5)
+        figures.add("cluster made → `kubectl top nodes` has all", time.monotonic() - began, "s")
+        began = time.monotonic()
+        await asyncio.to_thread(CLUSTER.provision, "cluster", CLUSTER.name, "--monitoring", "--no-merge")
+        figures.add("provision cluster --monitoring", time.monotonic() - began, "s")
+        await asyncio.to_thread(CLUSTER.kubectl, "create", "deployment", "web", WEB, f"--replicas={PODS}")
+        await until(lambda: _board_is_filled(api), every=5, patience=600)
+        figures.add("provision cluster --monitoring → first board filled", time.monotonic() - began, "s")
+        await asyncio.to_thread(CLUSTER.kubectl, "rollout", "status", "deployment/web")
+        await _prometheus(figures, api, 60 if figures.full else 5)
+        await metrics_api.on_hosts(figures, CLUSTER, api)
+
+
+async def _top_has_all_nodes(api: ApiClient) -> bool:
+    return len(await metrics_api.top(api, "nodes")) == NODES
+
+
+async def _ask(api: ApiClient, query: str) -> list[float]:
+    """The value of each series, now."""
+    told = json.loads(await api.request("GET", "/prometheus/api/v1/query", params={"query": query}))
+    return [float(one["value"][1]) for one in told["data"]["result"]]
+
+
+async def _board_is_filled(api: ApiClient) -> bool:
+    """Each of its panels shows something."""
+    for panel in render.board(render.CLUSTER_BOARDS[0])["panels"]:
+        queries = [re.sub(r"\$(cluster|namespace|node)\b", ".+", target["expr"]) for target in panel["targets"]]
+        if not any([await _ask(api, query.replace("$__rate_interval", "2m")) for query in queries]):
+            return False
+    return True
+
+
+async def _prometheus(figures: Figures, api: ApiClient, minutes: int) -> None:
+    """Somebody looks at the first board all the time."""
+    addresses = [node["status"]["addresses"][0]["address"] for node in (await api.list(resources.NODES))["items"]]
+    ours = {f"--web.listen-address={address}" for address in addresses}
+    [pid] = [
+        one.pid
+        for one in psutil.process_iter(["name", "cmdline"])
+        if one.info["name"] == "prometheus" and ours & {word.rpartition(":")[0] for word in one.info["cmdline"]}
+    ]
+    used, began, most = process_cpu_seconds(pid), time.monotonic(), 0.0
+    for look in range(round(60 * minutes / LOOK)):
+        if look % round(30 / LOOK) == 0:
+            await _board_is_filled(api)
+        most = max(most, resident_memory(pid))
+        await asyncio.sleep(max(0.0, began + (look + 1) * LOOK - time.monotonic()))
+    name = f"Prometheus, {NODES} nodes, {PODS} Pods, {minutes} min"
+    figures.add(f"{name}: CPU", 100 * (process_cpu_seconds(pid) - used) / (time.monotonic() - began), "% of a core")
+    figures.add(f"{name}: memory at most", most, "MiB")
+    figures.add(f"{name}: series", sum(await _ask(api, "scrape_samples_post_metric_relabeling")), "series")
+    [answered] = await _ask(api, f"avg(avg_over_time(up[{minutes}m]))")
+    figures.add(f"{name}: pages that answered", 100 * answered, "%")
