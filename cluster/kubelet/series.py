@@ -9,6 +9,7 @@ from collections import Counter as Counted
 from collections.abc import Iterable, Iterator
 
 from cluster.client.metrics import Counter, Gauge, Histogram
+from cluster.kubelet.runtime.interface import Container
 
 _SLOW = (0.5, 1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 20.0, 30.0, 45.0, 60.0, 120.0, 180.0, 240.0, 300.0, 600.0)
 
@@ -16,6 +17,9 @@ NODE_NAME = Gauge("kubelet_node_name", "This node; always 1.", ("node",))
 CONFIG_ERROR = Gauge("kubelet_node_config_error", "1 when the configuration could not be used; it would not run then.")
 RUNNING_PODS = Gauge("kubelet_running_pods", "Pods with a sandbox that is ready.")
 RUNNING_CONTAINERS = Gauge("kubelet_running_containers", "Containers by state.", ("container_state",))
+TERMINATED = Counter(
+    "kubelet_terminated_containers_total", "Containers that have ended.", ("container_type", "exit_code", "reason")
+)
 POD_START = Histogram(
     "kubelet_pod_start_duration_seconds", "Seconds from the first sight of a Pod until it ran.", buckets=_SLOW
 )
@@ -42,6 +46,8 @@ VOLUMES = Gauge(
     "volume_manager_total_volumes", "Volumes that Pods here want, and that they have.", ("plugin_name", "state")
 )
 _WORD = re.compile(r"(?<=[a-z])(?=[A-Z])")
+_CONTAINER_TYPES = {"app": "container", "ephemeral": "ephemeral_container"}
+_BEGAN = time.time_ns()
 _last_look = 0.0
 _seen_plugins: set[str] = set()
 
@@ -83,6 +89,12 @@ def storage_operation(plugin: str, name: str) -> Iterator[None]:
         raise
     finally:
         STORAGE_SECONDS.observe(time.perf_counter() - began, plugin, name, status, "false")
+
+
+def count_end(kind: str, run: Container) -> None:
+    """`kind`: a ContainerKind. What ended before this kubelet began was counted by the one before."""
+    if run.finished_at >= _BEGAN:
+        TERMINATED.inc(_CONTAINER_TYPES.get(kind, "init_container"), str(run.exit_code), run.reason)
 
 
 def count_volumes(wanted: Iterable[str], made: Iterable[str]) -> None:

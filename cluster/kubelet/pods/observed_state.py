@@ -11,7 +11,7 @@ from pathlib import Path
 from cluster.kubelet import series
 from cluster.kubelet.containers.termination_message import read_termination_message
 from cluster.kubelet.node.garbage_collection import old_logs
-from cluster.kubelet.pods.accessors import uid_of, uses_host_network
+from cluster.kubelet.pods.accessors import find_container, uid_of, uses_host_network
 from cluster.kubelet.pods.plan import Observation, observe
 from cluster.kubelet.pods.reported_runs import with_remembered
 from cluster.kubelet.pods.worker_context import NodeContext
@@ -57,12 +57,14 @@ class PodView:
                     continue
                 known = dataclasses.replace(full, sandbox_id=summary.sandbox_id)
                 if known.state is ContainerState.EXITED:
-                    await self._note_exit(known)
+                    await self._note_exit(pod, known)
             containers.append(known)
         self.observed = with_remembered(pod, observe(sandboxes, containers), self._forgotten)
 
-    async def _note_exit(self, run: Container) -> None:
+    async def _note_exit(self, pod: Object, run: Container) -> None:
         self._exited[run.id] = run
+        if found := find_container(pod, run.name):
+            series.count_end(found.kind, run)
         text = await asyncio.to_thread(read_termination_message, run)
         if text:
             self.messages[run.id] = text

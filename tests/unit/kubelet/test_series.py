@@ -1,9 +1,13 @@
 """What the kubelet counts of its work on volumes."""
 
 import contextlib
+import time
+from dataclasses import replace
 
 from cluster.client.metrics import exposition
 from cluster.kubelet import series
+from cluster.kubelet.pods.accessors import ContainerKind
+from cluster.kubelet.runtime.interface import Container, ContainerState
 from cluster.kubelet.volumes.manager import plugin_of
 
 
@@ -21,6 +25,19 @@ def test_work_on_a_volume_is_counted_however_it_ends() -> None:
     counts = told("storage_operation_duration_seconds_count")
     for status in ("success", "fail-unknown"):
         assert f'storage_operation_duration_seconds_count{{{shown},status="{status}",migrated="false"}} 1' in counts
+
+
+def test_ends_of_containers_are_counted_once() -> None:
+    ended = Container(
+        "1", "", "main", 0, ContainerState.EXITED, exit_code=139, reason="Odd", finished_at=time.time_ns()
+    )
+    series.count_end(ContainerKind.APP, ended)
+    series.count_end(ContainerKind.SIDECAR, ended)
+    series.count_end(ContainerKind.APP, replace(ended, finished_at=1))  # before this kubelet began
+    assert {line for line in told("kubelet_terminated_containers_total") if "Odd" in line} == {
+        f'kubelet_terminated_containers_total{{container_type="{kind}",exit_code="139",reason="Odd"}} 1'
+        for kind in ("container", "init_container")
+    }
 
 
 def test_volumes_that_went_are_told_as_none() -> None:
