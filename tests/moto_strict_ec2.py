@@ -1,8 +1,8 @@
 """
 EC2's and the load balancers' own rules, which moto is lax about. Imported by moto_strict.py, in moto's python.
 
-The same token makes no second instance, and is refused for another one. What is in use is not deleted. A load balancer
-that is made again with the same settings is the first one.
+The same token makes no second instance, and is refused for another one. What is in use is neither deleted nor
+given away. A load balancer that is made again with the same settings is the first one.
 One type of instance is never there. Of those that have ended the last few are shown.
 Source: the EC2 API, "Ensuring idempotency"; DeleteSubnet, DeleteSecurityGroup, CreateLoadBalancer.
 """
@@ -41,6 +41,11 @@ def run_instances(self: Any, image_id: str, count: int, user_data: Any, groups: 
         if any(one.state == "terminated" for one in reservation.instances):
             raise EC2ClientError("IdempotentInstanceTerminated", "The instance of this client token is terminated")
         return reservation
+    wanted = {nic.get("PrivateIpAddress") for nic in more.get("nics") or ()}
+    subnets = {nic.get("SubnetId") for nic in more.get("nics") or ()}
+    for nic in (nic for one in _living(self) for nic in one.nics.values() if nic.subnet.id in subnets):
+        if nic.private_ip_address in wanted:
+            raise EC2ClientError("InvalidIPAddress.InUse", f"Address {nic.private_ip_address} is in use.")
     reservation = _run(self, image_id, count, user_data, groups, **more)
     if token:
         _made[token] = asked, reservation

@@ -30,7 +30,7 @@ from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.driver import CapacityError, CloudError
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.state import ClusterHome
-from tests.killed_runs import Reach, kill_everywhere
+from tests.killed_runs import Act, KilledError, Reach, dying_at, kill_everywhere
 from tests.long_runs import LONG
 from tests.moto_server import moto_server
 
@@ -308,29 +308,33 @@ def test_what_is_written_down_and_has_lost_its_tag_stays(aws: None, tmp_path: pa
     ec2.release_address(AllocationId=address)
 
 
+def years_of(tried: Cluster, machines: Callable[..., CloudMachines]) -> dict[str, Act]:
+    """Hosts come, a master and a worker are replaced, and all of it goes. `machines`: as Cluster.machines."""
+    grown = cloud_cluster(tried.spec.name, 6, tried.settings, "/key", masters=3)
+    *_, worker, guest = grown.hosts
+    roles = {host.name: host.roles for host in grown.hosts} | {guest.name: grown.hosts[0].roles}
+    changed = with_changes(grown, [tried.spec.hosts[0].name], roles)
+
+    def replace_master(reach: Reach) -> None:
+        replacing = machines(reach, spec=changed)
+        asyncio.run(replacing.create([changed.hosts[-1]], lambda _: None))
+        asyncio.run(replacing.remove([tried.spec.hosts[0]], lambda _: None))
+
+    return {
+        "create": lambda reach: asyncio.run(machines(reach).create(tried.spec.hosts, lambda _: None)),
+        "grow": lambda reach: asyncio.run(machines(reach, spec=grown).create([worker], lambda _: None)),
+        "replace": replace_master,
+        "destroy": lambda reach: asyncio.run(machines(reach).destroy(lambda _: None)),
+    }
+
+
 def test_a_killed_run_ends_when_it_is_run_again_with_one_of_each_thing(aws: None, tmp_path: pathlib.Path) -> None:
-    """Hosts come, a master and a worker are replaced, and all of it goes."""
     neighbour = Cluster(tmp_path, "near")
     neighbour.create()
     before = whole_account()
     tried = Cluster(tmp_path, "killed")
-    settings = tried.settings
-    grown = cloud_cluster("killed", 6, settings, "/key", masters=3)
-    *_, worker, guest = grown.hosts
-    roles = {host.name: host.roles for host in grown.hosts} | {guest.name: grown.hosts[0].roles}
-    changed = with_changes(grown, ["killed-1"], roles)
-
-    def grow(reach: Reach) -> None:
-        asyncio.run(tried.machines(reach, spec=grown).create([worker], lambda _: None))
-
-    def replace_master(reach: Reach) -> None:
-        machines = tried.machines(reach, spec=changed)
-        asyncio.run(machines.create([changed.hosts[-1]], lambda _: None))
-        asyncio.run(machines.remove([tried.spec.hosts[0]], lambda _: None))
-
-    acts = {"create": tried.create, "grow": grow, "replace": replace_master, "destroy": tried.destroy}
     paces, apart = ((2, 3), range(1, 80)) if LONG else ((2,), ())
-    kills = kill_everywhere(acts, counts, paces=paces, apart=apart)
+    kills = kill_everywhere(years_of(tried, tried.machines), counts, paces=paces, apart=apart)
 
     assert kills["create"] > 30
     assert kills["destroy"] > 30
@@ -359,19 +363,38 @@ def test_runs_are_killed_while_the_cloud_tells_late_what_it_has(aws: None, tmp_p
     tried = Cluster(tmp_path, "late")
     told: list[tuple[float, Any]] = []
 
-    def late(reach: Reach) -> CloudMachines:
-        machines = tried.machines(reach)
+    def late(reach: Reach, spec: ClusterSpec | None = None) -> CloudMachines:
+        machines = tried.machines(reach, spec=spec)
         machines._driver = LateDriver(machines._driver, told)
         machines._unseen_patience = 5 * BEHIND
         return machines
 
-    acts = {
-        "create": lambda reach: asyncio.run(late(reach).create(tried.spec.hosts, lambda _: None)),
-        "destroy": lambda reach: asyncio.run(late(reach).destroy(lambda _: None)),
-    }
+    acts = years_of(tried, late)
+    if not LONG:
+        del acts["grow"], acts["replace"]
     kill_everywhere(acts, counts, paces=(2, 3) if LONG else (15,))
 
     assert whole_account() == before
+
+
+def test_a_machine_is_made_once_while_the_cloud_still_shows_the_one_before(aws: None, tmp_path: pathlib.Path) -> None:
+    cluster = Cluster(tmp_path, "twice")
+    cluster.create()
+    made, name = counts(), f"machine/{cluster.spec.hosts[3].name}"
+    cluster.session.ec2.terminate_instances(InstanceIds=[cluster.machines().observe_all()[name].id])
+    outdated = dict(cluster.machines().observe_all())
+    with pytest.raises(KilledError):
+        cluster.create(dying_at(2))
+    unseen = cluster.machines().observe_all()[name].id
+
+    driver = AwsDriver(cluster.session, cluster.spec.name, cluster.settings, cluster.home.ssh_key)
+    machines = cluster.machines(lambda _: setattr(machines, "_driver", driver))  # from its first call on it sees all
+    machines._driver = mock.Mock(wraps=driver, kinds=driver.kinds, observe=outdated.copy)
+    asyncio.run(machines.create(cluster.spec.hosts, lambda _: None))
+
+    assert cluster.machines().observe_all()[name].id == unseen != outdated[name].id
+    assert counts() == made
+    cluster.destroy()
 
 
 def test_who_may_come_in_is_changed_and_what_others_opened_stays(aws: None, tmp_path: pathlib.Path) -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 from provisioner.machines.aws.nat import observe_nat
 from provisioner.machines.aws.session import Session, code_of, explained
-from provisioner.machines.cloud.driver import Found
+from provisioner.machines.cloud.driver import GOING, Found
 
 CLUSTER_TAG, THING_TAG = "hanse/cluster-id", "hanse/thing"
 _TAGGED = {
@@ -91,20 +91,25 @@ def _addresses(session: Session, cluster_id: str) -> dict[str, Found]:
 
 
 def _machines(session: Session, cluster_id: str) -> dict[str, Found]:
-    """The one that lives, where others of its name are on their way out."""
-    found: dict[str, Found] = {}
-    for page in session.ec2.get_paginator("describe_instances").paginate(Filters=_filters(cluster_id)):
-        for one in (one for reservation in page["Reservations"] for one in reservation["Instances"]):
-            state = _STATES.get(one["State"]["Name"], one["State"]["Name"])
-            known = found.get(_name(one))
-            if known is None or state not in ("leaving", "gone") or (known.state, state) == ("gone", "leaving"):
-                found[_name(one)] = Found(
-                    one["InstanceId"],
-                    state,
-                    one.get("PublicIpAddress") or "",
-                    f"aws:///{one['Placement']['AvailabilityZone']}/{one['InstanceId']}",
-                )
-    return found
+    """The one that lives, where others of its name are on their way out; else the last one."""
+    pages = session.ec2.get_paginator("describe_instances").paginate(Filters=_filters(cluster_id))
+    every = [one for page in pages for reservation in page["Reservations"] for one in reservation["Instances"]]
+    every.sort(key=lambda one: (_state(one) != "gone", _state(one) not in GOING, one["LaunchTime"]))
+    return {
+        _name(one): Found(
+            one["InstanceId"],
+            _state(one),
+            one.get("PublicIpAddress") or "",
+            f"aws:///{one['Placement']['AvailabilityZone']}/{one['InstanceId']}",
+            token=one.get("ClientToken") or "",
+        )
+        for one in every
+    }
+
+
+def _state(instance: Mapping[str, Any]) -> str:
+    said: str = instance["State"]["Name"]
+    return _STATES.get(said, said)
 
 
 def _load_balancer(session: Session, cluster_id: str) -> dict[str, Found]:

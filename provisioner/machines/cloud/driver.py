@@ -72,6 +72,8 @@ class Found:
     """Of a machine: what controllers of that cloud look for in its Node."""
     is_given: bool = False
     """It was there before the cluster, and stays."""
+    token: str = ""
+    """Of the call that made a machine, where the cloud knows tokens."""
 
 
 @dataclass(frozen=True, slots=True)

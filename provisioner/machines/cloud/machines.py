@@ -219,9 +219,12 @@ class CloudMachines:
             )
 
     def _note(self, thing: Thing, there: Mapping[str, Found]) -> str:
-        """The token of its call: that of a call that was cut off, or a new one for one that came to its end."""
-        known = self._entries().get(thing.name)
-        if known and thing.name in there:  # it was made, and has ended: its token is used up
+        """
+        The token of its call: that of a call that was cut off, or a new one where what it made has ended. An ended one
+        of another token is the machine before, which a late cloud shows in place of the one that was asked for.
+        """
+        known, ended = self._entries().get(thing.name), there.get(thing.name)
+        if known and ended and ended.token in ("", known.before):
             self._journal.has_removed("cloud", thing.name)
             known = None
         token = known.before if known else uuid.uuid4().hex
@@ -235,7 +238,7 @@ class CloudMachines:
             self._reach(f"make {thing.name}")
             try:
                 made = self._driver.make(thing, there, token)
-            except NotYetError:  # of what it stands on
+            except (NotYetError, InUseError):  # what it stands on is not known yet, or its address not free yet
                 if time.monotonic() > deadline:
                     raise
                 time.sleep(self._look_again)
