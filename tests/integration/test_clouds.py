@@ -377,8 +377,11 @@ def test_runs_are_killed_while_the_cloud_tells_late_what_it_has(aws: None, tmp_p
     assert whole_account() == before
 
 
-def test_a_machine_is_made_once_while_the_cloud_still_shows_the_one_before(aws: None, tmp_path: pathlib.Path) -> None:
-    cluster = Cluster(tmp_path, "twice")
+@pytest.mark.parametrize("late_looks", [1, 2], ids=["until the run has begun", "until its call"])
+def test_a_machine_is_made_once_while_the_cloud_still_shows_the_one_before(
+    aws: None, tmp_path: pathlib.Path, late_looks: int
+) -> None:
+    cluster = Cluster(tmp_path, f"twice-{late_looks}")
     cluster.create()
     made, name = counts(), f"machine/{cluster.spec.hosts[3].name}"
     cluster.session.ec2.terminate_instances(InstanceIds=[cluster.machines().observe_all()[name].id])
@@ -387,9 +390,10 @@ def test_a_machine_is_made_once_while_the_cloud_still_shows_the_one_before(aws: 
         cluster.create(dying_at(2))
     unseen = cluster.machines().observe_all()[name].id
 
-    driver = AwsDriver(cluster.session, cluster.spec.name, cluster.settings, cluster.home.ssh_key)
-    machines = cluster.machines(lambda _: setattr(machines, "_driver", driver))  # from its first call on it sees all
-    machines._driver = mock.Mock(wraps=driver, kinds=driver.kinds, observe=outdated.copy)
+    machines = cluster.machines()
+    driver, looks = machines._driver, [outdated] * late_looks
+    machines._driver = mock.Mock(wraps=driver, kinds=driver.kinds)
+    machines._driver.observe = lambda: dict(looks.pop()) if looks else driver.observe()
     asyncio.run(machines.create(cluster.spec.hosts, lambda _: None))
 
     assert cluster.machines().observe_all()[name].id == unseen != outdated[name].id

@@ -171,10 +171,12 @@ class CloudMachines:
         there = await self._seen_at_last({thing.name for thing in wanted if thing.kind != MACHINE})
         for kind in self._driver.kinds:
             todo = [thing for thing in missing(wanted, there) if thing.kind == kind]
+            if todo and kind == MACHINE:  # one that is on its way out still has its address
+                shown = await self._wait_machines([thing.name for thing in todo], lambda state: state != "leaving")
+                there |= {thing.name: shown[thing.name] for thing in todo if thing.name in shown}
+                todo = missing(todo, there)  # what a killed run made may be seen by now
             if not todo:
                 continue
-            if kind == MACHINE:  # one that is on its way out still has its address
-                await self._wait_gone([thing.name for thing in todo])
             known = self._entries().keys()
             tokens = {thing.name: self._note(thing, there) for thing in todo}
             made = await asyncio.gather(
@@ -345,7 +347,7 @@ class CloudMachines:
         for group in removal_order(names, self._driver.kinds):
             await asyncio.gather(*(asyncio.to_thread(self._remove_one, name, there, report) for name in group))
             if group[0].partition("/")[0] == MACHINE:  # with which goes what was done to them
-                there = await self._wait_gone(group)
+                there = await self._wait_machines(group, lambda state: state == "gone")
             for name in group:
                 self._journal.has_removed("cloud", name)
 
@@ -378,12 +380,23 @@ class CloudMachines:
                 self._reach(f"removed {name}")
                 return
 
-    async def _wait_gone(self, names: Sequence[str]) -> dict[str, Found]:
-        """A machine holds its address and its groups until it has ended. Returns what is there then."""
+    async def _wait_machines(self, names: Sequence[str], will_do: Callable[[str], bool]) -> dict[str, Found]:
+        """
+        A machine holds its address and its groups until it has ended. Returns what is there when the state of each
+        that is shown will do. Raises CloudError when that takes too long.
+        """
+        deadline = time.monotonic() + LEAVE_PATIENCE
         while True:
             there = await asyncio.to_thread(self._driver.observe)
-            if all(there[name].state == "gone" for name in names if name in there):
+            slow = [name for name in names if name in there and not will_do(there[name].state)]
+            if not slow:
                 return there
+            if time.monotonic() > deadline:
+                raise CloudError(
+                    f"{', '.join(slow)} did not end",
+                    why=f"the cloud has not said so within {LEAVE_PATIENCE:g} s",
+                    next_step="Look there at what it says of them, then run again.",
+                )
             await asyncio.sleep(self._look_again)
 
     def _entries(self) -> dict[str, Made]:
