@@ -77,8 +77,8 @@ def test_a_node_is_debugged_from_a_pod(person: Operator, namespace: str) -> None
     assert person.kubectl("logs", wait_for("the debugger ends", finished, 30), "-n", namespace).strip() == node
 
 
-def test_a_node_shows_its_logs_and_settings(person: Operator) -> None:
-    node = person.get("nodes")["items"][-1]["metadata"]["name"]
+def test_a_node_shows_its_logs_its_settings_and_what_runs(person: Operator, namespace: str, pod: str) -> None:
+    node = person.get("pod", pod, "-n", namespace)["spec"]["nodeName"]
 
     def page(path: str) -> str:
         return person.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/{path}")
@@ -89,6 +89,8 @@ def test_a_node_shows_its_logs_and_settings(person: Operator) -> None:
     assert f" {node} " in said[0]
     assert "Started kubelet.service" in page("logs/?query=kubelet&pattern=^Started")
     assert json.loads(page("configz"))["kubeletconfig"]["authorization"] == {"mode": "Webhook"}
+    running = [one["metadata"] for one in json.loads(page("runningpods/"))["items"]]
+    assert (namespace, pod) in [(one["namespace"], one["name"]) for one in running]
 
 
 def test_permissions_are_listed_and_reconciled(person: Operator, namespace: str) -> None:

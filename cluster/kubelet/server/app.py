@@ -37,6 +37,7 @@ from cluster.kubelet.server.remote_command import (
 from cluster.kubelet.server.spdy import StreamingFault
 from cluster.kubelet.volumes.statistics import VolumeStatistics
 from cluster.kubelet.volumes.volume import VolumeFault
+from cluster.machinery.objects import Object
 from cluster.process.serving_tls import RenewedContext
 
 log = logging.getLogger(__name__)
@@ -57,6 +58,7 @@ class KubeletServer:
         self._routes: dict[str, Callable[[web.BaseRequest, list[str]], Answer]] = {
             "healthz": self._healthz,
             "pods": self._pods,
+            "runningpods": self._running_pods,
             "configz": self._configz,
             "logs": self._node_logs,
             "containerLogs": self._logs,
@@ -211,9 +213,20 @@ class KubeletServer:
         return web.Response(text="ok")
 
     async def _pods(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
-        items = [{**w.pod, "status": w.last_status} for w in self._kubelet.workers.values()]
-        body = orjson.dumps({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items})
-        return web.Response(body=body, content_type="application/json")
+        return _pod_list([{**w.pod, "status": w.last_status} for w in self._kubelet.workers.values()])
+
+    async def _running_pods(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
+        """As the runtime knows them."""
+        return _pod_list(
+            [
+                {
+                    "metadata": {key: w.pod["metadata"][key] for key in ("name", "namespace", "uid")},
+                    "spec": {"containers": [{"name": run.name, "image": run.image} for run in w.observed.running]},
+                }
+                for w in self._kubelet.workers.values()
+                if w.observed.running
+            ]
+        )
 
     async def _configz(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         return web.Response(body=orjson.dumps(configz(self._kubelet.settings)), content_type="application/json")
@@ -244,6 +257,11 @@ class KubeletServer:
         )
         self._rates.keep(["", *usage])
         return web.Response(body=orjson.dumps(document), content_type="application/json")
+
+
+def _pod_list(items: list[Object]) -> web.Response:
+    body = orjson.dumps({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items})
+    return web.Response(body=body, content_type="application/json")
 
 
 async def _stream(request: web.BaseRequest, url: str, options: StreamOptions) -> web.StreamResponse:
