@@ -39,7 +39,7 @@ PATTERNS = (
     (re.compile(r"(kube-api-access|gen)-[a-z0-9]{5}\b"), r"\1-XXXXX"),
     (re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z"), "TIME"),
 )
-AGE = re.compile(r"(\d+[smhd])+|<invalid>")
+AGE = re.compile(r"(\d+[smhdy])+|<invalid>")
 
 
 @dataclass
