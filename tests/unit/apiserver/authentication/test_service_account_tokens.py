@@ -366,10 +366,10 @@ async def test_published_keys_verify_what_was_signed() -> None:
 
     assert published["kid"] == jwt.get_unverified_header(token)["kid"]
     assert "d" not in published
-    decoded = jwt.decode(
-        token, jwt.PyJWK(published), audience=ISSUER, options={"verify_iat": False, "verify_nbf": False}
-    )
+    by_our_clock = {"verify_iat": False, "verify_nbf": False, "verify_exp": False}
+    decoded = jwt.decode(token, jwt.PyJWK(published), audience=ISSUER, options=by_our_clock)
     assert decoded["sub"] == "system:serviceaccount:ns:sa"
+    assert decoded["exp"] == NOW + 3600
 
 
 def test_key_files_hold_several_keys_and_no_junk() -> None:
