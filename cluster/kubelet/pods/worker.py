@@ -29,6 +29,7 @@ from cluster.kubelet.pods.accessors import (
 from cluster.kubelet.pods.observed_state import PodView
 from cluster.kubelet.pods.plan import Kill, Observation, PodPlan, Start, Waiting, plan_pod
 from cluster.kubelet.pods.predicates import Refusal
+from cluster.kubelet.pods.replacements import Replacements
 from cluster.kubelet.pods.reported_runs import nanoseconds
 from cluster.kubelet.pods.setup import PodSetup, SetupFailed
 from cluster.kubelet.pods.status import StatusInputs, build_status, format_time
@@ -76,6 +77,7 @@ class PodWorker:
         self._grace = GracePeriod()
         self._backoff = BackOff(longest=node.settings.max_restart_wait)
         self._waiting: dict[str, Waiting] = {}
+        self._replacements = Replacements()
         self._faults = 0
         self._files_changed = False
         self._retry_at: dict[str, float] = {}
@@ -367,6 +369,9 @@ class PodWorker:
         return build_status(self._current_pod(), self.observed, inputs)
 
     def _report(self) -> None:
+        if not self.is_ending and (seconds := self._replacements.silence(self.observed, self.node.clock())):
+            asyncio.get_running_loop().call_later(seconds, self.wake)
+            return
         before, self.last_status = self.last_status, self._status()
         if self.last_status.get("phase") == "Running" and before.get("phase") != "Running":
             series.POD_START.observe(time.monotonic() - self._seen)
@@ -454,6 +459,8 @@ class PodWorker:
         if found is not None and failed:
             own = (found.spec.get(f"{failed}Probe") or {}).get("terminationGracePeriodSeconds")
             grace = grace if own is None else int(own)
+        elif found is not None:
+            self._replacements.begin(found.spec, kill.container)
         await stop_container(
             self.node,
             self.pod,

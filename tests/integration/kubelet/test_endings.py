@@ -9,6 +9,7 @@ import pytest
 
 from cluster.api import resources
 from cluster.kubelet import kubelet as kubelet_module
+from cluster.kubelet.pods import replacements
 from cluster.machinery.status_errors import NotFound
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE, ContainerdHost
 from tests.integration.kubelet.node import (
@@ -192,3 +193,24 @@ async def test_a_killed_containerd_costs_no_container(api: "Api", host: Containe
         [now] = statuses(await node.get("through"))
         [was] = statuses(before)
         assert (now["containerID"], now["restartCount"]) == (was["containerID"], 0)
+
+
+async def test_a_pod_stays_ready_while_its_container_gets_another_image(
+    node: NodeUnderTest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(replacements, "MOMENT", patience(2))
+    await node.create("changing", "containers: [{name: main, command: [sleep, '1000']}]")
+    by_digest = (await node.until("changing", is_ready))["status"]["containerStatuses"][0]["imageID"]
+    other = {"spec": {"containers": [{"name": "main", "image": by_digest}]}}
+    changed = await node.client.patch(
+        resources.PODS, "changing", other, namespace=node.namespace, patch_type="strategic"
+    )
+    since = changed["metadata"]["resourceVersion"]
+    watch = node.client.watch(resources.PODS, namespace=node.namespace, resource_version=since)
+    async with asyncio.timeout(patience(20)), contextlib.aclosing(watch):
+        async for event in watch:
+            if event.object["metadata"].get("name") == "changing":
+                [main] = event.object["status"]["containerStatuses"]
+                assert main["ready"], main
+                if main["restartCount"]:
+                    break

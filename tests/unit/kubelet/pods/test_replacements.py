@@ -1,0 +1,35 @@
+"""Nothing is told between a container's end and its new run, unless that takes long or was not meant."""
+
+from dataclasses import replace
+
+import pytest
+
+from cluster.kubelet.pods.plan import Observation
+from cluster.kubelet.pods.replacements import MOMENT, Replacements
+from cluster.kubelet.runtime.interface import Container, ContainerState
+
+SECOND = 10**9
+RUNS = Container("old", "", "main", 0, ContainerState.RUNNING, started_at=SECOND)
+ENDED = replace(RUNS, state=ContainerState.EXITED, finished_at=100 * SECOND)
+MADE = Container("new", "", "main", 1, ContainerState.CREATED)
+NEW = replace(MADE, state=ContainerState.RUNNING, started_at=100 * SECOND)
+
+
+@pytest.mark.parametrize(
+    ("spec", "runs", "now", "seconds"),
+    [
+        pytest.param({}, [RUNS], 100.5, 0, id="it takes its time to end"),
+        pytest.param({}, [ENDED], 100.5, MOMENT - 0.5, id="it has ended"),
+        pytest.param({}, [MADE, ENDED], 100.5, MOMENT - 0.5, id="the new one is made"),
+        pytest.param({}, [NEW, ENDED], 100.5, 0, id="the new one runs"),
+        pytest.param({}, [replace(NEW, state=ContainerState.EXITED), ENDED], 100.5, 0, id="the new one has crashed"),
+        pytest.param({}, [ENDED], 100 + MOMENT, 0, id="its image is long in coming"),
+        pytest.param({}, [ENDED], 50, 0, id="the clock was set back"),
+        pytest.param({}, [replace(ENDED, id="other")], 100.5, 0, id="another run has ended"),
+        pytest.param({"readinessProbe": {"exec": {}}}, [ENDED], 100.5, 0, id="it has a probe"),
+    ],
+)
+def test_silence(spec, runs, now, seconds) -> None:
+    replacements = Replacements()
+    replacements.begin(spec, RUNS)
+    assert replacements.silence(Observation(containers=tuple(runs)), now) == seconds
