@@ -1,6 +1,6 @@
 // The API as a page uses it: lists in pages, watches that find their way back, and streams.
 
-const PAGE = 500;
+const PAGE = 250; // objects that are read within one frame
 const SILENCE = 150_000; // ms without a word, bookmarks included, after which a connection is taken for dead
 const LONGEST_WAIT = 10_000;
 const BREATH = 400; // ms after which a question that a changing network has cut off is asked once more

@@ -12,6 +12,7 @@ export class Table {
   #active = "";
   #sorted = { by: "", down: false };
   #left = null; // how it was when somebody went on from here
+  #drawn = ""; // what was in sight when it was drawn last
 
   /**
    * `columns`: `{key, label, cell(item), value(item), wide, end, minor}`. `value` is what it sorts by; `wide` its share of
@@ -29,11 +30,11 @@ export class Table {
     this.body = el("div", { class: "grid-body", role: "rowgroup" });
     this.root = el("div", { class: "grid", role: "grid", tabindex: "0", "aria-label": label, onkeydown: (event) => this.#move(event) },
       el("div", { class: "grid-top", role: "rowgroup" }, this.head), this.body);
-    this.root.addEventListener("scroll", () => this.#draw(), { passive: true });
+    this.root.addEventListener("scroll", () => this.#follow(), { passive: true });
     this.body.addEventListener("click", (event) => this.#leave(event.target.closest(".grid-row")?.dataset.key ?? ""));
     this.root.style.setProperty("--columns", columns.map((one) => one.wide ?? "minmax(0, 1fr)").join(" "));
     this.root.style.setProperty("--few-columns", columns.filter((one) => !one.minor).map((one) => one.narrow ?? one.wide ?? "minmax(0, 1fr)").join(" "));
-    this.seen = new ResizeObserver(() => this.#draw());
+    this.seen = new ResizeObserver(() => this.#follow());
     this.seen.observe(this.root);
   }
 
@@ -80,11 +81,22 @@ export class Table {
     return Number.parseFloat(getComputedStyle(this.root).getPropertyValue("--row")) || 40;
   }
 
-  #draw() {
+  /** The first row that is an element, the one after the last, and their height. */
+  get #inSight() {
     const height = this.#height;
     const first = Math.max(0, Math.floor(this.root.scrollTop / height) - MARGIN);
     const last = Math.min(this.#items.length, Math.ceil((this.root.scrollTop + this.root.clientHeight) / height) + MARGIN);
-    this.body.style.blockSize = `${this.#items.length * height}px`;
+    return [first, last, height];
+  }
+
+  #follow() {
+    if (String(this.#inSight) !== this.#drawn) this.#draw();
+  }
+
+  #draw() {
+    this.body.style.blockSize = `${this.#items.length * this.#height}px`;
+    const [first, last, height] = this.#inSight;
+    this.#drawn = String([first, last, height]);
     const rows = [];
     for (let at = first; at < last; at += 1) {
       const item = this.#items[at];

@@ -75,3 +75,7 @@ export function stamp(time, { plain = false } = {}) {
   shown.textContent = plain ? age(time) : ago(time);
   return shown;
 }
+
+// A browser loads a language's numbers and dates at their first use, which would be a third of drawing the first table.
+setTimeout(() => number(0));
+setTimeout(() => stamp(new Date().toISOString()));
