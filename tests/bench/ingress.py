@@ -34,7 +34,11 @@ NAMESPACE, HOST, OWN = "default", "web.example.com", "own.example.com"
 RELOADS, ROLLOUTS, CHANGES = 30, 10, 20
 MANY, PATHS = 1_000, 2
 PATIENCE = 120.0  # seconds
-PAGE = "mkdir /tmp/www; echo page > /tmp/www/index.html; exec busybox httpd -f -p 80 -h /tmp/www"
+PAGE = """
+mkdir /tmp/www; echo page > /tmp/www/index.html
+busybox httpd -f -p 80 -h /tmp/www & trap "kill $!" TERM; wait; sleep 0.5
+"""
+"""Told to end, it closes its port at once, and lets the answers that it has begun come to their end."""
 WEB = {"name": "web", "image": "hanse.local/web:1", "command": ["/bin/catatonit", "--", "/bin/sh", "-c", PAGE]}
 """A file: the image's own page is a script that takes a hundred times as long."""
 COUNTED = "hanse_ingress_reloads_total "

@@ -28,6 +28,7 @@ log = logging.getLogger(__name__)
 
 BETWEEN_RELOADS = 2.0  # seconds
 STARTS_WITHIN = 30.0  # seconds, for a new worker
+HANDS_OVER_WITHIN = 5.0  # seconds in which the worker before still takes connections
 LOOK = 0.02  # seconds between looks for it
 TELL_AGAIN = 1.0
 """Seconds after which HAProxy is told once more, twice as long each time: one that is starting may not hear it."""
@@ -74,8 +75,6 @@ class HaproxyKeeper:
         """Services whose endpoints the worker does not have."""
         self._telling = asyncio.Lock()
         self._reloading = False
-        self._told_meanwhile: set[ServicePort] = set()
-        """Since the last reload began: nobody knows which worker heard it."""
         self.reloads = 0
         self._reloaded = -BETWEEN_RELOADS
         self._unused: set[tuple[str, str]] = set()
@@ -165,23 +164,24 @@ class HaproxyKeeper:
     async def _tell_endpoints(self) -> None:
         """Those that the worker does not have. What it refuses comes with a reload."""
         async with self._telling:
-            while self._untold and self._runs is not None:
+            while self._untold and self._runs is not None and self._generation is not None:
                 service = self._untold.pop()
-                self._told_meanwhile.add(service)
                 if service not in self._endpoints:  # its routes go; until then they lead where they did
                     continue
                 try:
-                    await self._set_servers(self._runs, service)
+                    await self._set_servers(self._runs, self._generation, service)
                 except RuntimeRefused as why:
                     level = logging.DEBUG if self._reloading else logging.WARNING  # one that leaves takes nothing
                     log.log(level, "HAProxy has other endpoints of %s until it is reloaded: %s", service, why)
                     self._runs = None
 
-    async def _set_servers(self, made: Configuration, service: ServicePort) -> None:
-        wanted = self._endpoints.get(service, ())
-        for pool in made.pools.values():
-            if pool.target == service:
-                unused = await self._socket.set_servers(pool.name, wanted, pool.server_options)
+    async def _set_servers(self, made: Configuration, generation: Generation, service: ServicePort) -> None:
+        pools = [pool for pool in made.pools.values() if pool.target == service]
+        if not pools:
+            return
+        async with self._socket.worker(generation.name, 0 if self._reloading else HANDS_OVER_WITHIN) as worker:
+            for pool in pools:
+                unused = await worker.set_servers(pool.name, self._endpoints.get(service, ()), pool.server_options)
                 self._unused |= {(pool.name, name) for name in unused}
                 CHANGES.inc("endpoints")
 
@@ -196,12 +196,12 @@ class HaproxyKeeper:
         self._generations.put_in_force(generation)
         RELOADS.inc()
         self.reloads += 1
-        self._reloading, self._told_meanwhile = True, set()
+        self._reloading = True
         try:
             await self._start_worker(generation.name)
             async with self._telling:
                 self._runs, self._generation = made, generation
-                self._untold = _differing(written, self._endpoints) | self._told_meanwhile
+                self._untold = _differing(written, self._endpoints)
                 self._unused.clear()
         except ReloadFailed:
             self._runs = None

@@ -1,8 +1,10 @@
 """HAProxy's command socket: what is changed while it runs. Source: HAProxy's management guide, section 9.3."""
 
 import asyncio
+import contextlib
 import re
-from collections.abc import Iterable, Mapping, Sequence
+import time
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,6 +14,9 @@ from cluster.ingress.routes import Endpoint
 PAYLOAD = 12_000
 """Bytes of one command: all of it has to fit into HAProxy's buffer."""
 ANSWERS_WITHIN = 10.0  # seconds
+_AGAIN = 0.002  # seconds
+_PROMPT = b"\n> "
+_LONGEST_ANSWER = 1 << 26  # bytes
 _VERSION = re.compile(r"New version created: (\d+)")
 _MAINTENANCE = 0x01
 """Bit of srv_admin_state that the socket sets."""
@@ -27,36 +32,19 @@ class Server:
     serves: bool
 
 
-class RuntimeSocket:
-    def __init__(self, path: Path) -> None:
-        self._path = path
+class Worker:
+    """One connection to one worker, which hears all commands whoever takes connections meanwhile."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._reader, self._writer = reader, writer
 
     async def ask(self, command: str) -> str:
-        """One line, or one command with its payload. Raises RuntimeRefused when nobody answers."""
-        try:
-            async with asyncio.timeout(ANSWERS_WITHIN):
-                reader, writer = await asyncio.open_unix_connection(str(self._path))
-                try:
-                    writer.write(f"{command}\n".encode())
-                    await writer.drain()
-                    return (await reader.read()).decode()
-                finally:
-                    writer.close()
-        except (OSError, TimeoutError) as error:
-            raise RuntimeRefused(f"{self._path} does not answer: {error!r}") from error
+        self._writer.write(f"{command}\n".encode())
+        async with asyncio.timeout(ANSWERS_WITHIN):
+            return (await self._reader.readuntil(_PROMPT)).removesuffix(_PROMPT).decode()
 
     async def _tell(self, command: str, expected: str = "") -> None:
-        """Raises RuntimeRefused for any other answer."""
-        if (answer := (await self.ask(command)).strip()) != expected:
-            raise RuntimeRefused(f"{command.splitlines()[0][:200]!r}: {answer}")
-
-    async def generation(self) -> str:
-        """What the configuration calls itself; empty while nobody answers."""
-        try:
-            said = await self.ask("show info")
-        except RuntimeRefused:
-            return ""
-        return next((line.partition(": ")[2] for line in said.splitlines() if line.startswith("description: ")), "")
+        _require(command, await self.ask(command), expected)
 
     async def servers(self, backend: str) -> list[Server]:
         found = []
@@ -87,6 +75,57 @@ class RuntimeSocket:
                 await self._tell(f"set server {backend}/{name} state maint")
         return leaving
 
+
+class RuntimeSocket:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    async def ask(self, command: str) -> str:
+        """One line, or one command with its payload. Raises RuntimeRefused when nobody answers."""
+        try:
+            async with asyncio.timeout(ANSWERS_WITHIN):
+                reader, writer = await asyncio.open_unix_connection(str(self._path))
+                try:
+                    writer.write(f"{command}\n".encode())
+                    await writer.drain()
+                    return (await reader.read()).decode()
+                finally:
+                    writer.close()
+        except (OSError, TimeoutError) as error:
+            raise RuntimeRefused(f"{self._path} does not answer: {error!r}") from error
+
+    async def _tell(self, command: str, expected: str = "") -> None:
+        _require(command, await self.ask(command), expected)
+
+    @contextlib.asynccontextmanager
+    async def worker(self, generation: str, patience: float) -> AsyncIterator[Worker]:
+        """
+        The one that has read this configuration. Around a reload two take connections, and it is tried for `patience`
+        seconds. Raises RuntimeRefused.
+        """
+        deadline = time.monotonic() + patience
+        try:
+            while True:
+                reader, writer = await asyncio.open_unix_connection(str(self._path), limit=_LONGEST_ANSWER)
+                with contextlib.closing(writer):
+                    worker = Worker(reader, writer)
+                    await worker.ask("prompt")
+                    if _generation_in(await worker.ask("show info")) == generation:
+                        yield worker
+                        return
+                if time.monotonic() >= deadline:
+                    raise RuntimeRefused(f"no worker of {generation} answers")
+                await asyncio.sleep(_AGAIN)
+        except (OSError, TimeoutError, asyncio.IncompleteReadError) as error:
+            raise RuntimeRefused(f"{self._path} does not answer: {error!r}") from error
+
+    async def generation(self) -> str:
+        """What the configuration calls itself; empty while nobody answers."""
+        try:
+            return _generation_in(await self.ask("show info"))
+        except RuntimeRefused:
+            return ""
+
     async def end_sessions(self, backend: str, endpoint: Endpoint) -> None:
         await self._tell(f"shutdown sessions server {backend}/{endpoint.address}:{endpoint.port}")
 
@@ -107,6 +146,16 @@ class RuntimeSocket:
         said = await self.ask(f"commit ssl cert {path}")
         if "Success" not in said:
             raise RuntimeRefused(f"commit ssl cert {path}: {said.strip()}")
+
+
+def _require(command: str, answer: str, expected: str) -> None:
+    """Raises RuntimeRefused for any other answer."""
+    if answer.strip() != expected:
+        raise RuntimeRefused(f"{command.splitlines()[0][:200]!r}: {answer.strip()}")
+
+
+def _generation_in(info: str) -> str:
+    return next((line.partition(": ")[2] for line in info.splitlines() if line.startswith("description: ")), "")
 
 
 def _portions(lines: Iterable[str]) -> Iterable[str]:

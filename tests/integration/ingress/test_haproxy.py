@@ -10,10 +10,12 @@ from dataclasses import replace
 from pathlib import Path
 
 import aiohttp
+import pytest
 from aiohttp import web
 
 from cluster.grafana.render import board
 from cluster.ingress.haproxy.keeper import BETWEEN_RELOADS
+from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
 from cluster.ingress.ingresses import put_together, read_ingress
 from cluster.ingress.options import Cors, Leave, Options
 from cluster.ingress.routes import (
@@ -116,6 +118,23 @@ async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) 
         for_the_next_start = (tmp_path / "files/haproxy.cfg").read_text()
         assert f":{new.port}" in for_the_next_start
         assert f":{old.port}" not in for_the_next_start
+
+
+async def test_commands_for_one_worker_reach_no_other(front: Front, tmp_path: Path) -> None:
+    async with pods("one") as (one,):
+        await reloaded(front, leading_to_api(front, 10, one.endpoint))
+        socket = RuntimeSocket(tmp_path / "socket")
+        number = max(int(folder.name) for folder in (tmp_path / "files").glob("[0-9]*"))
+
+        async def servers(generation: int, seconds: float) -> str:
+            async with socket.worker(f"generation-{generation}", seconds) as worker:
+                return await worker.ask("show servers state")
+
+        with pytest.raises(RuntimeRefused, match="no worker of"):
+            await servers(number + 1, 0)
+        waiting = asyncio.create_task(servers(number + 1, patience(10)))
+        await reloaded(front, leading_to_api(front, 20, Endpoint(one.address, 1)))
+        assert f"{one.address}:1 " in await waiting
 
 
 async def test_a_connection_that_is_kept_over_a_reload_outlives_all_pods(front: Front, tmp_path: Path) -> None:
