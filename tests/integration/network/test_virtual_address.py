@@ -183,9 +183,10 @@ def test_a_proxy_that_stops_keeps_the_address_until_another_master_has_it(lab: L
     holder, other = lab.settle()
     with watched(lab) as seen:
         holder.proxy.close()
+    held = holder.has_address(), other.has_address()
+    holder.start_proxy()  # before anything is judged: the next tests need it
     assert all(seen)
-    assert (holder.has_address(), other.has_address()) == (False, True)
-    holder.start_proxy()
+    assert held == (False, True)
 
 
 def test_an_apiserver_that_stops_serves_until_another_master_has_the_address(lab: Lab) -> None:
@@ -193,9 +194,10 @@ def test_an_apiserver_that_stops_serves_until_another_master_has_the_address(lab
     with watched(lab) as seen:
         holder.apiserver.close()
         eventually(lambda: not holder.has_address(), "the address has passed on", 20)
+    has_passed = other.has_address()
+    holder.start_apiserver()  # before anything is judged: the next tests need it
     assert all(seen)
-    assert other.has_address()
-    holder.start_apiserver()
+    assert has_passed
 
 
 def test_a_master_whose_apiserver_dies_hands_over_in_time(lab: Lab) -> None:
