@@ -150,7 +150,7 @@ def share_proposal(replicas: int, target: int, usage: int, tolerance: Tolerance 
     if not replicas:
         return Proposal(_whole(usage / target), usage)
     wanted = replicas if tolerance.covers(usage / (target * replicas)) else _whole(usage / target)
-    return Proposal(wanted, math.ceil(usage / replicas))
+    return Proposal(wanted, min(math.ceil(usage / replicas), _MOST_USAGE))
 
 
 def _whole(replicas: float) -> int:
@@ -159,7 +159,7 @@ def _whole(replicas: float) -> int:
 
 def _settled(
     current: int,
-    values: dict[str, int],
+    measured: Mapping[str, int],
     groups: _Groups,
     ratio: float,
     measure: Callable[[Mapping[str, int]], float],
@@ -170,6 +170,7 @@ def _settled(
     unready_count = bool(groups.unready) and ratio > 1.0
     if not unready_count and not groups.missing:
         return current if tolerance.covers(ratio) else _whole(ratio * groups.ready)
+    values = dict(measured)
     if ratio != 1.0:
         values |= {name: busy(name) if ratio < 1.0 else 0 for name in groups.missing}
     if unready_count:

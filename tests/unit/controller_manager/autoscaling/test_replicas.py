@@ -92,6 +92,12 @@ def test_an_average_value() -> None:
     assert average_proposal(4, 500, "", *world(100, 100, MISSING, MISSING), NOW).replicas == 3
 
 
+@pytest.mark.parametrize("said", [[100, 100, MISSING], [900, 900, MISSING], [900, 900, (5, UNREADY)]])
+def test_what_is_assumed_of_silent_pods_is_not_told_as_measured(said: Sequence[Said]) -> None:
+    assert average_proposal(3, 500, "cpu", *world(*said), NOW).average == said[0]
+    assert utilization_proposal(3, 50, "cpu", *world(*said), NOW).average == said[0]
+
+
 @pytest.mark.parametrize(
     ("said", "text"),
     [
@@ -157,6 +163,6 @@ def test_metrics_that_are_no_pods_own() -> None:
     assert share_proposal(4, 30_000, 250_000) == Proposal(9, 62_500)
     assert share_proposal(4, 30_000, 120_000).replicas == 4
     assert value_proposal(1, 1, 2**70, pods).replicas == MOST
-    assert share_proposal(1, 1, 2**70).replicas == MOST
+    assert share_proposal(1, 1, 2**70) == Proposal(MOST, 2**63 - 1)
     with pytest.raises(MetricError, match="unable to calculate ready pods: no pods returned"):
         value_proposal(4, 100, 1000, [])
