@@ -65,12 +65,9 @@ def as_yaml(response: web.StreamResponse) -> web.StreamResponse:
     """The same object as YAML, keys sorted; what is no JSON object stays as it is."""
     if not isinstance(response, web.Response) or response.content_type != JSON or not isinstance(response.body, bytes):
         return response
-    import yaml  # few clients ask for it
+    from cluster.machinery import yaml_document  # few clients ask for it
 
-    dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
-    document = orjson.loads(response.body)
-    shown = yaml.dump(document, Dumper=dumper, default_flow_style=False, allow_unicode=True, width=1 << 20)
-    response.body = shown.encode()
+    response.body = yaml_document.dump(orjson.loads(response.body)).encode()
     response.headers["Content-Type"] = YAML
     return response
 

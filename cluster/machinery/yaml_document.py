@@ -1,6 +1,6 @@
 """
 YAML documents as JSON values, typed as upstream's YAML 1.1 library types them: `y` is true, `010` is eight,
-a date stays text.
+a date stays text. And values as YAML, so that they are read as the same.
 
 Built from parser events, not by PyYAML's loader: its C composer recurses and dies with the process on 60 kB of `[`,
 and an alias bomb is only seen while counting.
@@ -32,6 +32,7 @@ _INTEGER = re.compile(r"[+-]?(0[xX][0-9a-fA-F]+|0[bB][01]+|0[oO]?[0-7]+|0|[1-9][
 _FLOAT = re.compile(r"[+-]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?", re.ASCII)
 _MERGE = "<<"
 _SHORT_TAG = "tag:yaml.org,2002:"
+_WIDTH = 1 << 20
 
 
 def load(data: bytes, depth_limit: int) -> tuple[Any, list[str]]:
@@ -62,6 +63,27 @@ def load_all(data: bytes, depth_limit: int) -> Iterator[Any]:
         raise ValueError(f"yaml: {_why(error)}") from None
 
 
+def dump(value: Any, *, sort_keys: bool = True) -> str:
+    """A JSON value. No line is folded, and a text of several lines is a block."""
+    return yaml.dump(
+        value, Dumper=_Dumper, default_flow_style=False, allow_unicode=True, width=_WIDTH, sort_keys=sort_keys
+    )
+
+
+class _Dumper(yaml.CSafeDumper):
+    def ignore_aliases(self, data: Any) -> bool:
+        return True
+
+
+def _text_node(dumper: _Dumper, text: str) -> yaml.ScalarNode:
+    """By itself PyYAML quotes only what it would take for something else, which `y` and `1e3` are not."""
+    style = "|" if "\n" in text else None if isinstance(resolve(text), str) and text != _MERGE else '"'
+    return dumper.represent_scalar(f"{_SHORT_TAG}str", text, style=style)
+
+
+_Dumper.add_representer(str, _text_node)
+
+
 def _why(fault: yaml.YAMLError) -> str:
     mark = getattr(fault, "problem_mark", None)
     problem = getattr(fault, "problem", None) or getattr(fault, "reason", None) or "control characters are not allowed"
@@ -71,13 +93,15 @@ def _why(fault: yaml.YAMLError) -> str:
 class _Collection:
     """A mapping or sequence that is being filled."""
 
-    __slots__ = ("anchor", "is_map", "key", "merged", "nodes", "value")
+    __slots__ = ("anchor", "is_map", "is_merge", "key", "merged", "nodes", "value")
 
     def __init__(self, *, is_map: bool, anchor: str | None) -> None:
         self.is_map = is_map
         self.anchor = anchor
         self.value: Any = {} if is_map else []
         self.key: str | None = None
+        self.is_merge = False
+        """Whether the key is `<<`, without quotes."""
         self.merged: list[Any] = []
         self.nodes = 1
 
@@ -122,7 +146,7 @@ class _Builder:
             value = _tagged(event.tag, event.value, value)
         if isinstance(value, float) and not math.isfinite(value):
             raise ValueError(f"error converting YAML to JSON: json: unsupported value: {event.value}")
-        self._add(value, event.anchor, 1, event.start_mark.line + 1)
+        self._add(value, event.anchor, 1, event.start_mark.line + 1, is_merge=plain and value == _MERGE)
 
     def _alias(self, event: Any) -> None:
         self.aliases += 1
@@ -141,7 +165,7 @@ class _Builder:
                 closed.value.setdefault(key, value)
         self._add(closed.value, closed.anchor, closed.nodes, 0)
 
-    def _add(self, value: Any, anchor: str | None, nodes: int, line: int) -> None:
+    def _add(self, value: Any, anchor: str | None, nodes: int, line: int, *, is_merge: bool = False) -> None:
         if anchor:
             self._anchors[anchor] = (value, nodes)
         if not self._open:
@@ -152,11 +176,11 @@ class _Builder:
         if not parent.is_map:
             parent.value.append(value)
         elif parent.key is None:
-            parent.key = _key(value)
+            parent.key, parent.is_merge = _key(value), is_merge
             if parent.key in parent.value:
                 self.duplicates.append(f'  line {line}: key "{parent.key}" already set in map')
         else:
-            if parent.key == _MERGE:
+            if parent.is_merge:
                 parent.merged += _merge_sources(value)
             else:
                 parent.value[parent.key] = value

@@ -4,15 +4,12 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-import yaml
-
 from cluster.machinery import yaml_document
 from cluster.machinery.objects import Object
 from cluster.machinery.patches import json_patch
 from cluster.machinery.status_errors import ApiError
 
 _DEPTH = 100
-_WIDTH = 4096  # columns: no line is folded
 
 
 def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> Object:
@@ -69,4 +66,4 @@ def _read(text: str, path: str, form: str) -> Any:
 def _written(document: Any, form: str) -> str:
     if form == "json":
         return json.dumps(document, ensure_ascii=False)
-    return str(yaml.safe_dump(document, sort_keys=False, allow_unicode=True, width=_WIDTH))
+    return yaml_document.dump(document, sort_keys=False)

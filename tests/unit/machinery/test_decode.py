@@ -237,3 +237,15 @@ def test_random_bytes_are_a_bad_request_and_nothing_else() -> None:
                 decode.decode_body(data, content_type)
             except BadRequest:
                 continue
+
+
+AMBIGUOUS = st.sampled_from(["y", "N", "1e3", "0o14", "1_0", "0X1f", "+.5", "<<", "~", "", "a\nb\n", " a\n\n", "\x85"])
+
+
+@given(JSON_VALUES | st.dictionaries(AMBIGUOUS, AMBIGUOUS | st.text("01e.+-_xon \n\t#:", max_size=5)))
+def test_yaml_that_is_written_is_read_as_the_same(value: object) -> None:
+    assert yaml_document.load(yaml_document.dump(value).encode(), 100) == (value, [])
+
+
+def test_yaml_has_texts_of_several_lines_as_blocks() -> None:
+    assert yaml_document.dump({"b": "one\ntwo\n", "a": "y"}) == 'a: "y"\nb: |\n  one\n  two\n'
