@@ -55,7 +55,7 @@ async def test_charts_show_the_last_hour(etcd_url: str, remembered: None, tmp_pa
                 while not await value_of(api, CPU):  # noqa: ASYNC110  # the other side is a server
                     await asyncio.sleep(0.2)
             await sign_in(page, api.url, TOKEN)
-            await shows(page, "2 now, 2 at most", "310 MiB now, 310 MiB at most")
+            await shows(page, "2 · at most 2", "310 MiB · at most 310 MiB")
             assert MINUTES < await page.run(POINTS) <= 2 * MINUTES + 1
             await press_button(page, "24 h")
             await page.until(f"{POINTS} < 15")

@@ -4,7 +4,6 @@ and whatever objects hold.
 """
 
 import base64
-import json
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 from urllib.parse import quote
@@ -15,15 +14,24 @@ from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.testing import ControlPlane, control_plane
 from tests.integration.accessibility import faults
-from tests.integration.federation import chromium
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
-from tests.integration.web_page import IS_SHOWN, confirm, go, press_button, shows, sign_in
+from tests.integration.web_page import (
+    IS_SHOWN,
+    PLACES,
+    browser as browser,
+    confirm,
+    go,
+    look_at,
+    page as page,
+    press_button,
+    shows,
+    sign_in,
+)
 
 pytestmark = NEEDS_CHROMIUM
 HOSTILE = '<img src=x onerror="window.ran=1"><script>window.ran=1</script>'
 HOSTILE_NAME = "<img src=x onerror=window.ran=1>"
 """Names of roles, and of whoever writes a field, may be this."""
-PLACES = ("", "workloads", "nodes", "network", "storage", "config", "access", "custom")
 
 
 @pytest.fixture(scope="module")
@@ -32,24 +40,10 @@ def plane() -> Iterator[ControlPlane]:
         yield running
 
 
-@pytest.fixture(scope="module")
-def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with chromium.browser(tmp_path_factory.mktemp("browser")) as address:
-        yield address
-
-
 @pytest.fixture
 async def api(plane: ControlPlane) -> AsyncIterator[ApiClient]:
     async with ApiClient.from_kubeconfig(plane.kubeconfig) as client:
         yield client
-
-
-@pytest.fixture
-async def page(browser: str) -> AsyncIterator[Page]:
-    async with chromium.page(browser) as found:
-        await found.size(1400, 900)
-        yield found
-        assert "\n".join(found.complaints) == ""
 
 
 async def add_namespace(api: ApiClient, name: str) -> None:
@@ -167,12 +161,6 @@ async def add_hostile(api: ApiClient) -> list[str]:
     tabs = [f"{one}/{tab}" for one in objects[:2] for tab in ("logs", "events", "yaml")]
     roles = [f"clusterroles/-/{quote(HOSTILE_NAME)}", f"clusterrolebindings/-/{quote(HOSTILE_NAME)}"]
     return [*objects, *tabs, *roles, f"pods/{space}/{quote(HOSTILE)}", "custom/clusterroles", "nodes/-/node-1"]
-
-
-async def look_at(page: Page, address: str) -> None:
-    """That page, once all of it is there."""
-    await go(page, f"#/{address}")
-    await page.until(f"location.hash === {json.dumps(f'#/{address}')} && {IS_SHOWN}")
 
 
 async def test_whatever_objects_hold_is_text(page: Page, plane: ControlPlane, api: ApiClient) -> None:

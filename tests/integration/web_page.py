@@ -1,11 +1,32 @@
 """What people do on the cluster's page, as steps that tests share."""
 
 import json
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 
+import pytest
+
+from tests.integration.federation import chromium
 from tests.integration.federation.chromium import Page
 
+PLACES = ("", "workloads", "nodes", "network", "storage", "config", "helm", "access", "custom")
 IS_SHOWN = "document.querySelector('#page h1')?.innerText && document.getElementById('live')?.dataset.tone === 'good'"
 CONFIRM = "document.querySelector('dialog form')"
+_WORDS = Path(__file__).with_name("page_words.js")
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with chromium.browser(tmp_path_factory.mktemp("browser")) as address:
+        yield address
+
+
+@pytest.fixture
+async def page(browser: str) -> AsyncIterator[Page]:
+    async with chromium.page(browser) as found:
+        await found.size(1400, 900)
+        yield found
+        assert "\n".join(found.complaints) == ""
 
 
 async def sign_in(page: Page, url: str, token: str) -> None:
@@ -19,6 +40,18 @@ async def sign_in(page: Page, url: str, token: str) -> None:
 
 async def go(page: Page, address: str) -> None:
     await page.run(f"location.hash = {json.dumps(address)}")
+
+
+async def look_at(page: Page, address: str) -> None:
+    """That page, once all of it is there."""
+    await go(page, f"#/{address}")
+    await page.until(f"location.hash === {json.dumps(f'#/{address}')} && {IS_SHOWN}")
+
+
+async def faulty_words(page: Page) -> list[str]:
+    """Those of the page's own that are cut off, or not in its language."""
+    found: list[str] = await page.run(_WORDS.read_text())
+    return found
 
 
 async def press_button(page: Page, words: str) -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from tests.integration.federation import chromium
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
-from tests.integration.web_page import IS_SHOWN, confirm, go, press_button, shows, sign_in
+from tests.integration.web_page import IS_SHOWN, browser as browser, confirm, go, press_button, shows, sign_in
 from tests.machines.conftest import WEB, Operator, long_run, wait_for
 
 pytestmark = [NEEDS_CHROMIUM, long_run]
@@ -62,12 +62,6 @@ metadata: {name: viewer}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view}
 subjects: [{kind: ServiceAccount, name: viewer}]
 """
-
-
-@pytest.fixture(scope="module")
-def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with chromium.browser(tmp_path_factory.mktemp("browser")) as address:
-        yield address
 
 
 @pytest.fixture(params=[(1400, 900), (375, 812)], ids=["wide", "phone"])

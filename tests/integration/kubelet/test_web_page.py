@@ -4,7 +4,6 @@ The cluster's page with a container that really runs: its shell, its log, and th
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -12,10 +11,19 @@ import pytest
 
 from cluster.api import resources
 from tests.integration.conftest import TOKEN, serving
-from tests.integration.federation import chromium
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
+from tests.integration.kubelet.claims import bound_claim, local
 from tests.integration.kubelet.node import NodeUnderTest, is_running
-from tests.integration.web_page import IS_SHOWN, go, press_button, shows, sign_in
+from tests.integration.web_page import (
+    IS_SHOWN,
+    browser as browser,
+    go,
+    look_at,
+    page as page,
+    press_button,
+    shows,
+    sign_in,
+)
 from tests.ports import free_ports
 
 if TYPE_CHECKING:
@@ -32,20 +40,6 @@ _NAME = """((one) => [one.ariaLabel, one.labels?.[0]?.innerText, one.innerText].
 _IS_CONTROL = "!document.activeElement.matches('[role=tabpanel], pre, section, div')"
 _SELECT_VERSION = """((one) => one.setSelectionRange(one.value.indexOf('web:1') + 4, one.value.indexOf('web:1') + 5))(
     document.activeElement)"""
-
-
-@pytest.fixture(scope="module")
-def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with chromium.browser(tmp_path_factory.mktemp("browser")) as address:
-        yield address
-
-
-@pytest.fixture
-async def page(browser: str) -> AsyncIterator[Page]:
-    async with chromium.page(browser) as found:
-        await found.size(1400, 900)
-        yield found
-        assert "\n".join(found.complaints) == ""
 
 
 async def screen(page: Page) -> str:
@@ -109,6 +103,20 @@ async def test_a_terminal_is_one_and_tells_when_its_server_goes(
         await page.run("document.querySelector('.keys').focus()")
         await command(page, "cat /tmp/note")
         await on_screen(page, "written in vi")
+
+
+async def test_a_claim_is_as_full_as_its_node_says(api: "Api", node: NodeUnderTest, page: Page) -> None:
+    folder = node.host.directory / f"volume-{node.namespace}"
+    await asyncio.to_thread(folder.mkdir)
+    await bound_claim(node.client, node.namespace, "data", local(folder, node.namespace))
+    mounts = [{"name": "data", "mountPath": "/data"}]
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    await node.create("db", {"containers": [{**TALKS["containers"][0], "volumeMounts": mounts}], "volumes": volumes})
+    await node.until("db", is_running)
+    await sign_in(page, api.url, TOKEN)
+    for address in ("storage", f"persistentvolumeclaims/{node.namespace}/data"):
+        await look_at(page, address)
+        await page.until("/disk \\d+% full[^]*db/.test(document.getElementById('page').innerText)")
 
 
 async def focused(page: Page) -> str:

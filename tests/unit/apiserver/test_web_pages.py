@@ -13,7 +13,7 @@ from cluster.apiserver.web_pages.static_pages import cluster_pages
 
 UI = Path(static_pages.__file__).with_name("ui")
 BASE = UI.with_name("base")
-MOST_BYTES = 100_000
+MOST_BYTES = 110_000
 """Of the whole page, as it goes over the line."""
 
 

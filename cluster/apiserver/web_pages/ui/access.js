@@ -2,7 +2,8 @@
 
 import { el, fill, foreign } from "./dom.js";
 import { kindOf, link, path } from "./kinds.js";
-import { placeholder } from "./table.js";
+import { placeholder } from "./listing.js";
+import { facts, section } from "./parts.js";
 import { t } from "./words.js";
 
 const VERBS = ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection", "impersonate", "bind", "escalate"];
@@ -44,7 +45,7 @@ export function accessPage(app, root) {
   const form = el("form", { class: "question", onsubmit: (event) => { event.preventDefault(); answer(); } },
     field("verb", t("access.verb"), { value: "delete", required: true }, VERBS),
     field("resource", t("access.resource"), { value: "pods", required: true }, ["pods", "pods/exec", "pods/log", "secrets", "deployments.apps", "nodes", "namespaces"]),
-    field("namespace", "Namespace", { value: app.scope, placeholder: t("scope.all") }),
+    field("namespace", t("scope.label"), { value: app.scope, placeholder: t("scope.all") }),
     el("button", { type: "submit", class: "primary" }, t("access.ask")));
   const own = el("div", {});
   fill(root, el("h1", {}, t("nav.access")), el("section", { class: "part" }, el("h2", {}, t("access.who")), form, result), el("section", { class: "part" }, el("h2", {}, t("access.own")), own));
@@ -73,8 +74,7 @@ export function accessPage(app, root) {
 
   function row({ subject, binding, role, only }) {
     const bindings = kindOf(binding.metadata.namespace ? "rolebindings" : "clusterrolebindings");
-    const name = subject.kind === "ServiceAccount" ? `${subject.namespace}/${subject.name}` : subject.name;
-    return el("li", {}, el("span", {}, el("span", { class: "main" }, foreign(name, 253)), " ", el("span", { class: "hint" }, foreign(subject.kind, 63))),
+    return el("li", {}, somebody(subject, binding),
       el("span", { class: "hint" }, role.name === binding.metadata.name ? null : [foreign(role.name, 253), " · "], el("a", { href: link(bindings, binding.metadata.namespace ?? "-", binding.metadata.name) }, foreign(binding.metadata.name, 253)),
         only.length ? [" · ", t("access.only", { names: only.join(", ") })] : null));
   }
@@ -83,10 +83,7 @@ export function accessPage(app, root) {
     const namespace = app.scope || "default";
     const body = { apiVersion: "authorization.k8s.io/v1", kind: "SelfSubjectRulesReview", spec: { namespace } };
     const { status } = await api.request(RULES, { method: "POST", body });
-    fill(own, el("p", { class: "hint" }, t("access.in", { namespace })), el("ul", { class: "rules" }, status.resourceRules.map((rule) => el("li", {},
-      el("span", {}, foreign(rule.verbs.join(", "), 200)),
-      el("span", {}, foreign((rule.resources ?? []).join(", "), 600), el("span", { class: "hint" }, " ", foreign((rule.apiGroups ?? []).filter(Boolean).join(", "), 300)),
-        rule.resourceNames?.length ? el("span", { class: "hint" }, " · ", t("access.only", { names: rule.resourceNames.join(", ") })) : null)))));
+    fill(own, el("p", { class: "hint" }, t("access.in", { namespace })), ruleList(status.resourceRules));
   }
 
   readOwn().catch((fault) => {
@@ -94,4 +91,30 @@ export function accessPage(app, root) {
     if (!api.closed) fill(own, el("p", { class: "nothing" }, foreign(fault.message)));
   });
   return { title: t("nav.access"), close: () => api.close() };
+}
+
+function somebody(subject, binding) {
+  const name = subject.kind === "ServiceAccount" ? `${subject.namespace ?? binding.metadata.namespace}/${subject.name}` : subject.name;
+  return el("span", {}, el("span", { class: "main" }, foreign(name, 253)), " ", el("span", { class: "hint" }, foreign(subject.kind, 63)));
+}
+
+/** Those that allow most come first. */
+function ruleList(rules) {
+  const stars = ({ verbs, resources = [] }) => Number(verbs.includes("*")) + Number(resources.includes("*"));
+  const named = (names, all) => (names.includes("*") ? t(all) : foreign(names.join(", "), 600));
+  return el("ul", { class: "rules" }, [...rules].sort((a, b) => stars(b) - stars(a)).map((rule) => el("li", {},
+    el("span", {}, named(rule.verbs, "access.allVerbs")),
+    el("span", {}, named(rule.resources ?? rule.nonResourceURLs ?? [], rule.resources ? "access.allResources" : "access.allPaths"),
+      el("span", { class: "hint" }, " ", foreign((rule.apiGroups ?? []).filter((one) => one && one !== "*").join(", "), 300)),
+      rule.resourceNames?.length ? el("span", { class: "hint" }, " · ", t("access.only", { names: rule.resourceNames.join(", ") })) : null))));
+}
+
+export function roleFacts(_, role) {
+  return section(t("access.allows"), role.rules?.length ? ruleList(role.rules) : el("p", { class: "nothing" }, t("access.nothing")));
+}
+
+export function bindingFacts(_, binding) {
+  const { kind, name } = binding.roleRef;
+  const role = el("a", { href: link(kindOf(kind === "Role" ? "roles" : "clusterroles"), binding.metadata.namespace, name) }, foreign(name, 253));
+  return section(t("summary.about"), facts([[kind, role], [t("access.subjects"), (binding.subjects ?? []).map((one) => el("div", {}, somebody(one, binding)))]]));
 }

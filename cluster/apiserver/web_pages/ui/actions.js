@@ -36,11 +36,11 @@ export class Actions {
     this.redraw();
   }
 
-  /** Runs what was asked for, and says how it went. */
+  /** Runs what was asked for, and says how it went: `done`, or what the work itself says. */
   async #do(work, done) {
     try {
-      await work();
-      say(done, "good");
+      const said = await work();
+      say(done ?? said, "good");
     } catch (fault) {
       if (fault.code === undefined) throw fault;
       say(fault.message, "bad");
@@ -96,7 +96,7 @@ export class Actions {
     const isPod = kind.plural === "pods";
     const force = isPod && object.metadata.deletionTimestamp
       ? el("label", { class: "toggle" }, el("input", { type: "checkbox", name: "force" }), t("ask.force")) : null;
-    const values = await ask(t("ask.delete", { kind: kind.kind, name }), { text: t(isPod ? "ask.deletePod" : "ask.deleteText", { namespace }), fields: [force], doIt: t("do.delete"), danger: true });
+    const values = await ask(t("ask.delete", { kind: object.kind ?? kind.kind, name }), { text: t(isPod ? "ask.deletePod" : "ask.deleteText", { namespace }), fields: [force], doIt: t("do.delete"), danger: true });
     if (values) await this.#do(() => remove(api, this.target, { force: Boolean(values.force) }), t("did.delete", { name }));
   }
 
@@ -120,7 +120,10 @@ export class Actions {
       this.redraw();
     };
     tell(0, "…");
-    await this.#do(() => drain(api, name, tell, signal), t(signal.aborted ? "drain.stopped" : "drain.done", { name }));
+    await this.#do(async () => {
+      await drain(api, name, tell, signal);
+      return t(signal.aborted ? "drain.stopped" : "drain.done", { name });
+    });
     this.draining = null;
     this.redraw();
   }

@@ -1,12 +1,15 @@
 // Every kind that the API has, and the objects of one.
 
-import { NAMES_ONLY } from "./config.js";
-import { el, foreign, update } from "./dom.js";
-import { kindOf, link, path } from "./kinds.js";
-import { plainRecord } from "./records.js";
-import { Table, counted, placeholder } from "./table.js";
-import { stamp, t } from "./words.js";
+import { el, foreign } from "./dom.js";
+import { kindOf, link } from "./kinds.js";
+import { Listing } from "./listing.js";
+import { Polled } from "./polled.js";
+import { printed } from "./printed.js";
+import { Table, ageColumn, nameColumn, namespaceColumn } from "./table.js";
+import { t } from "./words.js";
 
+const COLUMNS = 6; // of those that the API prints
+const ON_A_TABLET = 2;
 const DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 const OWN = /(^|\.)k8s\.io$|^(apps|batch|autoscaling|policy|extensions|)$/;
 
@@ -26,78 +29,40 @@ export function kindsIn(groups) {
 }
 
 export function customPage(app, root, [, address]) {
-  return address ? objectsOf(app, root, address) : allKinds(app, root);
-}
-
-function frame(root) {
-  const top = el("div", { class: "heading" });
-  const place = el("div", { class: "fills" });
-  root.classList.add("whole");
-  root.append(top, place);
-  return (heading, table, all, found, store, what) => {
-    update(top, heading, counted(found, all, store.whole));
-    if (found.length) {
-      if (table.root.parentNode !== place) place.replaceChildren(table.root);
-      table.show(found);
-    } else {
-      update(place, placeholder(store, what, { filtered: all.length > 0 }));
-    }
-  };
+  return address && kindOf(address) ? objectsOf(app, root, address) : allKinds(app, root);
 }
 
 function allKinds(app, root) {
-  const show = frame(root);
-  const store = { whole: false, state: "loading" };
-  let all = [];
+  const listing = new Listing(app, root, t("nav.custom"));
   const table = new Table(t("nav.custom"), [
-    { key: "name", label: t("column.kind"), wide: "minmax(0, 2fr)", value: (one) => `${one.isOwn} ${one.name}`, cell: (one) => el("span", { class: "main" }, foreign(one.name, 253)) },
-    { key: "group", label: "API", wide: "minmax(0, 3fr)", value: (one) => one.group, cell: (one) => foreign(one.group, 253) },
+    { ...nameColumn((one) => one.group), label: t("column.kind"), value: (one) => `${one.isOwn} ${one.name}` },
+    { key: "group", label: "API", minor: true, wide: "minmax(0, 4fr)", value: (one) => one.group, cell: (one) => foreign(one.group, 253) },
   ], (one) => `#/custom/${encodeURIComponent(one.address)}`, { by: "name" });
-
-  async function read() {
-    const found = await Promise.all(["/apis", "/api"].map((root) => app.api.items(root, DISCOVERY)));
-    all = found.flatMap(kindsIn);
-    [store.whole, store.state] = [true, "live"];
-    draw();
-  }
-
-  const draw = () => show(el("h1", {}, t("nav.custom")), table, all, all.filter((one) => app.matches(one)), store, t("nav.custom"));
-  read().catch((fault) => {
-    if (fault.code === undefined) throw fault;
-    store.state = "waiting";
-  });
-  return { title: t("nav.custom"), draw, finds: () => table.top() };
+  const draw = () => listing.show(el("h1", {}, t("nav.custom")), table, kinds.value ?? [], kinds);
+  const kinds = new Polled(app, async (api) => (await Promise.all(["/apis", "/api"].map((one) => api.items(one, DISCOVERY)))).flatMap(kindsIn), draw);
+  return { title: t("nav.custom"), draw, finds: () => table.top(), close: () => kinds.close() };
 }
 
 function objectsOf(app, root, address) {
-  const show = frame(root);
   const kind = kindOf(address);
-  const api = app.api.again();
-  const store = { whole: false, state: "loading" };
-  let all = [];
-  const table = new Table(address, [
-    { key: "name", label: t("column.name"), wide: "minmax(0, 3fr)", value: (one) => one.name, cell: (one) => [el("span", { class: "main" }, foreign(one.name, 253)), el("span", { class: "sub" }, foreign(one.namespace, 63))] },
-    ...(kind.namespaced ? [{ key: "namespace", label: "Namespace", minor: true, wide: "minmax(0, 2fr)", value: (one) => one.namespace, cell: (one) => foreign(one.namespace, 63) }] : []),
-    { key: "age", label: t("column.age"), wide: "84px", end: true, value: (one) => -Date.parse(one.created), cell: (one) => stamp(one.created, { plain: true }) },
+  const namespace = kind.namespaced ? app.scope : "";
+  const listing = new Listing(app, root, kind.plural);
+  let table = null;
+  let made = null; // of which columns
+
+  const make = (names) => new Table(address, [
+    nameColumn((one) => [one.namespace, ...one.cells].filter(Boolean).join(" · ")),
+    ...(kind.namespaced ? [namespaceColumn()] : []),
+    ...names.slice(0, COLUMNS).map((name, at) => ({ key: `printed-${at}`, label: foreign(name, 63), minor: true, spare: at >= ON_A_TABLET, wide: "minmax(0, 1.6fr)", value: (one) => one.cells[at], cell: (one) => foreign(one.cells[at], 300) })),
+    ageColumn(),
   ], (one) => link(kind, one.namespace, one.name), { by: "name" });
 
-  async function read() {
-    const namespace = kind.namespaced ? app.scope : "";
-    if (await app.rights.may("list", kind, { namespace })) {
-      const found = await api.items(path(kind, namespace), NAMES_ONLY);
-      all = found.map(plainRecord(kind.plural));
-      [store.whole, store.state] = [true, "live"];
-    } else {
-      store.state = "forbidden";
-    }
-    draw();
+  function draw() {
+    const { names = [], rows = [] } = found.value ?? {};
+    if (String(names) !== made) [table, made] = [make(names), String(names)];
+    listing.show(el("h1", {}, el("a", { href: "#/custom" }, t("nav.custom")), " / ", foreign(kind.plural, 253)), table, rows, found);
   }
 
-  const heading = () => el("h1", {}, el("a", { href: "#/custom" }, t("nav.custom")), " / ", foreign(address.replace(/~$/, ""), 253));
-  const draw = () => show(heading(), table, all, all.filter((one) => app.matches(one)), store, address);
-  read().catch((fault) => {
-    if (fault.code === undefined) throw fault;
-    store.state = "waiting";
-  });
-  return { title: address, draw, finds: () => table.top(), close: () => api.close() };
+  const found = new Polled(app, async (api) => (await app.rights.may("list", kind, { namespace }) ? printed(api, kind, namespace) : null), draw);
+  return { title: kind.plural, draw, finds: () => table.top(), close: () => found.close() };
 }

@@ -23,8 +23,12 @@ export class Data {
 
   #entry(key, value, object) {
     const isEncoded = this.isSecret || Object.hasOwn(object.binaryData ?? {}, key);
+    return isEncoded ? this.entry(key, decoded(value), atob(value).length) : this.entry(key, value);
+  }
+
+  /** `text`: null for what is none. `size`: its bytes, which are told in its place. */
+  entry(key, text, size = 0) {
     const isShown = !this.isSecret || this.#revealed.has(key);
-    const text = isEncoded ? decoded(value) : value;
     const toggle = () => {
       if (!this.#revealed.delete(key)) this.#revealed.add(key);
       this.redraw();
@@ -33,8 +37,8 @@ export class Data {
       el("div", { class: "data-head" }, el("h3", {}, foreign(key, 253)),
         this.isSecret ? action(t(isShown ? "data.hide" : "data.reveal"), toggle) : null,
         text !== null ? action(t("data.copy"), () => copy(text)) : null),
-      isShown ? el("pre", { class: "value", tabindex: "0" }, text === null ? t("data.binary", { size: bytes(atob(value).length) }) : foreign(text, LONGEST))
-        : el("p", { class: "hint" }, t("data.covered", { size: bytes(atob(value).length) })));
+      isShown ? el("pre", { class: "value", tabindex: "0" }, text === null ? t("data.binary", { size: bytes(size) }) : foreign(text, LONGEST))
+        : el("p", { class: "value covered" }, t("data.covered", { size: bytes(size) })));
   }
 }
 

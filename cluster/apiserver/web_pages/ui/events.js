@@ -4,7 +4,7 @@ import { el, foreign, update } from "./dom.js";
 import { kindOf, path, where } from "./kinds.js";
 import { eventRecord } from "./records.js";
 import { Store } from "./store.js";
-import { placeholder } from "./table.js";
+import { placeholder } from "./listing.js";
 import { stamp, t } from "./words.js";
 
 export function eventsTab(app, root, { kind, namespace, name, api }) {

@@ -2,7 +2,7 @@
 
 import { el, gathered } from "./dom.js";
 import { bytes, cores } from "./quantities.js";
-import { language, t } from "./words.js";
+import { language, number, t } from "./words.js";
 
 const PAGE = "/prometheus/api/v1/query_range";
 const SPANS = { hour: 3600, day: 86_400, weeks: 15 * 86_400 }; // seconds
@@ -12,6 +12,7 @@ const [WIDTH, HEIGHT] = [600, 96];
 const CPU = "node_namespace_pod_container:container_cpu_usage_seconds_total:sum_rate5m";
 const MEMORY = "node_namespace_pod_container:container_memory_working_set_bytes";
 const OF_WORKLOADS = "namespace_workload_pod:kube_pod_owner:relabel";
+const READY = { deployments: "kube_deployment_status_replicas_available", statefulsets: "kube_statefulset_status_replicas_ready" };
 
 const labels = (given) => `{${Object.entries(given).map(([name, value]) => `${name}=${JSON.stringify(value)}`).join(",")}}`;
 
@@ -28,10 +29,11 @@ export function queriesOf({ kind = null, namespace = "", name = "" }) {
   if (kind?.plural === "pods") return { cpu: `sum(${CPU}${labels({ namespace, pod: name })})`, memory: `sum(${MEMORY}${labels({ namespace, pod: name })})` };
   if (!kind) return { cpu: `sum(${CPU}${labels(within)})`, memory: `sum(${MEMORY}${labels(within)})` };
   const pods = `* on (namespace, pod) group_left () group by (namespace, pod) (${OF_WORKLOADS}${labels({ ...within, workload: name, workload_type: kind.kind.toLowerCase() })})`;
-  return { cpu: `sum(${CPU}${labels(within)} ${pods})`, memory: `sum(${MEMORY}${labels(within)} ${pods})` };
+  const ready = READY[kind.plural] && `max(${READY[kind.plural]}${labels({ ...within, [kind.kind.toLowerCase()]: name })})`;
+  return { cpu: `sum(${CPU}${labels(within)} ${pods})`, memory: `sum(${MEMORY}${labels(within)} ${pods})`, ready };
 }
 
-/** `[[seconds, value]]` as `{line, area}` of an SVG, interrupted where nothing was measured. Pure. */
+/** `[[seconds, value]]` as `{line, area}` of an SVG, interrupted where nothing was measured; one point alone is a dot. Pure. */
 export function pathsOf(points, { start, end, step, most }) {
   const stretches = [];
   let last = -Infinity;
@@ -41,7 +43,7 @@ export function pathsOf(points, { start, end, step, most }) {
     stretches.at(-1).push([((time - start) / (end - start)) * WIDTH, HEIGHT - (value / most) * (HEIGHT - 4)].map((one) => one.toFixed(1)));
   }
   const lines = stretches.map((one) => one.map((point) => point.join(" ")).join("L"));
-  return { line: lines.map((one) => `M${one}`).join(""), area: stretches.map((one, at) => `M${one[0][0]} ${HEIGHT}L${lines[at]}L${one.at(-1)[0]} ${HEIGHT}Z`).join("") };
+  return { line: lines.map((one) => `M${one}h0`).join(""), area: stretches.map((one, at) => `M${one[0][0]} ${HEIGHT}L${lines[at]}L${one.at(-1)[0]} ${HEIGHT}Z`).join("") };
 }
 
 export class History {
@@ -53,6 +55,7 @@ export class History {
   /** `target`: as for `queriesOf`. `redraw` is called when there is something new. */
   constructor(app, target, redraw) {
     this.app = app;
+    this.title = t(target.kind ? "history.title" : "history.ofPods");
     this.queries = queriesOf(target);
     this.redraw = gathered(redraw, 16);
     this.api = app.api.again();
@@ -81,8 +84,8 @@ export class History {
       return (answer.data?.result?.[0]?.values ?? []).map(([time, value]) => [time, Number(value)]).filter(([, value]) => Number.isFinite(value));
     };
     try {
-      const [cpu, memory] = await Promise.all([ask(this.queries.cpu), ask(this.queries.memory)]);
-      if (span === this.#span) this.#found = { start, end, step, cpu, memory };
+      const [cpu, memory, ready] = await Promise.all(["cpu", "memory", "ready"].map((one) => (this.queries[one] ? ask(this.queries[one]) : [])));
+      if (span === this.#span) this.#found = { start, end, step, cpu, memory, ready };
     } catch (fault) {
       if (fault.code === undefined) throw fault;
       this.#found = null; // Prometheus is down: its own alert tells
@@ -98,8 +101,8 @@ export class History {
       this.#read();
     };
     const spans = el("div", { class: "choice", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map((one) => el("button", { type: "button", "aria-pressed": String(one === this.#span), onclick: () => choose(one) }, t(`history.${one}`))));
-    return el("section", { "data-key": "history" }, el("div", { class: "part-head" }, el("h2", {}, t("history.title")), spans),
-      el("div", { class: "charts" }, this.#chart("CPU", "cpu", cores), this.#chart(t("memory"), "memory", bytes)));
+    return el("section", { "data-key": "history" }, el("div", { class: "part-head" }, el("h2", {}, this.title), spans),
+      el("div", { class: "charts" }, this.#chart("CPU", "cpu", cores), this.#chart(t("memory"), "memory", bytes), this.#found.ready.length ? this.#chart(t("history.ready"), "ready", number) : null));
   }
 
   #chart(title, resource, shown) {

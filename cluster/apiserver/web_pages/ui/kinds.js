@@ -22,6 +22,9 @@ const KINDS = [
   ["storageclasses", "storage.k8s.io", "v1", "StorageClass", "cluster"],
   ["horizontalpodautoscalers", "autoscaling", "v2", "HorizontalPodAutoscaler"],
   ["resourcequotas", "", "v1", "ResourceQuota"],
+  ["limitranges", "", "v1", "LimitRange"],
+  ["replicationcontrollers", "", "v1", "ReplicationController"],
+  ["podtemplates", "", "v1", "PodTemplate"],
   ["serviceaccounts", "", "v1", "ServiceAccount"],
   ["roles", "rbac.authorization.k8s.io", "v1", "Role"],
   ["rolebindings", "rbac.authorization.k8s.io", "v1", "RoleBinding"],
@@ -29,6 +32,8 @@ const KINDS = [
   ["clusterrolebindings", "rbac.authorization.k8s.io", "v1", "ClusterRoleBinding", "cluster"],
   ["customresourcedefinitions", "apiextensions.k8s.io", "v1", "CustomResourceDefinition", "cluster"],
 ].map(([plural, group, version, kind, scope]) => ({ plural, group, version, kind, namespaced: scope !== "cluster" }));
+
+export const WORKLOADS = ["deployments", "statefulsets", "daemonsets", "jobs", "cronjobs"];
 
 const BY_PLURAL = new Map(KINDS.map((one) => [one.plural, one]));
 const BY_KIND = new Map(KINDS.map((one) => [one.kind, one]));

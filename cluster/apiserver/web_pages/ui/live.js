@@ -1,12 +1,12 @@
 // The cluster as the page has it: each kind is followed from when a page first wants it, and kept.
 
 import { gathered } from "./dom.js";
-import { kindOf, path } from "./kinds.js";
-import { claimRecord, eventRecord, nodeRecord, plainRecord, podRecord, workloadRecord } from "./records.js";
+import { WORKLOADS, kindOf, path } from "./kinds.js";
+import { claimRecord, eventRecord, nodeRecord, plainRecord, podRecord, scalerRecord, workloadRecord } from "./records.js";
 import { Store } from "./store.js";
 
-const RECORDS = { pods: podRecord, nodes: nodeRecord, events: eventRecord, persistentvolumeclaims: claimRecord };
-for (const kind of ["deployments", "statefulsets", "daemonsets", "jobs", "cronjobs"]) RECORDS[kind] = workloadRecord(kind);
+const RECORDS = { pods: podRecord, nodes: nodeRecord, events: eventRecord, persistentvolumeclaims: claimRecord, horizontalpodautoscalers: scalerRecord };
+for (const kind of WORKLOADS) RECORDS[kind] = workloadRecord(kind);
 const AGAIN = 60_000; // ms until what was refused is asked for once more
 const USAGE_EVERY = 15_000;
 const FEEL_EVERY = 2500;

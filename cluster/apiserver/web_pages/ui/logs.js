@@ -107,7 +107,9 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
   const isWanted = (line) => !options.text || line.text.toLowerCase().includes(options.text);
 
   function append(found) {
-    const isMany = sources().length > 1;
+    const all = sources();
+    const isMany = all.length > 1;
+    view.style.setProperty("--source", `${Math.max(1, ...all.map((one) => short(one).length))}ch`);
     for (let at = 0; at < found.length;) {
       let chunk = view.lastChild;
       if (!chunk || chunk.childElementCount >= CHUNK) chunk = view.appendChild(el("div", { class: "chunk" }));
@@ -119,7 +121,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
 
   function row({ time, text, source }, isMany) {
     return el("div", { class: "line", "data-tone": toneOf(text) }, options.times ? el("time", {}, time.slice(11, 23)) : null,
-      isMany ? el("span", { class: "source" }, isPod ? source.container : short(source.pod)) : null, el("span", { class: "text" }, marked(text)));
+      isMany ? el("span", { class: "source" }, foreign(short(source))) : null, el("span", { class: "text" }, marked(text)));
   }
 
   function marked(text) {
@@ -129,7 +131,12 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
     return [text.slice(0, at), el("mark", {}, text.slice(at, end)), text.slice(end)];
   }
 
-  const short = (pod) => (pod.startsWith(`${name}-`) ? pod.slice(name.length + 1) : pod);
+  /** What tells it from the others: the end of a Pod's name, and the container where there are several. */
+  function short({ pod, container }) {
+    const { containers = [], initContainers = [] } = pods[0]?.spec ?? {};
+    const own = pod.startsWith(`${name}-`) ? pod.split("-").at(-1) : pod;
+    return isPod ? container : containers.length + initContainers.length > 1 ? `${own}/${container}` : own;
+  }
 
   function redraw() {
     fill(view);
@@ -164,7 +171,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
     const toggle = (label, option, then) => el("label", { class: "toggle" }, el("input", { type: "checkbox", checked: options[option], onchange: (event) => { options[option] = event.target.checked; then(); } }), label);
     update(bar,
       choice("Pod", options.pod, t("logs.allPods"), isPod ? [] : pods.map((one) => one.metadata.name).sort(), (value) => { options.pod = value; }),
-      choice("Container", options.container, t("logs.allContainers"), containers, (value) => { options.container = value; }),
+      choice(t("field.container"), options.container, t("logs.allContainers"), containers, (value) => { options.container = value; }),
       el("input", { type: "search", placeholder: t("logs.filter"), "aria-label": t("logs.filter"), oninput: (event) => { options.text = event.target.value.toLowerCase(); redraw(); } }),
       toggle(t("logs.previous"), "previous", restart),
       toggle(t("logs.times"), "times", redraw),

@@ -1,84 +1,58 @@
-// From a host name over its Service to the Pods, with the link that is broken.
+// Ingresses and Services: all ways in as a table, and each of them by itself.
 
-import { el, foreign, update } from "./dom.js";
+import { el, foreign } from "./dom.js";
 import { kindOf, link } from "./kinds.js";
-import { mark } from "./parts.js";
-import { Table, counted, placeholder } from "./table.js";
+import { Listing } from "./listing.js";
+import { facts, mark, section } from "./parts.js";
+import { podList } from "./pod_list.js";
+import { outside, pathsOf, routes, serviceStates } from "./routes.js";
+import { Table, namespaceColumn, stateColumn } from "./table.js";
 import { t } from "./words.js";
 
-const SERVICE = "kubernetes.io/service-name";
+/** As `serviceStates`, of what the page knows; it says of none that it is broken before all are there. */
+export function statesNow(live) {
+  const stores = ["services", "endpointslices"].map((one) => live.store(one));
+  return stores.every((one) => one.whole) ? serviceStates(...stores.map((one) => [...one.all.values()])) : () => ({ word: "unknown", tone: "quiet" });
+}
 
 export function networkPage(app, root) {
-  const top = el("div", { class: "heading" });
-  const place = el("div", { class: "fills" });
-  root.classList.add("whole");
-  root.append(top, place);
+  const listing = new Listing(app, root, "Services");
   const table = new Table(t("nav.network"), [
-    { key: "name", label: t("network.from"), wide: "minmax(0, 2.6fr)", value: (one) => one.from, cell: (one) => [el("span", { class: "main" }, foreign(one.from, 400)), el("span", { class: "sub" }, foreign(`${one.service} · ${one.namespace}`, 300))] },
-    { key: "service", label: "Service", minor: true, wide: "minmax(0, 1.8fr)", value: (one) => one.service, cell: (one) => foreign(one.service, 300) },
-    { key: "namespace", label: "Namespace", minor: true, wide: "minmax(0, 1.2fr)", value: (one) => one.namespace, cell: (one) => foreign(one.namespace, 63) },
-    { key: "status", label: "Pods", wide: "minmax(0, 1.8fr)", value: (one) => `${one.state.tone !== "bad"} ${one.state.word}`, cell: (one) => mark(one.state, one.state.more) },
+    { key: "name", label: t("network.from"), wide: "minmax(0, 2.4fr)", value: (one) => one.from, cell: (one) => [el("span", { class: "main" }, foreign(one.from, 400)), el("span", { class: "sub" }, foreign(one.service, 300))] },
+    namespaceColumn(),
+    stateColumn((one) => one.state),
+    { key: "service", label: "Service", minor: true, wide: "minmax(0, 2.6fr)", value: (one) => one.service, cell: (one) => foreign(one.service, 300) },
   ], (one) => one.href, { by: "status" });
 
   function draw() {
-    const stores = ["services", "ingresses", "endpointslices"].map((one) => app.live.store(one));
-    const all = routes(...stores.map((one) => [...one.all.values()]));
-    const found = all.filter((one) => app.matches(one));
-    update(top, el("h1", {}, t("nav.network")), counted(found, all, stores[0].whole));
-    if (found.length) {
-      if (table.root.parentNode !== place) place.replaceChildren(table.root);
-      table.show(found);
-    } else {
-      update(place, placeholder(stores[0], "Services", { filtered: all.length > 0 }));
-    }
+    const [ingresses, services] = ["ingresses", "services"].map((one) => app.live.store(one));
+    listing.show(el("h1", {}, t("nav.network")), table, routes([...ingresses.all.values()], [...services.all.values()], statesNow(app.live)), services);
   }
 
   return { title: t("nav.network"), draw, finds: () => table.top() };
 }
 
-/** Each way in: `{from, service, namespace, state, href}`. Pure. */
-export function routes(services, ingresses, slices) {
-  const endpoints = new Map();
-  for (const { object } of slices) {
-    const key = `${object.metadata.namespace}/${object.metadata.labels?.[SERVICE] ?? ""}`;
-    const sum = endpoints.get(key) ?? { ready: 0, all: 0 };
-    for (const one of object.endpoints ?? []) {
-      sum.all += 1;
-      if (one.conditions?.ready !== false) sum.ready += 1;
-    }
-    endpoints.set(key, sum);
-  }
-  const known = new Map(services.map((one) => [`${one.namespace}/${one.name}`, one]));
-  const stateOf = (namespace, name) => {
-    const service = known.get(`${namespace}/${name}`);
-    if (!service) return { word: "noService", tone: "bad" };
-    const { type, selector } = service.object.spec ?? {};
-    if (type === "ExternalName") return { word: "external", tone: "quiet" };
-    const { ready, all } = endpoints.get(`${namespace}/${name}`) ?? { ready: 0, all: 0 };
-    if (ready) return { word: "answering", tone: ready < all ? "warn" : "good", more: ` ${ready}/${all}` };
-    return { word: all ? "noneReady" : selector ? "noPods" : "noEndpoints", tone: "bad" };
-  };
-  const found = [];
-  for (const one of ingresses) {
-    const { rules = [], defaultBackend } = one.object.spec ?? {};
-    const all = [...rules.flatMap((rule) => (rule.http?.paths ?? []).map((path) => [`${rule.host ?? "*"}${path.path ?? "/"}`, path.backend])), ...(defaultBackend ? [["*", defaultBackend]] : [])];
-    for (const [from, backend] of all) {
-      const name = backend?.service?.name ?? "";
-      const port = backend?.service?.port?.name ?? backend?.service?.port?.number ?? "";
-      found.push({
-        key: `${one.key} ${from}`, from, service: `${name}:${port}`, namespace: one.namespace, state: stateOf(one.namespace, name),
-        searched: `${one.searched} ${from} ${name}`.toLowerCase(), href: link(kindOf("ingresses"), one.namespace, one.name),
-      });
-    }
-  }
-  for (const one of services) {
-    const { type = "ClusterIP", clusterIP = "", ports = [] } = one.object.spec ?? {};
-    const from = `${one.name}.${one.namespace}`;
-    const outside = (one.object.status?.loadBalancer?.ingress ?? []).map((each) => each.ip ?? each.hostname).join(", ");
-    found.push({
-      key: one.key, from: outside ? `${from} · ${outside}` : from, service: `${type} ${clusterIP === "None" ? "headless" : clusterIP} ${ports.map((each) => each.nodePort ? `${each.port}:${each.nodePort}` : each.port).join(", ")}`,
-      namespace: one.namespace, state: stateOf(one.namespace, one.name), searched: one.searched, href: link(kindOf("services"), one.namespace, one.name),
-    });
-  }
-  return found;
+export function ingressFacts(app, ingress) {
+  const { metadata: { namespace }, spec = {} } = ingress;
+  const secret = ({ secretName, hosts = [] }) => el("div", {}, foreign(hosts.join(", "), 600), " ", secretName ? el("a", { href: link(kindOf("secrets"), namespace, secretName) }, foreign(secretName, 253)) : null);
+  const way = ({ from, name, service, state }) => el("li", {}, el("span", { class: "main" }, foreign(from, 400)),
+    name && state.word !== "noService" ? el("a", { href: link(kindOf("services"), namespace, name) }, foreign(service, 300)) : foreign(service, 300), mark(state));
+  return [
+    section(t("network.routes"), el("ul", { class: "ways" }, pathsOf(ingress, statesNow(app.live)).map(way))),
+    section(t("summary.about"), facts([[t("node.addresses"), outside(ingress) || el("span", { class: "hint" }, t("network.noAddress"))], ["IngressClass", spec.ingressClassName], ["TLS", (spec.tls ?? []).map(secret)]])),
+  ];
+}
+
+export function serviceFacts(app, service) {
+  const { metadata: { name, namespace }, spec = {} } = service;
+  const slices = [...app.live.store("endpointslices").all.values()].filter(({ object }) => object.metadata.namespace === namespace && object.metadata.labels?.["kubernetes.io/service-name"] === name);
+  const names = new Set(slices.flatMap(({ object }) => object.endpoints ?? []).map((one) => one.targetRef?.name));
+  const port = (one) => el("div", {}, foreign(`${one.port}/${one.protocol} → ${one.targetPort ?? one.port}`), one.nodePort ? el("span", { class: "hint" }, " ", t("network.nodePort", { port: one.nodePort })) : null);
+  return [
+    section(t("summary.about"), facts([
+      [t("field.type"), spec.type], [t("field.clusterIp"), spec.clusterIP], [t("node.addresses"), spec.externalName ?? outside(service)], [t("field.ports"), (spec.ports ?? []).map(port)],
+      [t("field.selector"), Object.entries(spec.selector ?? {}).map(([key, value]) => `${key}=${value}`).join(", ")],
+    ])),
+    spec.selector ? section(t("pods"), podList([...app.live.store("pods").all.values()].filter((one) => one.namespace === namespace && names.has(one.name)), app.live.measured())) : null,
+  ];
 }

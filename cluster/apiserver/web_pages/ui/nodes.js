@@ -1,55 +1,78 @@
 // The machines: how they do, and how full they are.
 
-import { el, foreign, update } from "./dom.js";
+import { el, foreign } from "./dom.js";
 import { kindOf, link } from "./kinds.js";
-import { mark, meter } from "./parts.js";
+import { Listing } from "./listing.js";
+import { conditions, facts, gauge, meter, section } from "./parts.js";
+import { podList } from "./pod_list.js";
 import { bytes, cores } from "./quantities.js";
-import { Table, counted, placeholder } from "./table.js";
-import { number, stamp, t } from "./words.js";
+import { nodeRecord } from "./records.js";
+import { Table, ageColumn, nameColumn, stateColumn } from "./table.js";
+import { number, t } from "./words.js";
+
+const IDLE = { pods: 0, cpu: { asked: 0 }, memory: { asked: 0 } };
 
 export function nodesPage(app, root) {
   let load = new Map();
-  const top = el("div", { class: "heading" });
-  const place = el("div", { class: "fills" });
-  root.classList.add("whole");
-  root.append(top, place);
-  const share = (resource, shown) => (one) => {
-    const { used, asked, isMeasured } = load.get(one.name)?.[resource] ?? {};
-    const value = isMeasured ? used : asked;
-    const words = value === undefined ? "" : `${shown(value)} / ${shown(one.allocatable[resource])}`;
-    return el("span", { class: "share" }, words, meter(value ?? 0, one.allocatable[resource], words));
-  };
-  const value = (resource) => (one) => -(load.get(one.name)?.[resource].asked ?? 0) / (one.allocatable[resource] || 1);
+  const listing = new Listing(app, root, t("nav.nodes"));
+  const loadOf = (one) => load.get(one.name) ?? IDLE;
+  const taken = (one, resource) => loadOf(one)[resource].used ?? loadOf(one)[resource].asked;
+  const share = (key, label, shown) => ({
+    key, label, minor: true, wide: "minmax(132px, 1.5fr)", value: (one) => -taken(one, key) / (one.allocatable[key] || 1),
+    cell: (one) => {
+      const words = `${shown(taken(one, key))} / ${shown(one.allocatable[key])}`;
+      return el("span", { class: "share" }, words, meter(taken(one, key), one.allocatable[key], words));
+    },
+  });
   const table = new Table(t("nav.nodes"), [
-    { key: "name", label: t("column.name"), wide: "minmax(0, 2fr)", value: (one) => one.name, cell: (one) => [el("span", { class: "main" }, foreign(one.name, 253)), el("span", { class: "sub" }, one.roles.join(", ") || one.version)] },
-    { key: "status", label: t("column.state"), wide: "minmax(0, 1.2fr)", value: (one) => `${one.isReady} ${!one.cordoned}`, cell: (one) => mark(one.state) },
-    { key: "roles", label: t("column.roles"), minor: true, wide: "minmax(0, 1.2fr)", value: (one) => one.roles.join(), cell: (one) => foreign(one.roles.join(", "), 200) },
-    { key: "cpu", label: "CPU", minor: true, wide: "minmax(0, 1.4fr)", value: value("cpu"), cell: share("cpu", cores) },
-    { key: "memory", label: t("memory"), minor: true, wide: "minmax(0, 1.4fr)", value: value("memory"), cell: share("memory", bytes) },
-    { key: "pods", label: "Pods", minor: true, wide: "64px", end: true, value: (one) => load.get(one.name)?.pods ?? 0, cell: (one) => number(load.get(one.name)?.pods ?? 0) },
-    { key: "version", label: t("column.version"), minor: true, wide: "minmax(0, 1fr)", value: (one) => one.version, cell: (one) => foreign(one.version, 60) },
-    { key: "age", label: t("column.age"), minor: true, wide: "72px", end: true, value: (one) => -Date.parse(one.created), cell: (one) => stamp(one.created, { plain: true }) },
+    nameColumn((one) => `${cores(taken(one, "cpu"))} CPU · ${bytes(taken(one, "memory"))} · ${t("count.pods", { n: loadOf(one).pods })}`),
+    stateColumn((one) => one.state),
+    { key: "roles", label: t("column.roles"), minor: true, spare: true, wide: "minmax(0, 1.4fr)", value: (one) => one.roles.join(), cell: (one) => foreign(one.roles.join(", "), 200) },
+    share("cpu", "CPU", cores),
+    share("memory", t("memory"), bytes),
+    { key: "pods", label: t("pods"), minor: true, spare: true, wide: "64px", end: true, value: (one) => loadOf(one).pods, cell: (one) => number(loadOf(one).pods) },
+    { key: "version", label: t("column.version"), minor: true, spare: true, wide: "minmax(0, 1fr)", value: (one) => one.version, cell: (one) => foreign(one.version, 60) },
+    { ...ageColumn(), spare: true },
   ], (one) => link(kindOf("nodes"), "-", one.name), { by: "status" });
 
   function draw() {
     const store = app.live.store("nodes");
     load = loads(app.live.store("pods").all.values(), app.live.measured());
-    const all = [...store.all.values()];
-    const found = all.filter((one) => app.matches(one));
-    update(top, el("h1", {}, t("nav.nodes")), counted(found, all, store.whole));
-    if (found.length) {
-      if (table.root.parentNode !== place) place.replaceChildren(table.root);
-      table.show(found);
-    } else {
-      update(place, placeholder(store, t("nav.nodes"), { filtered: all.length > 0 }));
-    }
+    listing.show(el("h1", {}, t("nav.nodes")), table, [...store.all.values()], store);
   }
 
   return { title: t("nav.nodes"), draw, finds: () => table.top() };
 }
 
+/** CPU, memory and Pods of one node or of all. `load`: as `loads` has it; of `all` what is not known is 0. */
+export function capacity(load, all) {
+  const of = (resource, amount, shown) => (all[resource] ? t("capacity.of", { amount: shown(amount), all: shown(all[resource]) }) : shown(amount));
+  const row = (title, resource, shown) => {
+    const { asked, used } = load[resource];
+    const words = used === undefined ? t("capacity.asked", { amount: of(resource, asked, shown) }) : `${of(resource, used, shown)} · ${t("capacity.asked", { amount: shown(asked) })}`;
+    return gauge(title, words, all[resource] ? (used ?? asked) / all[resource] : null);
+  };
+  return section(t("overview.capacity"), el("div", { class: "gauges" }, row("CPU", "cpu", cores), row(t("memory"), "memory", bytes), gauge(t("pods"), of("pods", load.pods, number), all.pods ? load.pods / all.pods : null)));
+}
+
+export function nodeFacts(app, node, charts) {
+  const { metadata: { name }, status = {}, spec = {} } = node;
+  const pods = [...app.live.store("pods").all.values()].filter((one) => one.node === name);
+  return [
+    capacity(loads(pods, app.live.measured()).get(name) ?? IDLE, nodeRecord(node).allocatable),
+    charts,
+    section(t("pods"), podList(pods, app.live.measured(), { isOfNode: true })),
+    conditions(node),
+    section(t("node.machine"), facts([
+      ["kubelet", status.nodeInfo?.kubeletVersion], [t("node.system"), status.nodeInfo?.osImage], [t("node.kernel"), status.nodeInfo?.kernelVersion], [t("node.runtime"), status.nodeInfo?.containerRuntimeVersion],
+      [t("node.addresses"), (status.addresses ?? []).map((one) => `${one.type} ${one.address}`).join(", ")],
+      [t("field.taints"), (spec.taints ?? []).map((one) => `${one.key}${one.value ? `=${one.value}` : ""}:${one.effect}`).join(", ")],
+    ])),
+  ];
+}
+
 /** By node: how many Pods, and what they ask for and use. */
-export function loads(pods, usage) {
+function loads(pods, usage) {
   const found = new Map();
   for (const pod of pods) {
     if (!pod.node || pod.isDone) continue;
@@ -60,7 +83,7 @@ export function loads(pods, usage) {
   }
   for (const [name, used] of usage?.nodes ?? []) {
     if (!found.has(name)) found.set(name, { pods: 0, cpu: { asked: 0 }, memory: { asked: 0 } });
-    for (const resource of ["cpu", "memory"]) Object.assign(found.get(name)[resource], { used: used[resource], isMeasured: true });
+    for (const resource of ["cpu", "memory"]) found.get(name)[resource].used = used[resource];
   }
   return found;
 }

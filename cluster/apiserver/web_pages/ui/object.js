@@ -5,8 +5,9 @@ import { el, foreign, update } from "./dom.js";
 import { eventsTab } from "./events.js";
 import { kindOf, link, path, where } from "./kinds.js";
 import { logsTab } from "./logs.js";
+import { statesNow } from "./network.js";
 import { mark, why } from "./parts.js";
-import { nodeRecord, podRecord, workloadRecord } from "./records.js";
+import { claimRecord, nodeRecord, podRecord, scalerRecord, workloadRecord } from "./records.js";
 import { summaryTab } from "./summary.js";
 import { stateNow, worstStates } from "./troubles.js";
 import { terminalTab } from "./terminal.js";
@@ -15,10 +16,12 @@ import { yamlTab } from "./yaml.js";
 
 const TABS = { summary: summaryTab, logs: logsTab, terminal: terminalTab, events: eventsTab, yaml: yamlTab };
 const RUNS = new Set(["deployments", "statefulsets", "daemonsets", "replicasets", "jobs"]);
-const RECORDS = { pods: podRecord, nodes: nodeRecord };
+const RECORDS = { pods: podRecord, nodes: nodeRecord, persistentvolumeclaims: claimRecord, horizontalpodautoscalers: scalerRecord };
 
 /** For the mark beside the name; null for kinds that have no state. */
-function recordOf(kind, object) {
+function recordOf(app, kind, object) {
+  if (kind.custom) return null;
+  if (kind.plural === "services") return { state: statesNow(app.live)(object.metadata.namespace, object.metadata.name) };
   if (RECORDS[kind.plural]) return RECORDS[kind.plural](object);
   return (RUNS.has(kind.plural) || kind.plural === "cronjobs") ? workloadRecord(kind.plural)(object) : null;
 }
@@ -68,13 +71,13 @@ export function objectPage(app, root, [plural, namespace, name, wanted = "summar
   }
 
   function draw() {
-    const record = object && recordOf(kind, object);
+    const record = object && recordOf(app, kind, object);
     const ofPods = RUNS.has(kind.plural) && worstStates([...app.live.store("pods").all.values()]).get(`${kind.kind}/${namespace}/${name}`);
     const shown = ofPods || (record && stateNow(record));
     const isGone = !object && state !== "loading";
     const missing = state === "forbidden" ? t("object.forbidden") : state === "waiting" ? detail : t("object.gone");
     update(head,
-      el("p", { class: "crumbs" }, kind.custom ? kind.plural : kind.kind, target.namespace ? [" · ", foreign(target.namespace, 63)] : null),
+      el("p", { class: "crumbs" }, foreign(object?.kind ?? kind.kind, 63), target.namespace ? [" · ", foreign(target.namespace, 63)] : null),
       el("div", { class: "title" }, el("h1", {}, foreign(name, 253)), shown ? mark(shown) : null, el("div", { class: "buttons" }, actions.buttons(object))),
       shown?.cause ? el("p", { class: "cause", "data-tone": shown.tone }, why(shown.cause)) : null,
       isGone ? el("p", { class: "cause" }, missing) : null,

@@ -2,17 +2,19 @@
 
 import { el, foreign, update } from "./dom.js";
 import { History } from "./history.js";
-import { byKind, kindOf, link } from "./kinds.js";
-import { meter, section, why } from "./parts.js";
-import { bytes, cores } from "./quantities.js";
-import { troubles } from "./troubles.js";
+import { WORKLOADS, byKind, kindOf, link } from "./kinds.js";
+import { statesNow } from "./network.js";
+import { capacity } from "./nodes.js";
+import { section, why } from "./parts.js";
+import { fullestQuotas } from "./quotas.js";
+import { otherTroubles, troubles } from "./troubles.js";
 import { age, number, stamp, t } from "./words.js";
 
 const SHOWN = 8;
-const WARNINGS = 8;
+const WARNINGS = 5;
 const CHANGES = 6;
 const DAY = 86_400_000;
-const WORKLOADS = ["deployments", "statefulsets", "daemonsets", "jobs"];
+const JUDGED = ["pods", "nodes", ...WORKLOADS, "ingresses", "persistentvolumeclaims", "horizontalpodautoscalers"];
 
 export function overviewPage(app, root) {
   let all = false;
@@ -27,8 +29,10 @@ export function overviewPage(app, root) {
       update(root, el("h1", { class: "sentence" }, t("overview.choose")), el("p", { class: "lead" }, t(app.scope ? "overview.closed" : "overview.name", { namespace: app.scope })));
       return;
     }
-    const isKnown = pods.whole && WORKLOADS.every((one) => app.live.store(one).whole || app.live.store(one).state === "forbidden") && (nodes.whole || nodes.state === "forbidden");
-    const found = troubles({ pods: of("pods"), workloads, nodes: of("nodes") });
+    const isKnown = JUDGED.map((one) => app.live.store(one)).every((one) => one.whole || one.state === "forbidden");
+    const ingresses = of("ingresses");
+    const others = otherTroubles({ claims: of("persistentvolumeclaims"), scalers: of("horizontalpodautoscalers"), ingresses, events: of("events"), stateOf: ingresses.length ? statesNow(app.live) : null });
+    const found = troubles({ pods: of("pods"), workloads, nodes: of("nodes"), others });
     const shown = all ? found : found.slice(0, SHOWN);
     const sentence = found.length ? t("overview.needs", { n: found.length }) : isKnown ? t("overview.well") : t("overview.looking");
     update(root,
@@ -36,12 +40,12 @@ export function overviewPage(app, root) {
       el("p", { class: "lead" }, summary(pods, nodes, workloads)),
       found.length ? el("ol", { class: "troubles" }, shown.map(trouble)) : null,
       found.length > shown.length ? el("button", { type: "button", onclick: () => { all = true; draw(); } }, t("overview.more", { n: found.length - shown.length })) : null,
-      el("div", { class: "two" }, changes(workloads), warnings(app.live.store("events")), capacity(pods, nodes, app.live.measured())),
-      history.show());
+      el("div", { class: "below" }, room(pods, nodes, app.live.measured()), history.show(), fullestQuotas(of("resourcequotas")),
+        el("div", { class: "two" }, warnings(app.live.store("events")), changes(workloads))));
   }
 
   function summary(pods, nodes, workloads) {
-    const parts = [t("count.workloads", { n: number(workloads.length) }), t("count.pods", { n: number(pods.all.size) })];
+    const parts = [t("count.workloads", { n: number(workloads.filter((one) => one.owner?.kind !== "CronJob").length) }), t("count.pods", { n: number(pods.all.size) })];
     if (nodes.whole) parts.push(t("count.nodes", { n: number(nodes.all.size) }));
     return parts.join(" · ") + (app.scope ? ` · ${app.scope}` : "");
   }
@@ -52,9 +56,9 @@ export function overviewPage(app, root) {
 function trouble(one) {
   return el("li", { "data-key": one.key, "data-tone": one.tone },
     el("a", { class: "trouble", href: one.href },
-      el("span", { class: "what" }, foreign(one.name, 253), el("span", { class: "kind" }, [one.kind, one.namespace].filter(Boolean).join(" · ")),
-        one.all > 1 ? el("span", { class: "kind" }, t("overview.ofPods", { bad: one.bad, n: one.all })) : null,
-        isRecent(one.changed) ? el("span", { class: "kind" }, t("overview.changed", { age: age(one.changed.time) })) : null),
+      el("span", { class: "what" }, foreign(one.name, 253), el("span", { class: "kind" }, [
+        one.kind, one.namespace, one.all > 1 && t("overview.ofPods", { bad: one.bad, n: one.all }), isRecent(one.changed) && t("overview.changed", { age: age(one.changed.time) }),
+      ].filter(Boolean).join(" · "))),
       why(one.cause)),
     el("span", { class: "aside" }, stamp(one.since), one.log ? el("a", { href: one.log }, t("overview.log")) : null));
 }
@@ -65,35 +69,25 @@ const isRecent = (change) => change && Date.now() - Date.parse(change.time) < DA
 function changes(workloads) {
   const found = workloads.filter((one) => !one.owner && isRecent(one.changed)).sort((a, b) => (a.changed.time < b.changed.time ? 1 : -1)).slice(0, CHANGES);
   return found.length ? section(t("overview.changes"), el("ul", { class: "events" }, found.map((one) => el("li", { "data-key": one.key }, stamp(one.changed.time, { plain: true }),
-    el("span", {}, el("a", { href: link(kindOf(one.kind), one.namespace, one.name) }, foreign(one.name, 253)), " ",
-      el("span", { class: "hint" }, one.namespace, " · ", t(one.changed.time === one.created ? "overview.made" : "overview.by", { manager: one.changed.by }))))))) : null;
+    el("span", {}, el("a", { href: link(kindOf(one.kind), one.namespace, one.name) }, foreign(one.name, 253)),
+      el("span", { class: "message" }, one.namespace, " · ", t(one.changed.time === one.created ? "overview.made" : "overview.by", { manager: one.changed.by }))))))) : null;
 }
 
-function capacity(pods, nodes, usage) {
-  const all = [...nodes.all.values()].filter((one) => one.isReady);
-  const running = [...pods.all.values()].filter((one) => !one.isDone);
+function room(pods, nodes, usage) {
+  const ready = [...nodes.all.values()].filter((one) => one.isReady);
+  const running = [...pods.all.values()].filter((one) => one.node && !one.isDone);
   const sum = (list, value) => list.reduce((total, one) => total + value(one), 0);
-  const measured = usage && usage.nodes.size ? [...usage.nodes.values()] : null;
-  const measuredPods = usage && usage.pods.size ? [...usage.pods.values()] : null;
-  const row = (name, resource, shown) => {
-    const asked = sum(running, (one) => one.requests[resource]);
-    const used = measured ? sum(measured, (one) => one[resource]) : measuredPods ? sum(measuredPods, (one) => one[resource]) : null;
-    const total = sum(all, (one) => one.allocatable[resource]);
-    const words = [used === null ? null : t("capacity.used", { amount: shown(used) }), t("capacity.asked", { amount: shown(asked) })].filter(Boolean).join(" · ");
-    return el("div", { class: "capacity" }, el("span", { class: "name" }, name), el("span", { class: "amount" }, words),
-      total ? meter(used ?? asked, total, `${name}: ${words}`) : null, total ? el("span", { class: "total" }, t("capacity.of", { amount: shown(total) })) : null);
-  };
-  const room = sum(all, (one) => one.allocatable.pods);
-  return section(t("overview.capacity"), row("CPU", "cpu", cores), row(t("memory"), "memory", bytes),
-    el("div", { class: "capacity" }, el("span", { class: "name" }, "Pods"), el("span", { class: "amount" }, number(running.length)),
-      room ? meter(running.length, room, `Pods: ${running.length}`) : null, room ? el("span", { class: "total" }, t("capacity.of", { amount: number(room) })) : null));
+  const measured = [usage?.nodes, usage?.pods].find((one) => one?.size);
+  const load = (resource) => ({ asked: sum(running, (one) => one.requests[resource]), used: measured && sum([...measured.values()], (one) => one[resource]) });
+  const all = Object.fromEntries(["cpu", "memory", "pods"].map((resource) => [resource, sum(ready, (one) => one.allocatable[resource])]));
+  return capacity({ pods: running.length, cpu: load("cpu"), memory: load("memory") }, all);
 }
 
 function warnings(events) {
   if (events.state === "forbidden") return null;
   const same = new Map(); // of what says the same about many objects the latest is told
   for (const one of [...events.all.values()].filter((each) => each.type !== "Normal").sort((a, b) => (a.time < b.time ? 1 : -1))) {
-    const key = `${one.reason} ${one.message}`;
+    const key = `${one.reason} ${one.message.replaceAll(one.about.name, "").replace(/\([-0-9a-f]{36}\)/, "")}`;
     if (same.has(key)) same.get(key).more.add(one.about.name);
     else same.set(key, { ...one, more: new Set() });
   }

@@ -1,11 +1,11 @@
 // Pieces that several pages have.
 
 import { el, foreign } from "./dom.js";
-import { phrase, t } from "./words.js";
+import { percent, phrase, stamp, t } from "./words.js";
 
 /** A state: a dot and a word, so that no colour tells it alone. */
-export function mark(state, more = "") {
-  return el("span", { class: "state", "data-tone": state.tone }, t(`state.${state.word}`), more);
+export function mark(state) {
+  return el("span", { class: "state", "data-tone": state.tone }, t(`state.${state.word}`, state.given));
 }
 
 /** Why something is as it is: our sentence, and under it what the API says. */
@@ -23,6 +23,19 @@ export function meter(used, all, label) {
   const inner = el("span", { class: "meter-used" });
   inner.style.inlineSize = `${(share * 100).toFixed(1)}%`;
   return el("span", { class: "meter", role: "img", "aria-label": label, "data-tone": share > 0.9 ? "bad" : share > 0.75 ? "warn" : "" }, inner);
+}
+
+/** The same with its name and its words. With a `share` of null, where the whole is not known, there is no line. */
+export function gauge(title, words, share) {
+  return el("div", { class: "gauge" }, el("span", { class: "name" }, title), share === null ? null : [el("span", { class: "total" }, percent(share)), meter(share, 1, words)], el("span", { class: "amount" }, words));
+}
+
+/** What an object's status says of it; null where it says nothing. A custom resource's may have any form. */
+export function conditions(object) {
+  const found = Array.isArray(object.status?.conditions) ? object.status.conditions.filter((one) => one?.type) : [];
+  return found.length ? section(t("node.conditions"), el("ul", { class: "who" }, found.map((one) => el("li", {},
+    el("span", { class: "main" }, foreign(one.type), " ", el("span", { class: "hint" }, foreign(one.status))),
+    el("span", { class: "hint" }, foreign(one.message || one.reason), (one.message || one.reason) && one.lastTransitionTime ? " · " : "", stamp(one.lastTransitionTime)))))) : null;
 }
 
 /** Names and values; empty values are left away. */

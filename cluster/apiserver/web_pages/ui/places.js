@@ -8,20 +8,21 @@ import { networkPage } from "./network.js";
 import { nodesPage } from "./nodes.js";
 import { objectPage } from "./object.js";
 import { overviewPage } from "./overview.js";
+import { releasesPage } from "./releases.js";
 import { storagePage } from "./storage.js";
 import { workloadsPage } from "./workloads.js";
 
 const OF_KINDS = {
   nodes: ["nodes"],
-  config: ["configmaps", "secrets"],
+  config: ["configmaps", "secrets", "resourcequotas"],
   storage: ["persistentvolumeclaims", "persistentvolumes", "storageclasses"],
   network: ["services", "ingresses", "endpointslices"],
   access: ["roles", "rolebindings", "clusterroles", "clusterrolebindings", "serviceaccounts"],
-  workloads: ["pods", "deployments", "statefulsets", "daemonsets", "replicasets", "jobs", "cronjobs"],
+  workloads: ["pods", "deployments", "statefulsets", "daemonsets", "replicasets", "jobs", "cronjobs", "horizontalpodautoscalers"],
 };
 const MAKE = {
   overview: overviewPage, workloads: workloadsPage, nodes: nodesPage, network: networkPage,
-  storage: storagePage, config: configPage, access: accessPage, custom: customPage,
+  storage: storagePage, config: configPage, helm: releasesPage, access: accessPage, custom: customPage,
 };
 
 export const PLACES = Object.entries(MAKE).map(([name, make]) => ({ name, make, href: name === "overview" ? "#/" : `#/${name}` }));
@@ -31,7 +32,7 @@ export function pageOf([first = "", second, third]) {
   if ([second, third].some((one) => /^\.\.?$/.test(one))) return PLACES[0]; // of a path in the API it would be another one
   const place = PLACES.find((one) => one.href === `#/${first}`);
   // `nodes` is a page, `nodes/-/NAME` one of them.
-  if (place && (!third || first === "custom")) return place;
+  if (place && (!third || ["custom", "helm"].includes(first))) return place;
   if (!kindOf(first) || !second || !third) return PLACES[0];
   const [name] = Object.entries(OF_KINDS).find(([, kinds]) => kinds.includes(first)) ?? ["custom"];
   return { name, make: objectPage };

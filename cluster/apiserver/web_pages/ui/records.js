@@ -35,6 +35,7 @@ export function podRecord(pod) {
     images,
     node: pod.spec?.nodeName ?? "",
     owner: ownerOf(pod),
+    controller: (pod.metadata.ownerReferences ?? []).find((one) => one.controller)?.name,
     wanted: containers.length,
     ready: statuses.filter((one) => one.ready).length,
     restarts: statuses.reduce((sum, one) => sum + (one.restartCount ?? 0), 0),
@@ -102,6 +103,7 @@ export function workloadRecord(kind) {
       searched: `${found.searched} ${images.join(" ")}`.toLowerCase(),
       images, wanted, ready,
       changed: lastChange(object),
+      release: ["namespace", "name"].map((one) => object.metadata.annotations?.[`meta.helm.sh/release-${one}`]).join("/"),
       owner: (object.metadata.ownerReferences ?? []).find((one) => one.controller) ?? null,
       schedule: kind === "cronjobs" ? object.spec?.schedule ?? "" : "",
       state: workloadState(kind, object, wanted, ready, updated),
@@ -155,9 +157,20 @@ export function claimRecord(claim) {
     ...common("persistentvolumeclaims", claim),
     volume: claim.spec?.volumeName ?? "",
     className: claim.spec?.storageClassName ?? "",
-    size: claim.status?.capacity?.storage ?? claim.spec?.resources?.requests?.storage ?? "",
+    size: quantity(claim.status?.capacity?.storage ?? claim.spec?.resources?.requests?.storage),
     modes: claim.spec?.accessModes ?? [],
-    state: { word: phase === "Bound" ? "bound" : phase === "Lost" ? "lost" : "unbound", tone: phase === "Bound" ? "good" : "warn", cause: null, since: claim.metadata.creationTimestamp },
+    state: { word: phase === "Bound" ? "bound" : phase === "Lost" ? "lost" : "unbound", tone: phase === "Bound" ? "good" : phase === "Lost" ? "bad" : "warn", cause: phase === "Lost" ? { key: "cause.lost", given: {}, said: "" } : null, since: claim.metadata.creationTimestamp },
+  };
+}
+
+export function scalerRecord(scaler) {
+  const fault = (scaler.status?.conditions ?? []).find((one) => one.status === "False" && ["AbleToScale", "ScalingActive"].includes(one.type));
+  const isOff = fault?.reason === "ScalingDisabled";
+  const cause = fault && !isOff ? { key: "cause.notScaling", given: {}, said: fault.message ?? "" } : null;
+  return {
+    ...common("horizontalpodautoscalers", scaler),
+    object: scaler,
+    state: { word: isOff ? "scaledToZero" : fault ? "notScaling" : "scaling", tone: isOff ? "quiet" : fault ? "warn" : "good", cause, since: fault?.lastTransitionTime },
   };
 }
 

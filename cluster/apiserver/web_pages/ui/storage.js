@@ -1,28 +1,29 @@
-// Claims, the volumes behind them, and the Pods that use them.
+// Claims, the volumes behind them, how full they are, and the Pods that use them.
 
-import { el, foreign, update } from "./dom.js";
+import { el, foreign } from "./dom.js";
+import { Fullness } from "./fullness.js";
 import { kindOf, link } from "./kinds.js";
-import { mark } from "./parts.js";
-import { Table, counted, placeholder } from "./table.js";
-import { stamp, t } from "./words.js";
+import { Listing } from "./listing.js";
+import { facts, mark, meter, section } from "./parts.js";
+import { podList } from "./pod_list.js";
+import { bytes } from "./quantities.js";
+import { claimRecord } from "./records.js";
+import { Table, ageColumn, nameColumn, namespaceColumn, stateColumn } from "./table.js";
+import { percent, t } from "./words.js";
 
 export function storagePage(app, root) {
   let users = new Map();
-  const top = el("div", { class: "heading" });
-  const place = el("div", { class: "fills" });
-  root.classList.add("whole");
-  root.append(top, place);
+  const listing = new Listing(app, root, "PersistentVolumeClaims");
   const usedBy = (one) => users.get(`${one.namespace}/${one.name}`) ?? [];
   const table = new Table(t("nav.storage"), [
-    { key: "name", label: "PersistentVolumeClaim", wide: "minmax(0, 2.4fr)", value: (one) => one.name, cell: (one) => [el("span", { class: "main" }, foreign(one.name, 253)), el("span", { class: "sub" }, `${one.namespace} · ${one.size}`)] },
-    { key: "status", label: t("column.state"), wide: "200px", narrow: "minmax(0, 1.6fr)", value: (one) => one.state.word, cell: (one) => mark(one.state) },
-    { key: "namespace", label: "Namespace", minor: true, wide: "minmax(0, 1.2fr)", value: (one) => one.namespace, cell: (one) => foreign(one.namespace, 63) },
-    { key: "size", label: t("column.size"), minor: true, wide: "72px", end: true, cell: (one) => one.size },
-    { key: "class", label: "StorageClass", minor: true, wide: "minmax(0, 1.2fr)", value: (one) => one.className, cell: (one) => foreign(one.className, 253) },
-    { key: "volume", label: "PersistentVolume", minor: true, wide: "minmax(0, 1.6fr)", value: (one) => one.volume, cell: (one) => foreign(one.volume, 253) },
-    { key: "pods", label: t("column.usedBy"), minor: true, wide: "minmax(0, 1.8fr)", value: (one) => usedBy(one).length, cell: (one) => foreign(usedBy(one).join(", "), 300) },
-    { key: "age", label: t("column.age"), minor: true, wide: "72px", end: true, value: (one) => -Date.parse(one.created), cell: (one) => stamp(one.created, { plain: true }) },
-  ], (one) => link(kindOf("persistentvolumeclaims"), one.namespace, one.name), { by: "name" });
+    nameColumn((one) => `${one.namespace} · ${amount(one, fullness.of(one))}`),
+    namespaceColumn(),
+    stateColumn((one) => fullness.of(one)?.state ?? one.state),
+    { key: "size", label: t("column.size"), minor: true, wide: "minmax(170px, 2fr)", value: (one) => -(fullness.of(one)?.share ?? 0), cell: (one) => share(one, fullness.of(one)) },
+    { key: "class", label: "StorageClass", minor: true, spare: true, wide: "minmax(96px, 1.2fr)", value: (one) => one.className, cell: (one) => foreign(one.className, 253) },
+    { key: "pods", label: t("column.usedBy"), minor: true, spare: true, wide: "minmax(0, 2fr)", value: (one) => usedBy(one).length, cell: (one) => foreign(usedBy(one).join(", "), 300) },
+    { ...ageColumn(), spare: true },
+  ], (one) => link(kindOf("persistentvolumeclaims"), one.namespace, one.name), { by: "status" });
 
   function draw() {
     const store = app.live.store("persistentvolumeclaims");
@@ -30,16 +31,34 @@ export function storagePage(app, root) {
     for (const pod of app.live.store("pods").all.values()) {
       for (const claim of pod.claims) users.set(`${pod.namespace}/${claim}`, [...(users.get(`${pod.namespace}/${claim}`) ?? []), pod.name]);
     }
-    const all = [...store.all.values()];
-    const found = all.filter((one) => app.matches(one));
-    update(top, el("h1", {}, t("nav.storage")), counted(found, all, store.whole));
-    if (found.length) {
-      if (table.root.parentNode !== place) place.replaceChildren(table.root);
-      table.show(found);
-    } else {
-      update(place, placeholder(store, "PersistentVolumeClaims", { filtered: all.length > 0 }));
-    }
+    listing.show(el("h1", {}, t("nav.storage")), table, [...store.all.values()], store);
   }
 
-  return { title: t("nav.storage"), draw, finds: () => table.top() };
+  const fullness = new Fullness(app, { namespace: app.scope }, draw);
+  return { title: t("nav.storage"), draw, finds: () => table.top(), close: () => fullness.close() };
+}
+
+function amount(claim, full) {
+  if (!full) return bytes(claim.size);
+  return full.isShared ? t("claim.shared", { size: bytes(claim.size), share: percent(full.share) }) : `${bytes(full.used)} / ${bytes(claim.size)}`;
+}
+
+function share(claim, full) {
+  return el("span", { class: "share" }, amount(claim, full), full ? meter(full.share, 1, amount(claim, full)) : null);
+}
+
+export function claimFacts(app, object, fullness) {
+  const claim = claimRecord(object);
+  const full = fullness.of(claim);
+  const users = [...app.live.store("pods").all.values()].filter((one) => one.namespace === claim.namespace && one.claims.includes(claim.name));
+  return [
+    section(t("summary.about"), facts([
+      [t("column.size"), share(claim, full)],
+      [t("claim.room"), full ? [bytes(full.available), " ", full.state ? mark(full.state) : null] : ""],
+      ["StorageClass", claim.className],
+      [t("claim.modes"), claim.modes.join(", ")],
+      [t("claim.volume"), claim.volume && el("a", { href: link(kindOf("persistentvolumes"), "-", claim.volume) }, foreign(claim.volume, 253))],
+    ])),
+    section(t("column.usedBy"), podList(users, app.live.measured())),
+  ];
 }

@@ -1,58 +1,106 @@
 // What an object is: the facts that people ask for first, and its Pods.
 
+import { bindingFacts, roleFacts } from "./access.js";
+import { autoscalerFacts, autoscalerOf } from "./autoscaler.js";
 import { Data, copy } from "./data.js";
 import { el, foreign, update } from "./dom.js";
-import { byKind, kindOf, link } from "./kinds.js";
+import { Fullness } from "./fullness.js";
 import { HAVE_HISTORY, History } from "./history.js";
-import { action, facts, section } from "./parts.js";
-import { bytes, cores } from "./quantities.js";
-import { ownerOf, podRecord, workloadRecord } from "./records.js";
+import { byKind, kindOf, link, where } from "./kinds.js";
+import { ingressFacts, serviceFacts } from "./network.js";
+import { nodeFacts } from "./nodes.js";
+import { action, conditions, facts, mark, section } from "./parts.js";
 import { podList } from "./pod_list.js";
+import { Polled } from "./polled.js";
+import { printed } from "./printed.js";
+import { bytes, cores, quantity } from "./quantities.js";
+import { quotaFacts } from "./quotas.js";
+import { ownerOf, podRecord, workloadRecord } from "./records.js";
 import { REVISED, Revisions } from "./revisions.js";
-import { autoscaler, claimUsers, nodeFacts, quotaFacts, servicePods } from "./related.js";
+import { claimFacts } from "./storage.js";
 import { number, stamp, t } from "./words.js";
 
 const HAS_SCALER = new Set(["deployments", "statefulsets", "replicasets"]);
+const FACTS = {
+  cronjobs: cronJobFacts, horizontalpodautoscalers: autoscalerFacts, ingresses: ingressFacts, services: serviceFacts, resourcequotas: quotaFacts,
+  roles: roleFacts, clusterroles: roleFacts, rolebindings: bindingFacts, clusterrolebindings: bindingFacts,
+};
 
 export function summaryTab(app, root, target) {
-  const { kind, namespace, name } = target;
   let shown = null;
-  const redraw = () => draw(shown);
-  const data = new Data(kind.plural === "secrets", redraw);
-  const revisions = new Revisions(app, target, redraw);
-  const history = HAVE_HISTORY.has(kind.plural) ? new History(app, target, redraw) : null;
-  const first = {
-    pods: podFacts, nodes: nodeFacts, deployments: workloadFacts, statefulsets: workloadFacts, daemonsets: workloadFacts, persistentvolumeclaims: claimUsers, services: servicePods, resourcequotas: quotaFacts,
-    configmaps: (_, object) => data.show(object), secrets: (_, object) => data.show(object),
-  }[kind.plural];
+  const own = ownParts(app, target, () => draw(shown));
 
   function draw(object) {
     shown = object;
-    if (!object) {
-      update(root);
-      return;
-    }
-    const charts = history?.show();
-    update(root, el("div", { class: "summary" }, kind.plural === "nodes" ? [charts, first(app, object)] : [first?.(app, object, kind), charts], podsOf(), HAS_SCALER.has(kind.plural) ? autoscaler(app, target) : null,
-      REVISED.has(kind.plural) ? revisions.show(object) : null, about(object)));
+    update(root, object && el("div", { class: "summary" }, own.show(object), about(object)));
   }
 
-  /** The Pods of a workload, from those that the page has anyway. */
-  function podsOf() {
-    if (!["deployments", "statefulsets", "daemonsets", "jobs", "cronjobs", "replicasets"].includes(kind.plural)) return null;
-    const found = [...app.live.store("pods").all.values()].filter((one) => one.namespace === namespace && one.owner?.kind === kind.kind && one.owner.name === name);
-    return section("Pods", podList(found, app.live.measured()));
-  }
-
-  return { draw, close: () => history?.close() };
+  return { draw, close: own.close };
 }
 
-function workloadFacts(_, object, kind) {
+/** `{show(object), close}` of what is said of this kind alone. */
+function ownParts(app, target, redraw) {
+  const { kind } = target;
+  const plural = kind.custom ? "" : kind.plural; // a custom resource may be called as any other
+  if (Object.hasOwn(FACTS, plural)) return { show: (object) => FACTS[plural](app, object) };
+  if (plural === "configmaps" || plural === "secrets") {
+    const data = new Data(plural === "secrets", redraw);
+    return { show: (object) => data.show(object) };
+  }
+  if (plural === "persistentvolumeclaims") {
+    const fullness = new Fullness(app, target, redraw);
+    return { show: (object) => claimFacts(app, object, fullness), close: () => fullness.close() };
+  }
+  if (!HAVE_HISTORY.has(plural) && plural !== "jobs" && plural !== "replicasets") return anyKind(app, target, redraw);
+  const history = HAVE_HISTORY.has(plural) ? new History(app, target, redraw) : null;
+  const revisions = REVISED.has(plural) ? new Revisions(app, target, redraw) : null;
+  const show = {
+    nodes: (node) => nodeFacts(app, node, history.show()),
+    pods: (pod) => [podFacts(app, pod), history.show()],
+  }[plural] ?? ((object) => [
+    workloadFacts(object, kind), HAS_SCALER.has(plural) ? autoscalerOf(app, target) : null, history?.show(), podsOf(app, object, kind), revisions?.show(object),
+  ]);
+  return { show, close: () => history?.close() };
+}
+
+/** What `kubectl get` would print of it, and its conditions. */
+function anyKind(app, { kind, namespace, name }, redraw) {
+  const found = new Polled(app, async (api) => (await app.rights.may("list", kind, { namespace }) ? printed(api, kind, namespace, where("metadata.name", name)) : null), redraw, 5000);
+  const show = (object) => {
+    const { names = [], rows: [row] = [] } = found.value ?? {};
+    return [row?.cells.some(Boolean) ? section(t("summary.about"), facts(names.map((one, at) => [foreign(one, 63), row.cells[at]]))) : null, conditions(object)];
+  };
+  return { show, close: () => found.close() };
+}
+
+/** The Pods of a workload, from those that the page has anyway. */
+function podsOf(app, { metadata: { namespace, name } }, { kind }) {
+  const isOwn = (pod) => (kind === "ReplicaSet" ? pod.controller === name : pod.owner?.kind === kind && pod.owner.name === name);
+  return section(t("pods"), podList([...app.live.store("pods").all.values()].filter((one) => one.namespace === namespace && isOwn(one)), app.live.measured()));
+}
+
+const images = (record) => [t("field.image"), record.images.map((one) => el("div", {}, foreign(one, 600)))];
+
+function cronJobFacts(app, cronJob) {
+  const { metadata, spec, status = {} } = cronJob;
+  const jobs = [...app.live.store("jobs").all.values()].filter((one) => one.owner?.uid === metadata.uid).sort((a, b) => (a.created < b.created ? 1 : -1));
+  const row = (one) => el("li", { "data-key": one.key }, el("a", { href: link(kindOf("jobs"), one.namespace, one.name) }, foreign(one.name, 253)), el("span", { class: "hint" }, stamp(one.created)), mark(one.state));
+  return [
+    section(t("summary.about"), facts([
+      images(workloadRecord("cronjobs")(cronJob)),
+      [t("cron.schedule"), [el("code", {}, foreign(spec.schedule, 200)), " ", el("span", { class: "hint" }, foreign(spec.timeZone, 100))]],
+      [t("cron.last"), stamp(status.lastScheduleTime)], [t("cron.success"), stamp(status.lastSuccessfulTime)],
+    ])),
+    section(t("cron.jobs"), jobs.length ? el("ul", { class: "ways" }, jobs.map(row)) : el("p", { class: "nothing" }, t("cron.none"))),
+  ];
+}
+
+function workloadFacts(object, kind) {
   const record = workloadRecord(kind.plural)(object);
   const { strategy, updateStrategy } = object.spec;
   return section(t("summary.about"), facts([
-    ["Image", record.images.map((one) => el("div", {}, foreign(one, 600)))],
-    [t("column.replicas"), t("summary.replicas", { ready: record.ready, n: record.wanted })],
+    images(record),
+    [t(kind.plural === "jobs" ? "pods" : "column.replicas"), [t(kind.plural === "jobs" ? "summary.completions" : "summary.replicas", { ready: record.ready, n: record.wanted })]],
     [t("summary.strategy"), (strategy ?? updateStrategy)?.type],
     [t("summary.changed"), record.changed && [stamp(record.changed.time), " ", el("span", { class: "hint" }, foreign(record.changed.by, 128))]],
   ]));
@@ -69,11 +117,10 @@ function podFacts(app, pod) {
     section(t("summary.containers"), el("ul", { class: "containers" }, [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((one) => container(pod, one, status, used)))),
     section(t("summary.about"), facts([
       [t("summary.partOf"), owner && (ownerKind ? el("a", { href: link(ownerKind, record.namespace, owner.name) }, `${owner.kind} `, foreign(owner.name, 253)) : `${owner.kind} ${owner.name}`)],
-      ["Node", node],
+      [t("field.node"), node],
       ["IP", status.podIP],
-      ["Service account", pod.spec.serviceAccountName],
+      ["ServiceAccount", pod.spec.serviceAccountName],
       [t("summary.volumes"), (pod.spec.volumes ?? []).filter((one) => !one.projected).map(volume(record.namespace))],
-      [t("summary.created"), stamp(pod.metadata.creationTimestamp)],
     ])),
   ];
 }
@@ -91,18 +138,19 @@ function container(pod, one, status, used) {
   const row = (name, resource, shown) => {
     const limit = one.resources?.limits?.[resource];
     const asked = one.resources?.requests?.[resource];
-    const words = [amounts && t("capacity.used", { amount: shown(amounts[resource]) }), asked && t("capacity.asked", { amount: asked }), limit && t("summary.limit", { amount: limit })].filter(Boolean).join(" · ");
+    const words = [amounts && t("capacity.used", { amount: shown(amounts[resource]) }), asked && t("capacity.asked", { amount: shown(quantity(asked)) }), limit && t("summary.limit", { amount: shown(quantity(limit)) })].filter(Boolean).join(" · ");
     return words ? [name, [words]] : [name, ""];
   };
   const last = found.lastState?.terminated;
   return el("li", { "data-key": one.name },
-    el("h3", {}, foreign(one.name, 63), " ", el("span", { class: "state", "data-tone": tone }, detail.reason ?? t(`container.${word}`))),
+    el("h3", {}, foreign(one.name, 63), " ", el("span", { class: "state", "data-tone": tone }, detail.reason ? foreign(detail.reason, 100) : t(`container.${word}`))),
     facts([
-      ["Image", one.image],
-      [t("column.restarts"), found.restartCount ? [number(found.restartCount), last ? t("summary.lastEnd", { code: last.exitCode, reason: last.reason ?? "" }) : "", last?.finishedAt ? [" ", stamp(last.finishedAt)] : ""] : ""],
+      [t("field.image"), one.image],
+      [t("column.restarts"), found.restartCount ? number(found.restartCount) : ""],
+      [t("summary.lastEnd"), last && [t("summary.exitCode", { code: last.exitCode }), " ", el("span", { class: "hint" }, foreign(last.reason, 100), last.finishedAt ? [" · ", stamp(last.finishedAt)] : null)]],
       row("CPU", "cpu", cores), row(t("memory"), "memory", bytes),
-      ["Ports", (one.ports ?? []).map((port) => el("div", {}, `${port.containerPort} ${port.name ?? ""} `, forward(pod, port.containerPort)))],
-      ["Command", [...(one.command ?? []), ...(one.args ?? [])].join(" ")],
+      [t("field.ports"), (one.ports ?? []).map((port) => el("div", {}, `${port.containerPort} ${port.name ?? ""} `, forward(pod, port.containerPort)))],
+      [t("field.command"), [...(one.command ?? []), ...(one.args ?? [])].join(" ")],
     ]));
 }
 
@@ -119,6 +167,6 @@ function volume(namespace) {
 function about({ metadata }) {
   const pairs = (found = {}) => Object.entries(found).filter(([key]) => key !== "kubectl.kubernetes.io/last-applied-configuration")
     .map(([key, value]) => el("div", { class: "pair" }, el("span", { class: "hint" }, foreign(key, 400), " "), foreign(value, 400)));
-  return section(t("summary.more"), facts([["Labels", pairs(metadata.labels)], ["Annotations", pairs(metadata.annotations)], ["UID", metadata.uid], [t("summary.created"), stamp(metadata.creationTimestamp)]]));
+  return section(t("summary.more"), facts([[t("field.labels"), pairs(metadata.labels)], [t("field.annotations"), pairs(metadata.annotations)], ["UID", metadata.uid], [t("summary.created"), stamp(metadata.creationTimestamp)]]));
 }
 

@@ -1,10 +1,12 @@
 // A table of any length, of which only the rows in sight are elements. Arrows move, Enter opens, a heading sorts; who
 // comes back from a row finds the table as it was.
 
-import { el, fill, update } from "./dom.js";
-import { number, t } from "./words.js";
+import { el, fill, foreign, update } from "./dom.js";
+import { mark } from "./parts.js";
+import { stamp, t } from "./words.js";
 
 const MARGIN = 8; // rows above and below those in sight
+const ORDER = { bad: 0, warn: 1, quiet: 2, good: 3 };
 const collator = new Intl.Collator("en", { numeric: true });
 
 export class Table {
@@ -15,8 +17,9 @@ export class Table {
   #drawn = ""; // what was in sight when it was drawn last
 
   /**
-   * `columns`: `{key, label, cell(item), value(item), wide, end, minor}`. `value` is what it sorts by; `wide` its share of
-   * the width; `end` for numbers; a `minor` one is left away on a narrow page. `href(item)`: where a row leads.
+   * `columns`: `{key, label, cell(item), value(item), wide, end, minor, spare}`. `value` is what it sorts by; `wide` its
+   * share of the width; `end` for numbers; a `minor` one is left away on a phone, a `spare` one on a tablet too.
+   * `href(item)`: where a row leads.
    */
   constructor(label, columns, href, sorted = {}) {
     this.columns = columns;
@@ -33,6 +36,7 @@ export class Table {
     this.root.addEventListener("scroll", () => this.#follow(), { passive: true });
     this.body.addEventListener("click", (event) => this.#leave(event.target.closest(".grid-row")?.dataset.key ?? ""));
     this.root.style.setProperty("--columns", columns.map((one) => one.wide ?? "minmax(0, 1fr)").join(" "));
+    this.root.style.setProperty("--some-columns", columns.filter((one) => !one.spare).map((one) => one.wide ?? "minmax(0, 1fr)").join(" "));
     this.root.style.setProperty("--few-columns", columns.filter((one) => !one.minor).map((one) => one.narrow ?? one.wide ?? "minmax(0, 1fr)").join(" "));
     this.seen = new ResizeObserver(() => this.#follow());
     this.seen.observe(this.root);
@@ -140,18 +144,25 @@ export class Table {
 }
 
 function classes(column) {
-  return [column.key, column.end && "end", column.minor && "minor"].filter(Boolean).join(" ");
+  return [column.end && "end", column.minor && "minor", column.spare && "spare"].filter(Boolean).join(" ");
 }
 
-/** How many there are, and how many of them are shown. Nothing while the first are still to come: 0 would be wrong. */
-export function counted(found, all, isWhole) {
-  if (!isWhole && !all.length) return null;
-  return el("p", { class: "count", role: "status" }, found.length === all.length ? number(all.length) : t("count.of", { n: number(found.length), all: number(all.length) }));
+// --- columns that most tables have ---
+
+/** `below(item)`: what a phone shows under the name, in place of the columns that it has no room for. */
+export function nameColumn(below) {
+  return { key: "name", label: t("column.name"), wide: "minmax(0, 3fr)", value: (one) => one.name, cell: (one) => [el("span", { class: "main" }, foreign(one.name, 253)), el("span", { class: "sub" }, foreign(below(one), 400))] };
 }
 
-/** What stands where a list would be: that it comes, that it may not be read, or that there is nothing. */
-export function placeholder(store, what, { filtered = false } = {}) {
-  if (store.state === "forbidden") return el("p", { class: "nothing" }, t("list.forbidden", { what }));
-  if (!store.whole) return el("p", { class: "nothing", role: "status" }, store.state === "waiting" ? t("list.waiting") : t("list.loading"));
-  return el("p", { class: "nothing" }, filtered ? t("list.noneFound") : t("list.none", { what }));
+export function namespaceColumn() {
+  return { key: "namespace", label: t("scope.label"), minor: true, wide: "minmax(96px, 1.2fr)", value: (one) => one.namespace, cell: (one) => foreign(one.namespace, 63) };
+}
+
+/** Sorts the worst first, and is as wide as the longest word for a state. */
+export function stateColumn(stateOf) {
+  return { key: "status", label: t("column.state"), wide: "196px", narrow: "auto", value: (one) => ORDER[stateOf(one).tone], cell: (one) => mark(stateOf(one)) };
+}
+
+export function ageColumn() {
+  return { key: "age", label: t("column.age"), minor: true, wide: "72px", end: true, value: (one) => -Date.parse(one.created), cell: (one) => stamp(one.created, { plain: true }) };
 }

@@ -165,7 +165,7 @@ export function terminalTab(app, root, { namespace, name, api }) {
     const names = pod.spec.containers.map((one) => one.name);
     [container] = names;
     if (names.length > 1) {
-      fill(bar, el("select", { "aria-label": "Container", onchange: (event) => { container = event.target.value; open(); } }, names.map((one) => el("option", { value: one }, one))));
+      fill(bar, el("select", { "aria-label": t("field.container"), onchange: (event) => { container = event.target.value; open(); } }, names.map((one) => el("option", { value: one }, one))));
     }
     open();
   }

@@ -2,6 +2,7 @@
 
 import { podState } from "./causes.js";
 import { byKind, kindOf, link } from "./kinds.js";
+import { pathsOf } from "./routes.js";
 
 const NEW = 120_000; // ms in which Pods may begin without anybody's worry
 
@@ -26,7 +27,7 @@ export function worstStates(pods, now = Date.now()) {
 }
 
 /** Pods with the same trouble of the same workload are one: `[{key, kind, namespace, name, cause, tone, since, href, bad, all}]`. */
-export function troubles({ pods, workloads, nodes }, now = Date.now()) {
+export function troubles({ pods, workloads, nodes, others }, now = Date.now()) {
   const silent = new Set(nodes.filter((one) => !one.isReady).map((one) => one.name));
   const found = new Map();
   const counts = new Map();
@@ -65,8 +66,28 @@ export function troubles({ pods, workloads, nodes }, now = Date.now()) {
     if (one.state.cause && !isNew && !told.has(`${kind.kind}/${one.namespace}/${one.name}`)) found.set(one.key, ofRecord(one, kind));
   }
   for (const one of nodes) if (one.state.cause) found.set(one.key, ofRecord(one, kindOf("nodes")));
+  for (const one of others) found.set(one.key, ofRecord(one, kindOf(one.kind)));
   const weight = (one) => (one.kind === "Node" ? 0 : one.tone === "bad" ? 1 : 2);
   return [...found.values()].sort((a, b) => weight(a) - weight(b) || (a.since < b.since ? 1 : -1));
+}
+
+/** Records, each with its cause, of what is broken though no Pod is. `stateOf`: of a Service. */
+export function otherTroubles({ claims, scalers, ingresses, events, stateOf }, now = Date.now()) {
+  const withCause = (one, tone, key, given, said = "") => ({ ...one, state: { tone, cause: { key, given, said } } });
+  // A claim may wait for its first Pod: only one that is warned of has a trouble.
+  const warned = new Map(events.filter((one) => one.type !== "Normal" && one.about.kind === "PersistentVolumeClaim").sort((a, b) => (a.time < b.time ? -1 : 1))
+    .map((one) => [`${one.about.namespace}/${one.about.name}`, one.message]));
+  const ofClaim = (one) => {
+    const said = one.state.word === "unbound" && warned.get(`${one.namespace}/${one.name}`);
+    return said ? withCause(one, "warn", "cause.unbound", {}, said) : one.state.cause && one;
+  };
+  // Where Pods are there and not ready, their own trouble is told.
+  const ofIngress = (one) => {
+    const broken = pathsOf(one.object, stateOf).find(({ state }) => ["noService", "noPods", "noEndpoints"].includes(state.word));
+    return broken && withCause(one, "bad", broken.state.word === "noService" ? "cause.noService" : "cause.noBackend", { from: broken.from, service: broken.name });
+  };
+  const lasts = (one) => one.state.cause && now - Date.parse(one.state.since) > NEW;
+  return [...claims.map(ofClaim), ...ingresses.map(ofIngress), ...scalers.filter(lasts)].filter(Boolean);
 }
 
 function ofRecord(one, kind) {

@@ -51,6 +51,11 @@ export function number(value) {
   return value.toLocaleString(language);
 }
 
+/** `40%` of 0.4. */
+export function percent(share) {
+  return `${Math.round(share * 100)}%`;
+}
+
 const STEPS = [["age.days", 86_400], ["age.hours", 3600], ["age.minutes", 60]];
 
 /** `4 min`; empty for what is no time. */

@@ -1,15 +1,13 @@
 // Everything that runs, in one table that stays true.
 
-import { el, foreign, update } from "./dom.js";
-import { kindOf, link } from "./kinds.js";
-import { mark } from "./parts.js";
+import { el, foreign } from "./dom.js";
+import { WORKLOADS, kindOf, link } from "./kinds.js";
+import { Listing } from "./listing.js";
 import { bytes, cores } from "./quantities.js";
-import { Table, counted, placeholder } from "./table.js";
+import { Table, ageColumn, nameColumn, namespaceColumn, stateColumn } from "./table.js";
 import { stateNow, worstStates } from "./troubles.js";
-import { age, number, stamp, t } from "./words.js";
+import { age, number, t } from "./words.js";
 
-const WORKLOADS = ["deployments", "statefulsets", "daemonsets", "jobs", "cronjobs"];
-const ORDER = { bad: 0, warn: 1, quiet: 2, good: 3 };
 const KEY = "hanse-ui-pods";
 
 export function workloadsPage(app, root) {
@@ -20,22 +18,19 @@ export function workloadsPage(app, root) {
   const stateOf = (one) => worst.get(`${kindOf(one.kind).kind}/${one.namespace}/${one.name}`) ?? stateNow(one);
 
   const columns = () => [
-    { key: "name", label: t("column.name"), wide: "minmax(0, 3fr)", value: (one) => one.name, cell: name },
-    { key: "kind", label: t("column.kind"), minor: true, wide: "112px", value: (one) => one.kind, cell: (one) => kindOf(one.kind).kind },
-    ...(app.scope ? [] : [{ key: "namespace", label: "Namespace", minor: true, wide: "minmax(0, 1.3fr)", value: (one) => one.namespace, cell: (one) => foreign(one.namespace, 63) }]),
-    { key: "status", label: t("column.state"), wide: "minmax(0, 1.5fr)", narrow: "minmax(0, 1.4fr)", value: (one) => ORDER[stateOf(one).tone], cell: (one) => mark(stateOf(one)) },
-    { key: "ready", label: t("column.ready"), minor: true, wide: "64px", end: true, value: (one) => one.ready, cell: ready },
-    ...(showPods ? [{ key: "restarts", label: t("column.restarts"), minor: true, wide: "84px", end: true, value: (one) => one.restarts, cell: (one) => (one.restarts ? number(one.restarts) : "") }] : []),
-    { key: "cpu", label: "CPU", minor: true, wide: "84px", end: true, value: (one) => usage(one)?.cpu ?? -1, cell: (one) => amount(usage(one)?.cpu, cores) },
-    { key: "memory", label: t("memory"), minor: true, wide: "92px", end: true, value: (one) => usage(one)?.memory ?? -1, cell: (one) => amount(usage(one)?.memory, bytes) },
-    { key: "image", label: showPods ? "Node" : "Image", minor: true, wide: "minmax(0, 2fr)", value: (one) => (showPods ? one.node : one.images[0] ?? ""), cell: (one) => foreign(showPods ? one.node : one.images.map(shortImage).join(", "), 200) },
-    { key: "age", label: t("column.age"), minor: true, wide: "72px", end: true, value: (one) => -Date.parse(one.created), cell: (one) => stamp(one.created, { plain: true }) },
-  ];
+    { ...nameColumn((one) => [!showPods && kindOf(one.kind).kind, one.namespace, age(one.created)].filter(Boolean).join(" · ")), wide: `minmax(0, ${showPods ? 4 : 2.6}fr)` },
+    showPods ? null : { key: "type", label: t("column.kind"), minor: true, spare: true, wide: "96px", value: (one) => one.kind, cell: (one) => kindOf(one.kind).kind },
+    app.scope ? null : namespaceColumn(),
+    stateColumn(stateOf),
+    { key: "ready", label: t("column.ready"), minor: true, wide: "68px", end: true, value: (one) => one.ready, cell: ready },
+    showPods ? { key: "restarts", label: t("column.restarts"), minor: true, spare: true, wide: "80px", end: true, value: (one) => one.restarts, cell: (one) => (one.restarts ? number(one.restarts) : "") } : null,
+    { key: "cpu", label: "CPU", minor: true, spare: true, wide: "60px", end: true, value: (one) => usage(one)?.cpu ?? -1, cell: (one) => amount(usage(one)?.cpu, cores) },
+    { key: "memory", label: t("memory"), minor: true, spare: true, wide: "80px", end: true, value: (one) => usage(one)?.memory ?? -1, cell: (one) => amount(usage(one)?.memory, bytes) },
+    { key: "image", label: t(showPods ? "field.node" : "field.image"), minor: true, spare: true, wide: "minmax(64px, 1.4fr)", value: (one) => (showPods ? one.node : one.images[0] ?? ""), cell: (one) => foreign(showPods ? one.node : one.images.map(shortImage).join(", "), 200) },
+    ageColumn(),
+  ].filter(Boolean);
 
-  const top = el("div", { class: "heading" });
-  const place = el("div", { class: "fills" });
-  root.classList.add("whole");
-  root.append(top, place);
+  const listing = new Listing(app, root, t("nav.workloads"));
   let table = make();
 
   function make() {
@@ -64,7 +59,6 @@ export function workloadsPage(app, root) {
     history.replaceState(null, ""); // where somebody was in the other table says nothing here
     sessionStorage.setItem(KEY, pods ? "yes" : "no");
     table = make();
-    place.replaceChildren();
     draw();
   }
 
@@ -75,31 +69,19 @@ export function workloadsPage(app, root) {
     const bare = showPods ? [] : [...pods.all.values()].filter((one) => !one.owner || app.found);
     // Jobs of a CronJob are its own affair: its page has them.
     const all = [...stores.flatMap((one) => [...one.all.values()]).filter((one) => one.owner?.kind !== "CronJob"), ...bare];
-    const found = all.filter((one) => app.matches(one));
     sumUsage();
     worst = showPods ? new Map() : worstStates(pods.all.values());
     const tab = (label, isPods) => el("button", { type: "button", "aria-pressed": String(showPods === isPods), onclick: () => choose(isPods) }, label);
-    update(top, el("h1", {}, t("nav.workloads")), el("div", { class: "choice", role: "group", "aria-label": t("nav.workloads") }, tab(t("workloads.all"), false), tab("Pods", true)),
-      counted(found, all, stores.every((one) => one.whole || one.state === "forbidden")));
-    if (found.length) {
-      if (table.root.parentNode !== place) place.replaceChildren(table.root);
-      table.show(found);
-    } else {
-      const least = stores.find((one) => !one.whole && one.state !== "forbidden") ?? stores.find((one) => one.state !== "forbidden") ?? stores[0];
-      update(place, placeholder(least, t("nav.workloads"), { filtered: all.length > 0 }));
-    }
+    const heading = [el("h1", {}, t("nav.workloads")), el("div", { class: "choice", role: "group", "aria-label": t("nav.workloads") }, tab(t("workloads.all"), false), tab(t("pods"), true))];
+    const least = stores.find((one) => !one.whole && one.state !== "forbidden") ?? stores.find((one) => one.state !== "forbidden") ?? stores[0];
+    listing.show(heading, table, all, least);
   }
 
   return { title: t("nav.workloads"), draw, finds: () => table.top() };
 }
 
-function name(one) {
-  const kind = kindOf(one.kind).kind;
-  return [el("span", { class: "main" }, foreign(one.name, 253)), el("span", { class: "sub" }, [kind, one.namespace, age(one.created)].filter(Boolean).join(" · "))];
-}
-
 function ready(one) {
-  return one.kind === "cronjobs" ? one.schedule && number(one.ready) : `${one.ready}/${one.wanted}`;
+  return one.kind === "cronjobs" ? "" : `${one.ready}/${one.wanted}`;
 }
 
 /** Without the registry and the folders, which are the same for most; and without a digest. */

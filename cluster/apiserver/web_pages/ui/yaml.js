@@ -12,7 +12,18 @@ const MANAGER = "fieldManager=hanse-ui";
 
 /** Without what nobody reads: who set which field. */
 export function readable(yaml) {
-  return yaml.replace(/^ {2}managedFields:\n(?: {2}- .*\n| {4,}.*\n)*/m, "");
+  return yaml.replace(/^(metadata:\n(?:(?: .*)?\n)*?) {2}managedFields:\n(?: {2}- .*\n| {4,}.*\n)*/m, "$1");
+}
+
+/** Keys stand out, but not what looks like one within a text of several lines. */
+function coloured(yaml) {
+  let within = Infinity; // columns before the key of such a text
+  return yaml.split(/(?<=\n)/).flatMap((line) => {
+    if (line.search(/\S|$/) > within || !line.trim()) return line;
+    const [, before, key, after] = /^([ -]*)([^\s"'][^:]*|"[^"]*")(:\s[^]*)$/.exec(line) ?? [];
+    within = /[:-] \|[-+\d]*\n$/.test(line) ? before?.length ?? line.indexOf("-") : Infinity;
+    return key ? [before, el("span", { class: "key" }, key), after] : line;
+  }).reduce((all, one) => { all.append(one); return all; }, new DocumentFragment());
 }
 
 /** Without what every write changes. */
@@ -40,7 +51,7 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
   async function renew(version) {
     shown = version;
     try {
-      text.textContent = await read();
+      text.replaceChildren(coloured(await read()));
     } catch (fault) {
       if (fault.code === undefined) throw fault;
       text.textContent = fault.code === 403 ? t("object.forbidden") : fault.message;

@@ -1,0 +1,54 @@
+// What an autoscaler decided, and why.
+
+import { el, foreign } from "./dom.js";
+import { byKind, kindOf, link } from "./kinds.js";
+import { conditions, facts, mark, section } from "./parts.js";
+import { bytes, cores, quantity } from "./quantities.js";
+import { scalerRecord } from "./records.js";
+import { number, stamp, t } from "./words.js";
+
+/** On the page of a workload; null for one that has none. */
+export function autoscalerOf(app, { kind, namespace, name }) {
+  const found = [...app.live.store("horizontalpodautoscalers").all.values()].map((one) => one.object)
+    .find((one) => one.metadata.namespace === namespace && one.spec.scaleTargetRef.kind === kind.kind && one.spec.scaleTargetRef.name === name);
+  if (!found) return null;
+  const own = el("a", { href: link(kindOf("horizontalpodautoscalers"), namespace, found.metadata.name) }, foreign(found.metadata.name, 253));
+  return section(t("scaler.title"), facts([[t("column.name"), [own, " ", mark(scalerRecord(found).state)]], ...decision(found)]));
+}
+
+/** On its own page. */
+export function autoscalerFacts(_, scaler) {
+  const { kind, name } = scaler.spec.scaleTargetRef;
+  const words = foreign(`${kind} ${name}`, 400);
+  return [
+    section(t("summary.about"), facts([[t("scaler.target"), byKind(kind) ? el("a", { href: link(byKind(kind), scaler.metadata.namespace, name) }, words) : words], ...decision(scaler)])),
+    conditions(scaler),
+  ];
+}
+
+function decision({ spec, status = {} }) {
+  const has = (type, value) => (status.conditions ?? []).find((one) => one.type === type && one.status === value);
+  const holds = [has("AbleToScale", "True"), has("ScalingLimited", "True")].map((one) => one?.reason).filter((one) => HOLDS.has(one));
+  const fault = has("AbleToScale", "False") ?? has("ScalingActive", "False");
+  const key = (metric) => JSON.stringify(sourceOf(metric), ["name", "container", "metric", "describedObject", "kind"]);
+  const current = new Map((status.currentMetrics ?? []).filter(sourceOf).map((one) => [key(one), sourceOf(one).current]));
+  return [
+    [t("column.replicas"), [t("scaler.range", { least: spec.minReplicas ?? 1, most: spec.maxReplicas, current: number(status.currentReplicas ?? 0), wanted: number(status.desiredReplicas ?? 0) })]],
+    ...(spec.metrics ?? []).map((one) => measured(sourceOf(one), current.get(key(one)))),
+    [t("scaler.why"), fault ? fault.message : holds.map((one) => el("div", {}, t(`scaler.${one}`)))],
+    [t("scaler.last"), stamp(status.lastScaleTime)],
+  ];
+}
+
+const HOLDS = new Set(["ScaleDownStabilized", "ScaleUpStabilized", "TooManyReplicas", "TooFewReplicas", "ScaleUpLimit", "ScaleDownLimit"]);
+
+const sourceOf = (metric) => metric.resource ?? metric.containerResource ?? metric.pods ?? metric.object ?? metric.external;
+
+/** A metric's name, and what it is beside what it should be. */
+function measured({ name, container, metric, target }, current = {}) {
+  const field = ["averageUtilization", "averageValue", "value"].find((one) => target[one] !== undefined);
+  const amount = { cpu: cores, memory: bytes }[name] ?? number;
+  const shown = (value) => (value === undefined ? "?" : field === "averageUtilization" ? `${value}%` : amount(quantity(value)));
+  const title = { cpu: "CPU", memory: t("memory") }[name] ?? foreign(name ?? metric.name, 253);
+  return [[title, container ? [" · ", foreign(container, 63)] : null], [t(`scaler.${field}`, { now: shown(current[field]), target: shown(target[field]) })]];
+}

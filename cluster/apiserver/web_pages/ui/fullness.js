@@ -1,0 +1,82 @@
+// How full the volumes of claims are: as Prometheus last saw it, or else as their nodes say, for who may ask either.
+
+import { kindOf, path } from "./kinds.js";
+import { Polled } from "./polled.js";
+
+const QUERY = "/prometheus/api/v1/query";
+const EVERY = 60_000; // ms: kubelets do not measure more often
+const NODES = 20; // more of them are not asked one by one
+const SHARED = 2; // times what the claim has: a file system that is larger is not its own
+const NEARLY_FULL = 0.9;
+
+export class Fullness {
+  #polled = null;
+  #asked = "";
+
+  /** Of one claim, or without a `name` of all in a namespace, or of all. */
+  constructor(app, { namespace, name = "" }, changed) {
+    Object.assign(this, { app, namespace, name, changed });
+  }
+
+  close() {
+    this.#polled?.close();
+  }
+
+  /**
+   * `{used, available, share, isShared, state}` of a claim's record; null where nothing is known. Of a volume that shares
+   * its disk with others the figures are the disk's. `state` is null while there is room.
+   */
+  of(claim) {
+    this.#follow();
+    const found = this.#polled.value?.get(`${claim.namespace}/${claim.name}`);
+    if (!found || !(found.capacity > 0)) return null;
+    const share = 1 - found.available / found.capacity;
+    return { ...found, share, isShared: found.capacity > SHARED * claim.size, state: share > NEARLY_FULL ? { word: "full", tone: "bad" } : null };
+  }
+
+  /** Begins anew when claims are in use on other nodes. */
+  #follow() {
+    const pods = this.app.live.store("pods");
+    if (this.#polled && pods.version === this.version) return;
+    this.version = pods.version;
+    const isUser = (pod) => pod.node && !pod.isDone && (this.name ? pod.namespace === this.namespace && pod.claims.includes(this.name) : pod.claims.length);
+    const nodes = [...new Set([...pods.all.values()].filter(isUser).map((one) => one.node))].sort();
+    if (this.#polled && String(nodes) === this.#asked) return;
+    this.#asked = String(nodes);
+    const known = this.#polled?.value ?? null;
+    this.close();
+    this.#polled = new Polled(this.app, (api) => this.#read(api, nodes), this.changed, EVERY);
+    this.#polled.value = known;
+  }
+
+  async #read(api, nodes) {
+    const { rights } = this.app;
+    if (!nodes.length) return new Map();
+    if (document.documentElement.dataset.history !== undefined && await rights.mayRead(QUERY)) return remembered(api, this.namespace);
+    if (nodes.length > NODES || !(await rights.may("get", kindOf("nodes"), { subresource: "proxy" }))) return null;
+    return new Map((await Promise.all(nodes.map((node) => told(api, node)))).flat());
+  }
+}
+
+async function remembered(api, namespace) {
+  const query = `{__name__=~"kubelet_volume_stats_(used|available|capacity)_bytes"${namespace && `,namespace=${JSON.stringify(namespace)}`}}`;
+  const answer = await api.request(`${QUERY}?${new URLSearchParams({ query })}`);
+  const found = new Map();
+  for (const { metric, value } of answer.data?.result ?? []) {
+    const key = `${metric.namespace}/${metric.persistentvolumeclaim}`;
+    found.set(key, { ...found.get(key), [metric.__name__.split("_")[3]]: Number(value[1]) });
+  }
+  return found;
+}
+
+/** A node that is silent hides nobody else's. */
+async function told(api, node) {
+  try {
+    const { pods = [] } = await api.request(`${path(kindOf("nodes"), "", node, "proxy")}/stats/summary`);
+    return pods.flatMap((pod) => pod.volume ?? []).filter((one) => one.pvcRef)
+      .map((one) => [`${one.pvcRef.namespace}/${one.pvcRef.name}`, { used: one.usedBytes, available: one.availableBytes, capacity: one.capacityBytes }]);
+  } catch (fault) {
+    if (fault.code === undefined || fault.code === 401) throw fault;
+    return [];
+  }
+}

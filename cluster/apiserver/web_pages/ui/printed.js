@@ -1,0 +1,27 @@
+// The columns that `kubectl get` prints, of any kind: the API says which, a custom resource's definition included.
+
+import { path } from "./kinds.js";
+import { plainRecord } from "./records.js";
+
+const TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1";
+const PAGE = 500;
+const KNOWN = /^(name|age|created at)$/i; // every table of the page has these
+
+/** `{names, rows}`: each row is a record with its `cells`. `selector`: a part of the query. */
+export async function printed(api, kind, namespace, selector = "") {
+  const rows = [];
+  let columns = [];
+  let next = "";
+  do {
+    const query = [`limit=${PAGE}`, selector, next && `continue=${encodeURIComponent(next)}`].filter(Boolean).join("&");
+    const page = JSON.parse(await api.text(`${path(kind, namespace)}?${query}`, { accept: TABLE }));
+    if (page.columnDefinitions?.length) columns = page.columnDefinitions.map((one, at) => ({ ...one, at })).filter((one) => !one.priority && !KNOWN.test(one.name));
+    for (const row of page.rows ?? []) {
+      const cells = columns.map(({ at }) => String(row.cells[at] ?? "").replace(/^<(none|unset)>$/, ""));
+      const record = plainRecord(kind.plural)(row.object);
+      rows.push({ ...record, cells, searched: `${record.searched} ${cells.join(" ").toLowerCase()}` });
+    }
+    next = page.metadata?.continue ?? "";
+  } while (next);
+  return { names: columns.map((one) => one.name), rows };
+}

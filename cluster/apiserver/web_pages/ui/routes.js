@@ -1,0 +1,57 @@
+// The ways from a host name over a Service to its Pods, and which link of them is broken. Pure.
+
+import { kindOf, link } from "./kinds.js";
+
+const SERVICE = "kubernetes.io/service-name";
+const OTHER_PROXY = "service.kubernetes.io/service-proxy-name";
+
+/** What tells the state of a Service by its namespace and name. Both are records. */
+export function serviceStates(services, slices) {
+  const endpoints = new Map();
+  for (const { object } of slices) {
+    const key = `${object.metadata.namespace}/${object.metadata.labels?.[SERVICE] ?? ""}`;
+    const sum = endpoints.get(key) ?? { ready: new Set(), all: new Set() };
+    for (const one of object.endpoints ?? []) {
+      const who = one.targetRef?.name ?? one.addresses?.[0]; // a Pod is in a slice of each family
+      sum.all.add(who);
+      if (one.conditions?.ready !== false) sum.ready.add(who);
+    }
+    endpoints.set(key, sum);
+  }
+  const known = new Map(services.map((one) => [`${one.namespace}/${one.name}`, one.object]));
+  return (namespace, name) => {
+    const service = known.get(`${namespace}/${name}`);
+    if (!service) return { word: "noService", tone: "bad" };
+    const { type, selector } = service.spec ?? {};
+    if (type === "ExternalName") return { word: "external", tone: "quiet" };
+    const [ready, all] = ["ready", "all"].map((one) => endpoints.get(`${namespace}/${name}`)?.[one].size ?? 0);
+    if (ready) return { word: "answering", tone: ready < all ? "warn" : "good", given: { ready, all } };
+    // As the cluster's DNS is, which every node answers by itself.
+    if (!selector && service.metadata.labels?.[OTHER_PROXY]) return { word: "otherProxy", tone: "quiet" };
+    return { word: all ? "noneReady" : selector ? "noPods" : "noEndpoints", tone: "bad" };
+  };
+}
+
+/** `[{from, name, service, state}]` of an Ingress. */
+export function pathsOf({ metadata, spec = {} }, stateOf) {
+  const ofRules = (spec.rules ?? []).flatMap((rule) => (rule.http?.paths ?? []).map((one) => [`${rule.host ?? "*"}${one.path ?? "/"}`, one.backend]));
+  return [...ofRules, ...(spec.defaultBackend ? [["*", spec.defaultBackend]] : [])].map(([from, { service, resource }]) => (service
+    ? { from, name: service.name, service: `${service.name}:${service.port?.name ?? service.port?.number ?? ""}`, state: stateOf(metadata.namespace, service.name) }
+    : { from, name: "", service: `${resource?.kind} ${resource?.name}`, state: { word: "external", tone: "quiet" } }));
+}
+
+export const outside = (object) => (object.status?.loadBalancer?.ingress ?? []).map((one) => one.ip ?? one.hostname).join(", ");
+
+/** Each way in: `{from, service, namespace, state, href}`. */
+export function routes(ingresses, services, stateOf) {
+  const ofIngress = (one) => pathsOf(one.object, stateOf).map((each, at) => ({
+    ...each, key: `${one.key} ${at}`, namespace: one.namespace, searched: `${one.searched} ${each.from} ${each.name}`.toLowerCase(), href: link(kindOf("ingresses"), one.namespace, one.name),
+  }));
+  const ofService = ({ key, name, namespace, searched, object }) => {
+    const { type = "ClusterIP", clusterIP = "", externalName = "", ports = [] } = object.spec ?? {};
+    const numbers = [...new Set(ports.map((one) => (type === "NodePort" ? `${one.port}:${one.nodePort}` : one.port)))].join(", ");
+    const address = externalName || outside(object) || (clusterIP === "None" ? "" : clusterIP);
+    return { key, from: `${name}.${namespace}`, service: [type, address, numbers].filter(Boolean).join(" · "), namespace, state: stateOf(namespace, name), searched, href: link(kindOf("services"), namespace, name) };
+  };
+  return [...ingresses.flatMap(ofIngress), ...services.map(ofService)];
+}

@@ -1,0 +1,233 @@
+"""The rarer tasks on the cluster's page: claims, routes, rights, jobs, autoscalers, quotas, custom kinds and Helm."""
+
+import asyncio
+import json
+import os
+import pathlib
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import pytest
+
+from cluster.testing import ControlPlane, control_plane
+from tests.helm_programs import PINS, helm_program
+from tests.integration.accessibility import faults
+from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
+from tests.integration.web_page import (
+    PLACES,
+    browser as browser,
+    confirm,
+    faulty_words,
+    look_at,
+    page as page,
+    press_button,
+    shows,
+    sign_in,
+)
+
+pytestmark = NEEDS_CHROMIUM
+HERE = pathlib.Path(__file__).parent
+KUBECTL = pathlib.Path(sys.executable).with_name("kubectl")
+HOSTILE = "<img src=x onerror=window.ran=1>"
+CERTIFICATE = {
+    "apiVersion": "hanse.test/v1",
+    "kind": "Certificate",
+    "metadata": {"name": "shop-tls"},
+    "spec": {"host": "shop.example.com"},
+    "status": {"conditions": [{"type": "Ready", "status": "False", "message": HOSTILE}, None, "odd"]},
+}
+OBJECTS = (
+    "deployments/shop/web",
+    "deployments/shop/greedy",
+    "cronjobs/shop/report",
+    "horizontalpodautoscalers/shop/lost",
+    "ingresses/shop/shop",
+    "services/shop/web",
+    "persistentvolumeclaims/shop/uploads",
+    "configmaps/shop/settings",
+    "resourcequotas/shop/team",
+    "roles/shop/sweeper",
+    "rolebindings/shop/sweepers",
+    "nodes/-/node-1",
+    "helm/shop/store",
+    "custom/certificates.v1.hanse.test",
+    "certificates.v1.hanse.test/shop/shop-tls",
+)
+
+
+def typed(plane: ControlPlane, program: pathlib.Path, *words: str | pathlib.Path, stdin: str = "") -> str:
+    home = pathlib.Path(plane.kubeconfig).parent
+    env = {"PATH": os.environ["PATH"], "HOME": str(home), "KUBECONFIG": str(plane.kubeconfig)}
+    argv = [program, *words, "-n", "shop"]
+    done = subprocess.run(argv, env=env, input=stdin, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def plane() -> Iterator[ControlPlane]:
+    with control_plane(hollow_nodes=1) as running:
+        typed(running, KUBECTL, "create", "namespace", "shop")
+        typed(running, KUBECTL, "create", "-f", HERE / "page_objects.yaml")
+        typed(running, KUBECTL, "wait", "--for=condition=Established", "crd/certificates.hanse.test")
+        typed(running, KUBECTL, "create", "-f", "-", stdin=json.dumps(CERTIFICATE))
+        typed(running, KUBECTL, "rollout", "status", "deployment/web")
+        for number, pod in enumerate(typed(running, KUBECTL, "get", "pods", "-lapp=web", "-oname").split(), 1):
+            status = {"podIP": f"192.0.2.{number}", "podIPs": [{"ip": f"192.0.2.{number}"}]}  # hollow nodes give none
+            typed(running, KUBECTL, "patch", pod, "--subresource=status", "-p", json.dumps({"status": status}))
+        helm, release = helm_program([*PINS][-1]), ("store", HERE.parent / "charts" / "shop", "--set", "jobs=false")
+        typed(running, helm, "install", *release)
+        typed(running, helm, "upgrade", *release, "--set", "color=green", "--description", HOSTILE)
+        yield running
+
+
+@pytest.fixture
+async def admin(page: Page, plane: ControlPlane) -> Page:
+    await sign_in(page, plane.url, plane.token)
+    return page
+
+
+async def has_row(page: Page, *words: str) -> None:
+    """One row of a table or a list with all of them."""
+    rows = "[...document.querySelectorAll('.grid-row, #page li, .gauge')]"
+    await page.until(f"{rows}.some((one) => {json.dumps(words)}.every((word) => one.innerText.includes(word)))")
+
+
+async def copied(page: Page, button: str) -> str:
+    await page.send("Emulation.setFocusEmulationEnabled", enabled=True)
+    await page.run("document.onpaste = (event) => { window.pasted = event.clipboardData.getData('text') }")
+    await page.send("Runtime.evaluate", expression="0", userGesture=True)
+    await press_button(page, button)
+    await shows(page, "Copied.")
+    await page.send("Input.dispatchKeyEvent", type="keyDown", commands=["paste"])
+    await page.until("window.pasted")
+    return str(await page.run("window.pasted"))
+
+
+async def test_the_overview_tells_what_is_broken_though_no_pod_is(admin: Page) -> None:
+    await has_row(admin, "Ingress", "shop.example.com/search leads to the Service search, which does not exist.")
+    await has_row(admin, "uploads", "No volume can be made for it.", '"fast" not found')
+    await has_row(admin, "shop services", "4 of 4", "100%")
+    await look_at(admin, "resourcequotas/shop/team")
+    await has_row(admin, "pods", "of 100")
+
+
+async def test_a_host_name_leads_to_its_pods_or_to_the_broken_link(admin: Page) -> None:
+    await look_at(admin, "network")
+    await has_row(admin, "shop.example.com/checkout", "No Pod behind it")
+    await has_row(admin, "names.shop", "Needs no Pods")
+    await look_at(admin, "ingresses/shop/shop")
+    await has_row(admin, "shop.example.com/search", "No such Service")
+    await has_row(admin, "web:80", "2 of 2 ready")
+    await admin.run("document.querySelector('.ways a').click()")
+    await admin.until("document.querySelectorAll('.pods li').length === 2")
+    await admin.run("document.querySelector('.pods a').click()")
+    assert (await copied(admin, "Copy port-forward")).startswith("kubectl port-forward -n shop pod/web-")
+
+
+@pytest.mark.parametrize(("words", "name"), [("tier=front", "web-"), ("model:7", "greedy"), ("REPO", "report")])
+async def test_things_are_found_by_label_image_and_name(admin: Page, words: str, name: str) -> None:
+    await admin.press("/")
+    await admin.type(words)
+    rows = "[...document.querySelectorAll('.grid-row')]"
+    await admin.until(f"{rows}.length && {rows}.every((one) => one.innerText.startsWith('{name}'))")
+
+
+async def test_who_can_do_this_and_by_which_role(admin: Page) -> None:
+    await look_at(admin, "access")
+    await admin.run("document.querySelector('input[name=namespace]').value = 'shop'")
+    await press_button(admin, "Find out")
+    await has_row(admin, "night-shift", "sweepers")
+    await look_at(admin, "rolebindings/shop/sweepers")
+    await shows(admin, "night-shift")
+    await admin.run("document.querySelector('.facts a').click()")
+    await has_row(admin, "delete", "pods")
+
+
+async def test_a_cron_job_runs_now_and_has_its_jobs(admin: Page) -> None:
+    await look_at(admin, "cronjobs/shop/report")
+    await shows(admin, "0 3 29 2 *")
+    await press_button(admin, "Run now")
+    await admin.until("document.querySelector('.pods a')?.innerText.startsWith('report-manual-')")
+    await look_at(admin, "cronjobs/shop/report")
+    await has_row(admin, "report-manual-")
+
+
+async def test_an_autoscaler_says_why_it_does_nothing(admin: Page) -> None:
+    await look_at(admin, "horizontalpodautoscalers/shop/lost")
+    await shows(admin, "Cannot scale", "unable to get the target's current scale", "the target is 80%")
+
+
+async def test_a_custom_kind_has_the_columns_of_its_definition(admin: Page) -> None:
+    await look_at(admin, "custom")
+    await has_row(admin, "Certificate", "hanse.test")
+    await look_at(admin, "custom/certificates.v1.hanse.test")
+    await has_row(admin, "shop-tls", "shop.example.com")
+    await look_at(admin, "certificates.v1.hanse.test/shop/shop-tls")
+    await shows(admin, "Host", "shop.example.com", HOSTILE)
+    admin.expected = ("404",)
+    await look_at(admin, "custom/widgets.v1.hanse.test")
+    await admin.until("/not (find|found)/.test(document.querySelector('.nothing')?.innerText)")
+
+
+async def test_releases_are_those_that_helm_keeps(admin: Page, plane: ControlPlane) -> None:
+    odd = ("create", "secret", "generic", "odd", "--from-literal=release=no release")
+    await asyncio.to_thread(typed, plane, KUBECTL, *odd)
+    await asyncio.to_thread(typed, plane, KUBECTL, "label", "secret/odd", "owner=helm", "name=odd", "version=1")
+    await look_at(admin, "helm")
+    await has_row(admin, "store", "Deployed", "shop 1.0.0")
+    await look_at(admin, "helm/shop/odd")
+    await shows(admin, "holds no release that can be read")
+    await look_at(admin, "helm/shop/store")
+    await has_row(admin, "store", "Deployment")
+    await has_row(admin, "Revision 2", HOSTILE)
+    assert "green" not in await admin.run("document.body.innerText")
+    await press_button(admin, "Reveal")
+    await shows(admin, '"color": "green"')
+    assert await copied(admin, "Copy rollback") == "helm rollback -n shop store 1"
+    assert await admin.run("window.ran") is None
+
+
+async def test_an_edit_changes_nothing_else(admin: Page, plane: ControlPlane) -> None:
+    await look_at(admin, "configmaps/shop/settings/yaml")
+    await shows(admin, "app.toml: |\n    [server]\n    port: 8080\n")
+    assert "port" not in await admin.run("[...document.querySelectorAll('.key')].map((one) => one.textContent)")
+    await press_button(admin, "Edit")
+    await admin.until("document.activeElement.matches('textarea.yaml')")
+    at = await admin.run("document.activeElement.value.indexOf('colour: red')")
+    await admin.run(f"document.activeElement.setSelectionRange({at}, {at + len('colour: red')})")
+    await admin.type("colour: blue")
+    admin.expected = ("409",)  # whose fields these are
+    await press_button(admin, "Check")
+    await press_button(admin, "Apply")
+    await shows(admin, "settings is changed.")
+    found = json.loads(await asyncio.to_thread(typed, plane, KUBECTL, "get", "configmap/settings", "-o", "json"))
+    assert found["data"] == {"answer": "y", "build": "1e3", "colour": "blue", "app.toml": "[server]\nport: 8080\n"}
+
+
+async def test_a_drain_that_is_stopped_does_not_call_its_node_empty(admin: Page) -> None:
+    admin.expected = ("/eviction",)
+    await look_at(admin, "nodes/-/node-1")
+    await press_button(admin, "Drain")
+    await confirm(admin)
+    await shows(admin, "disruption budget")
+    await press_button(admin, "Stop")
+    await shows(admin, "Draining node-1 was stopped")
+    await press_button(admin, "Uncordon")
+    await shows(admin, "node-1 takes Pods again.")
+
+
+@pytest.mark.parametrize(("language", "theme"), [("en", "light"), ("zh", "dark")])
+async def test_every_page_fits_in_every_language(admin: Page, plane: ControlPlane, language: str, theme: str) -> None:
+    await admin.run(f"localStorage['hanse-ui-language'] = '{language}'; localStorage['hanse-ui-theme'] = '{theme}'")
+    await admin.open(f"{plane.url}/ui/?{language}")
+    found = {}
+    for address in (*PLACES, *OBJECTS):
+        await look_at(admin, address)
+        await admin.until("!/Loading …|加载中…/.test(document.getElementById('page').innerText)")
+        for width in (1400, 1250, 870, 375):
+            await admin.size(width, 812)
+            found[f"{address} {width}"] = await faulty_words(admin)
+        found[address] = await faults(admin)
+    assert {address: told for address, told in found.items() if told} == {}
