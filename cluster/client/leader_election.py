@@ -180,12 +180,15 @@ class LeaderElector:
         return renewed
 
     async def _release(self) -> None:
-        if self._holder() != self._identity:
-            return
-        released = copy_object(self._seen)
-        released["spec"] |= {"holderIdentity": "", "leaseDurationSeconds": 1, "renewTime": self._now()}
         try:
             async with asyncio.timeout(2):
-                await self._client.update(resources.LEASES, released)
+                while self._holder() == self._identity:
+                    released = copy_object(self._seen)
+                    released["spec"] |= {"holderIdentity": "", "leaseDurationSeconds": 1, "renewTime": self._now()}
+                    try:
+                        await self._client.update(resources.LEASES, released)
+                        return
+                    except Conflict:  # a renewal that was cut off has arrived all the same
+                        self._observe(await self._client.get(resources.LEASES, self._name, namespace=self._namespace))
         except (ApiError, TimeoutError) as error:
             log.info("the Lease %s/%s stays until it expires: %s", self._namespace, self._name, error)

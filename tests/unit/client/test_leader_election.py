@@ -1,4 +1,4 @@
-"""A Lease when the store has no space for its renewal."""
+"""A Lease when the store has no space for its renewal, or answers it late."""
 
 import asyncio
 from typing import Any
@@ -7,7 +7,7 @@ import pytest
 
 from cluster.client.leader_election import ElectionSettings, LeaderElector, LeadershipLost
 from cluster.machinery.objects import Object
-from cluster.machinery.status_errors import ServiceUnavailable
+from cluster.machinery.status_errors import Conflict, ServiceUnavailable
 
 
 class FullStore:
@@ -54,3 +54,38 @@ async def test_nobody_takes_another_s_while_it_is_full() -> None:
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(1.5):
             await elector.run(asyncio.Event().wait)  # type: ignore[arg-type]
+
+
+class LateStore:
+    """Serves one Lease; the answer to its second write never comes."""
+
+    def __init__(self) -> None:
+        self.lease: Object = {"metadata": {"name": "x", "resourceVersion": "0"}, "spec": {}}
+        self.is_late = asyncio.Event()
+
+    async def get(self, *_: Any, **__: Any) -> Object:
+        return self.lease
+
+    async def update(self, _: Any, lease: Object) -> Object:
+        version = int(self.lease["metadata"]["resourceVersion"])
+        if int(lease["metadata"]["resourceVersion"]) != version:
+            raise Conflict("the object has been modified")
+        self.lease = {**lease, "metadata": {"name": "x", "resourceVersion": str(version + 1)}}
+        if version == 1:
+            self.is_late.set()
+            await asyncio.Event().wait()
+        return self.lease
+
+
+@pytest.mark.parametrize(("meanwhile", "left"), [("me", ""), ("other", "other")])
+async def test_it_is_given_back_in_the_middle_of_a_renewal(meanwhile: str, left: str) -> None:
+    store = LateStore()
+    settings = ElectionSettings(lease_duration=30, renew_deadline=20, retry_period=0.01)
+    elector = LeaderElector(store, namespace="n", name="x", identity="me", settings=settings)  # type: ignore[arg-type]
+
+    async def lead() -> None:
+        await store.is_late.wait()
+        store.lease["spec"]["holderIdentity"] = meanwhile
+
+    await elector.run(lead)
+    assert store.lease["spec"]["holderIdentity"] == left
