@@ -29,7 +29,7 @@ AGGREGATE_AFTER = 10
 """Different messages of one reason on one object within the interval that are kept apart."""
 AGGREGATE_INTERVAL = 600.0  # seconds
 BURST = 25
-"""Events a source may send about one object at once …"""
+"""Events of one type that a source may send about one object at once …"""
 REFILL = 1 / 300
 """… and how many a second it gets back."""
 QUEUE_LENGTH = 1000
@@ -123,7 +123,7 @@ class Correlator:
         else:
             event = {**event, "message": f"(combined from similar events): {event['message']}"}
             key = (*similar_key, "combined")
-        if not self._allowances.get((*source, *where)).take(now):
+        if not self._allowances.get((*source, *where, event["type"])).take(now):
             return None
         sent = self._sent.get(key)
         sent.count += 1

@@ -47,3 +47,11 @@ def test_an_object_that_talks_too_much_is_cut_short_and_may_speak_again_later() 
     now[0] = 301.0
 
     assert correlator.correlate(event("again")) is not None
+
+
+def test_what_goes_well_does_not_silence_warnings() -> None:
+    correlator = Correlator(lambda: 0.0)
+    for _ in range(BURST):
+        correlator.correlate({**event("pulled"), "type": "Normal"})
+
+    assert correlator.correlate(event("it crashes")) is not None
