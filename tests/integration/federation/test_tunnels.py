@@ -110,19 +110,28 @@ def test_top_shows_what_a_member_in_pull_mode_measures(edge: Federation) -> None
 
 
 def test_a_session_carries_bytes_both_ways_while_lists_go_on(edge: Federation) -> None:
-    sent = bytes(range(256)) * (48 << 12)
+    piece, most = bytes(range(256)) * 4096, 512  # 1 MiB; the sockets of all hops together hold less than `most`
+    begun, enough = [0], threading.Event()
+
+    def write() -> None:
+        while begun[0] < most and not enough.is_set():
+            begun[0] += 1
+            way.sendall(piece)
+
     with session(edge, "/api/v1/namespaces/default/pods/web/exec?command=cat&stdin=1") as (answer, way):
         assert answer.startswith(b"HTTP/1.1 101")
-        writing = threading.Thread(target=way.sendall, args=(sent,))
+        writing, before = threading.Thread(target=write), -1
         writing.start()
-        writing.join(3)
-        assert writing.is_alive(), "who does not read is not read from"
+        while before < (before := begun[0]):
+            writing.join(1.5)
+        enough.set()
+        assert before < most, "who does not read is not read from"
         assert "web" in kubectl(edge, "get", "pods").stdout  # a stream that stands still keeps no other waiting
         got = bytearray()
-        while len(got) < len(sent):
+        while len(got) < begun[0] * len(piece):
             got += way.recv(1 << 16)
         writing.join()
-        assert got == sent
+        assert got == piece * begun[0]
 
 
 @contextlib.contextmanager
