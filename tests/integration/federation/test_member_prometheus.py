@@ -11,6 +11,7 @@ from typing import Any
 from urllib.parse import quote
 
 import aiohttp
+import pytest
 from yarl import URL
 
 from cluster.client.rest import ApiClient
@@ -22,10 +23,12 @@ from tests.integration.conftest import release_program
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
 from tests.integration.federation.test_views import Federated
+from tests.long_runs import long_run
 from tests.patience import patience
 from tests.ports import free_ports
 
 pytestmark = NEEDS_KUBECTL
+MEMBERS = ("east", "north", "west")
 CONFIG = """
 global: {{scrape_interval: 1s, scrape_timeout: 1s}}
 scrape_configs:
@@ -34,7 +37,6 @@ scrape_configs:
     # Both call themselves the same: their names in the federation are what counts there.
     static_configs: [{{targets: ["127.0.0.1:{port}"], labels: {{cluster: dev}}}}]
 """
-CUT_SECONDS = 5
 
 
 @contextlib.contextmanager
@@ -69,7 +71,7 @@ async def grafana_may_ask_and_nothing_else(api: Endpoint) -> None:
     tls = ssl.create_default_context(cafile=api.home / "certs" / "apiserver.crt")
     async with aiohttp.ClientSession(headers={"Authorization": f"Bearer {token}"}) as session:
         async with session.post(f"{api.url}/prometheus/api/v1/query", data={"query": "up"}, ssl=tls) as answer:
-            assert clusters(await answer.json()).keys() == {"east", "west"}
+            assert clusters(await answer.json()).keys() == {*MEMBERS}
         async with session.get(f"{api.url}/api/v1/pods", ssl=tls) as refused:
             assert refused.status == 403
         for way in ("..", "%2e%2e", "..%2f"):
@@ -78,8 +80,9 @@ async def grafana_may_ask_and_nothing_else(api: Endpoint) -> None:
                 assert elsewhere.status == 404, way
 
 
-async def test_members_are_on_one_board_and_a_cut_link_leaves_no_gap(tmp_path: pathlib.Path) -> None:
-    east, west = free_ports(2)
+@pytest.mark.parametrize("cut", [5, pytest.param(1800, marks=[long_run, pytest.mark.timeout(2100)])])
+async def test_members_are_on_one_board_and_a_cut_link_leaves_no_gap(tmp_path: pathlib.Path, cut: int) -> None:
+    east, north, west = free_ports(3)
     for name, key in zip(("sa.key", "sa.pub"), make_service_account_key(), strict=True):
         (tmp_path / name).write_bytes(key)
     accounts = (
@@ -89,39 +92,41 @@ async def test_members_are_on_one_board_and_a_cut_link_leaves_no_gap(tmp_path: p
     )
     with (
         prometheus(tmp_path / "east", east),
+        prometheus(tmp_path / "north", north),
         prometheus(tmp_path / "west", west),
         federation_apiserver(tmp_path / "federation", *accounts) as api,
     ):
         async with Proxy(west) as link:
             federated = Federated(api, {})
             federated.join("east", f"http://127.0.0.1:{east}")
+            federated.join("north", f"http://127.0.0.1:{north}")
             federated.join("west", f"http://127.0.0.1:{link.port}")
 
             async def ask(page: str, query: str = "", **more: Any) -> Any:
                 return await asyncio.to_thread(asked, api, page, query, **more)
 
             async with asyncio.timeout(patience(30)):
-                while clusters(await ask("query", "sum by (cluster) (up)")) != {"east": "1", "west": "1"}:  # noqa: ASYNC110
+                while clusters(await ask("query", "sum by (cluster) (up)")) != dict.fromkeys(MEMBERS, "1"):  # noqa: ASYNC110
                     await asyncio.sleep(0.2)
             assert clusters(await ask("query", 'sum(up{cluster="west",job="prometheus"})')) == {"west": "1"}
-            assert (await ask("label/cluster/values"))["data"] == ["east", "west"]
+            assert (await ask("label/cluster/values"))["data"] == [*MEMBERS]
 
             await grafana_may_ask_and_nothing_else(api)
 
             began = time.time()
             link.turn(REFUSE)
             alone = await ask("query", "up")
-            assert clusters(alone).keys() == {"east"}
+            assert clusters(alone).keys() == {"east", "north"}
             assert "cluster west is left out" in alone["warnings"][0]
-            await asyncio.sleep(CUT_SECONDS)
+            await asyncio.sleep(cut)
             link.turn(PASS)
             ended = time.time()
 
-            samples = {"query": 'up{cluster="west"}[1m]', "time": ended}
+            samples = {"query": f'up{{cluster="west"}}[{cut + 60}s]', "time": ended}
             [series] = (await ask("query", **samples))["data"]["result"]
-            assert any(began < at < ended - 1 for at, _ in series["values"])
+            assert sum(began < at < ended for at, _ in series["values"]) > cut / 3
             link_free = Endpoint(api.home, f"http://127.0.0.1:{west}", api.kubeconfig)
             own = link_free.did(
-                "get", "--raw", f"/prometheus/api/v1/query?query=up[1m]&time={ended}", f"-s={link_free.url}"
+                "get", "--raw", f"/prometheus/api/v1/query?query=up[{cut + 60}s]&time={ended}", f"-s={link_free.url}"
             )
             assert json.loads(own)["data"]["result"][0]["values"] == series["values"]
