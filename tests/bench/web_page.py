@@ -25,7 +25,7 @@ _WATCHING = """
 window.seen = {};
 window.frames = [0];
 new MutationObserver(() => {
-  for (const [name, one] of [['overview', '.sentence'], ['rows', '.grid-row']]) {
+  for (const [name, one] of [['overview', '.gauge'], ['rows', '.grid-row']]) {
     if (!(name in seen) && document.querySelector(one)) seen[name] = performance.now();
   }
 }).observe(document, { childList: true, subtree: true });

@@ -189,16 +189,45 @@ async def test_releases_are_those_that_helm_keeps(admin: Page, plane: ControlPla
     assert await admin.run("window.ran") is None
 
 
+async def edit(page: Page, old: str, new: str) -> None:
+    page.expected = ("409",)  # whose fields these are
+    await press_button(page, "Edit")
+    await page.until("document.activeElement.matches('textarea.yaml')")
+    at = await page.run(f"document.activeElement.value.indexOf('{old}')")
+    await page.run(f"document.activeElement.setSelectionRange({at}, {at + len(old)})")
+    await page.type(new)
+
+
+async def test_an_edit_outlasts_a_new_status_but_not_another_edit(admin: Page, plane: ControlPlane) -> None:
+    def kubectl(*words: str, **patch: object) -> str:
+        return typed(plane, KUBECTL, *words, *(["--type=merge", "-p", json.dumps(patch)] if patch else []))
+
+    made = {**CERTIFICATE, "metadata": {"name": "edited"}, "spec": {"host": "a.example.com", "days": 1}}
+    await asyncio.to_thread(typed, plane, KUBECTL, "create", "-f", "-", stdin=json.dumps(made))
+    await look_at(admin, "certificates.v1.hanse.test/shop/edited/yaml")
+    await edit(admin, "days: 1", "days: 2")
+    await asyncio.to_thread(kubectl, "patch", "certificate/edited", status={"round": 1})
+    await press_button(admin, "Check")
+    await admin.until('document.querySelectorAll(\'.diff :is([data-sign="+"], [data-sign="-"])\').length === 2')
+    await asyncio.to_thread(kubectl, "patch", "certificate/edited", status={"round": 2})
+    await press_button(admin, "Apply")
+    await shows(admin, "edited is changed.")
+    found = json.loads(await asyncio.to_thread(kubectl, "get", "certificate/edited", "-o", "json"))
+    assert (found["spec"]["days"], found["status"]["round"]) == (2, 2)
+
+    await edit(admin, "days: 2", "days: 3")
+    await asyncio.to_thread(kubectl, "patch", "certificate/edited", spec={"host": "b.example.com"})
+    await press_button(admin, "Check")
+    await shows(admin, "kubectl-patch has changed this meanwhile.")
+    await press_button(admin, "Compare my text with the newest")
+    await admin.until("/- +host: b.example.com/.test(document.querySelector('.diff')?.innerText)")
+
+
 async def test_an_edit_changes_nothing_else(admin: Page, plane: ControlPlane) -> None:
     await look_at(admin, "configmaps/shop/settings/yaml")
     await shows(admin, "app.toml: |\n    [server]\n    port: 8080\n")
     assert "port" not in await admin.run("[...document.querySelectorAll('.key')].map((one) => one.textContent)")
-    await press_button(admin, "Edit")
-    await admin.until("document.activeElement.matches('textarea.yaml')")
-    at = await admin.run("document.activeElement.value.indexOf('colour: red')")
-    await admin.run(f"document.activeElement.setSelectionRange({at}, {at + len('colour: red')})")
-    await admin.type("colour: blue")
-    admin.expected = ("409",)  # whose fields these are
+    await edit(admin, "colour: red", "colour: blue")
     await press_button(admin, "Check")
     await press_button(admin, "Apply")
     await shows(admin, "settings is changed.")
@@ -206,10 +235,13 @@ async def test_an_edit_changes_nothing_else(admin: Page, plane: ControlPlane) ->
     assert found["data"] == {"answer": "y", "build": "1e3", "colour": "blue", "app.toml": "[server]\nport: 8080\n"}
 
 
-async def test_a_drain_that_is_stopped_does_not_call_its_node_empty(admin: Page) -> None:
+async def test_a_drain_names_what_is_lost_and_can_be_stopped(admin: Page, plane: ControlPlane) -> None:
+    await asyncio.to_thread(typed, plane, KUBECTL, "run", "alone", "--image=web:1")
+    await asyncio.to_thread(typed, plane, KUBECTL, "wait", "--for=condition=Ready", "pod/alone")
     admin.expected = ("/eviction",)
     await look_at(admin, "nodes/-/node-1")
     await press_button(admin, "Drain")
+    await shows(admin, "This Pod belongs to no workload", "shop/alone")
     await confirm(admin)
     await shows(admin, "disruption budget")
     await press_button(admin, "Stop")

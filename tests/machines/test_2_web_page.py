@@ -72,9 +72,9 @@ async def page(browser: str, request: pytest.FixtureRequest) -> AsyncIterator[Pa
         assert "\n".join(found.complaints) == ""
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def shop(cluster: Operator) -> Iterator[str]:
-    """A namespace in which something runs, something crashes, and somebody may look."""
+    """A namespace in which something runs, something crashes and somebody may look. One a test: a drain ends Pods."""
     name = f"shop-{uuid.uuid4().hex[:6]}"
     cluster.kubectl("create", "namespace", name)
     cluster.kubectl("apply", "-n", name, "-f", "-", stdin=OBJECTS.replace("IMAGE", WEB))
@@ -228,9 +228,22 @@ async def test_an_administrator_does_the_work_of_a_day(
     await settled(page)
     await asyncio.to_thread(cluster.kubectl, "scale", "-n", shop, "deployment/shop", "--replicas=2")
 
+    # One that takes its time is deleted by force.
+    slow = ("run", "slow", "-n", shop, f"--image={WEB}", '--overrides={"spec": {"terminationGracePeriodSeconds": 600}}')
+    await asyncio.to_thread(cluster.kubectl, *slow, "--command", "--", "sh", "-c", "trap '' TERM; sleep 9999")
+    await opened(page, f"#/pods/{shop}/slow")
+    await settled(page)
+    await press_button(page, "Delete")
+    await confirm(page)
+    await shows(page, "Being deleted")
+    await press_button(page, "Delete")
+    await press_toggle(page, "At once, without waiting for its node")
+    await confirm(page)
+    await shows(page, "This does not exist, or not any more.")
+
 
 async def settled(page: Page) -> None:
-    """On the page of a Deployment: it runs as it should."""
+    """On the page of a Deployment or a Pod: it runs as it should."""
     await page.until("document.querySelector('.title .state')?.textContent === 'Running'", 120)
 
 

@@ -24,6 +24,7 @@ from tests.integration.web_page import (
     shows,
     sign_in,
 )
+from tests.long_runs import long_run
 from tests.ports import free_ports
 
 if TYPE_CHECKING:
@@ -103,6 +104,20 @@ async def test_a_terminal_is_one_and_tells_when_its_server_goes(
         await page.run("document.querySelector('.keys').focus()")
         await command(page, "cat /tmp/note")
         await on_screen(page, "written in vi")
+
+
+@long_run
+@pytest.mark.timeout(600)
+async def test_a_terminal_outlasts_five_idle_minutes(api: "Api", node: NodeUnderTest, page: Page) -> None:
+    await node.create("box", TALKS)
+    await node.until("box", is_running)
+    await sign_in(page, api.url, TOKEN)
+    await go(page, f"#/pods/{node.namespace}/box/terminal")
+    await page.until("document.activeElement.matches('.keys') && document.querySelector('.cursor')")
+    await command(page, "kept=42")
+    await asyncio.sleep(310)
+    await command(page, "echo still-$kept")
+    await on_screen(page, "still-42")
 
 
 async def test_a_claim_is_as_full_as_its_node_says(api: "Api", node: NodeUnderTest, page: Page) -> None:

@@ -1,6 +1,6 @@
 // The buttons beside an object's name: those that who looks may use.
 
-import { cordon, drain, remove, restart, runNow, scale, suspend } from "./changes.js";
+import { cordon, drain, movable, remove, restart, runNow, scale, suspend } from "./changes.js";
 import { el, foreign } from "./dom.js";
 import { kindOf, link, path } from "./kinds.js";
 import { action, ask, say } from "./parts.js";
@@ -112,7 +112,9 @@ export class Actions {
 
   async #drain() {
     const { api, name } = this.target;
-    if (!(await ask(t("ask.drain", { name }), { text: t("ask.drainText"), doIt: t("do.drain") }))) return;
+    const alone = (await movable(api, name)).map((one) => one.metadata).filter((one) => !one.ownerReferences?.some((owner) => owner.controller));
+    const lost = alone.length ? el("p", { class: "warning" }, t("ask.drainLoses", { n: alone.length }), foreign(alone.map((one) => `${one.namespace}/${one.name}`).join(", "), 600)) : null;
+    if (!(await ask(t("ask.drain", { name }), { text: t("ask.drainText"), fields: [lost], doIt: t("do.drain"), danger: Boolean(lost) }))) return;
     this.draining = new AbortController();
     const { signal } = this.draining;
     const tell = (left, waiting) => {

@@ -83,7 +83,7 @@ class App {
     };
     const isOpen = byId("nav").classList.contains("open");
     update(byId("nav"), PLACES.map(({ name, href }) => el("a", { href, "aria-current": this.place.name === name ? "page" : null, class: name }, t(`nav.${name}`))),
-      el("button", { type: "button", class: "more", "aria-expanded": String(isOpen), onclick: more }, t("nav.more")));
+      el("button", { type: "button", class: "more", "aria-expanded": String(isOpen), onclick: more }, t(isOpen ? "nav.less" : "nav.more")));
   }
 
   draw() {

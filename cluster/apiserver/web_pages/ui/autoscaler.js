@@ -7,6 +7,8 @@ import { bytes, cores, quantity } from "./quantities.js";
 import { scalerRecord } from "./records.js";
 import { number, stamp, t } from "./words.js";
 
+const HOLDS = new Set(["ScaleDownStabilized", "ScaleUpStabilized", "TooManyReplicas", "TooFewReplicas", "ScaleUpLimit", "ScaleDownLimit"]);
+
 /** On the page of a workload; null for one that has none. */
 export function autoscalerOf(app, { kind, namespace, name }) {
   const found = [...app.live.store("horizontalpodautoscalers").all.values()].map((one) => one.object)
@@ -28,7 +30,8 @@ export function autoscalerFacts(_, scaler) {
 
 function decision({ spec, status = {} }) {
   const has = (type, value) => (status.conditions ?? []).find((one) => one.type === type && one.status === value);
-  const holds = [has("AbleToScale", "True"), has("ScalingLimited", "True")].map((one) => one?.reason).filter((one) => HOLDS.has(one));
+  const hasNoneToSpare = status.currentReplicas <= (spec.minReplicas ?? 1);
+  const holds = [has("AbleToScale", "True"), has("ScalingLimited", "True")].map((one) => one?.reason).filter((one) => HOLDS.has(one) && !(one === "ScaleDownStabilized" && hasNoneToSpare));
   const fault = has("AbleToScale", "False") ?? has("ScalingActive", "False");
   const key = (metric) => JSON.stringify(sourceOf(metric), ["name", "container", "metric", "describedObject", "kind"]);
   const current = new Map((status.currentMetrics ?? []).filter(sourceOf).map((one) => [key(one), sourceOf(one).current]));
@@ -39,8 +42,6 @@ function decision({ spec, status = {} }) {
     [t("scaler.last"), stamp(status.lastScaleTime)],
   ];
 }
-
-const HOLDS = new Set(["ScaleDownStabilized", "ScaleUpStabilized", "TooManyReplicas", "TooFewReplicas", "ScaleUpLimit", "ScaleDownLimit"]);
 
 const sourceOf = (metric) => metric.resource ?? metric.containerResource ?? metric.pods ?? metric.object ?? metric.external;
 

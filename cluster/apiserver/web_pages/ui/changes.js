@@ -77,8 +77,8 @@ export function cordon(api, name, wanted) {
 }
 
 /** Those that leave a node when it is drained: not what a DaemonSet or the node itself would start again. */
-export function movable(pods) {
-  return pods.filter((one) => one.metadata.annotations?.["kubernetes.io/config.mirror"] === undefined
+export async function movable(api, node) {
+  return (await api.items(`${path(kindOf("pods"))}?${where("spec.nodeName", node)}`)).filter((one) => one.metadata.annotations?.["kubernetes.io/config.mirror"] === undefined
     && !(one.metadata.ownerReferences ?? []).some((owner) => owner.controller && owner.kind === "DaemonSet")
     && !["Succeeded", "Failed"].includes(one.status?.phase));
 }
@@ -89,10 +89,9 @@ export function movable(pods) {
  */
 export async function drain(api, name, tell, signal) {
   await cordon(api, name, true);
-  const selector = where("spec.nodeName", name);
   const asked = new Set();
   while (!signal.aborted) {
-    const left = movable(await api.items(`${path(kindOf("pods"))}?${selector}`));
+    const left = await movable(api, name);
     let waiting = "";
     for (const pod of left) {
       if (signal.aborted || asked.has(pod.metadata.uid)) continue;

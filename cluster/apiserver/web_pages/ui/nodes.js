@@ -49,7 +49,7 @@ export function capacity(load, all) {
   const of = (resource, amount, shown) => (all[resource] ? t("capacity.of", { amount: shown(amount), all: shown(all[resource]) }) : shown(amount));
   const row = (title, resource, shown) => {
     const { asked, used } = load[resource];
-    const words = used === undefined ? t("capacity.asked", { amount: of(resource, asked, shown) }) : `${of(resource, used, shown)} · ${t("capacity.asked", { amount: shown(asked) })}`;
+    const words = used === undefined ? t("capacity.asked", { amount: of(resource, asked, shown) }) : `${t("capacity.used", { amount: of(resource, used, shown) })} · ${t("capacity.asked", { amount: shown(asked) })}`;
     return gauge(title, words, all[resource] ? (used ?? asked) / all[resource] : null);
   };
   return section(t("overview.capacity"), el("div", { class: "gauges" }, row("CPU", "cpu", cores), row(t("memory"), "memory", bytes), gauge(t("pods"), of("pods", load.pods, number), all.pods ? load.pods / all.pods : null)));

@@ -30,6 +30,7 @@ export function overviewPage(app, root) {
       return;
     }
     const isKnown = JUDGED.map((one) => app.live.store(one)).every((one) => one.whole || one.state === "forbidden");
+    const usage = app.live.measured();
     const ingresses = of("ingresses");
     const others = otherTroubles({ claims: of("persistentvolumeclaims"), scalers: of("horizontalpodautoscalers"), ingresses, events: of("events"), stateOf: ingresses.length ? statesNow(app.live) : null });
     const found = troubles({ pods: of("pods"), workloads, nodes: of("nodes"), others });
@@ -37,10 +38,10 @@ export function overviewPage(app, root) {
     const sentence = found.length ? t("overview.needs", { n: found.length }) : isKnown ? t("overview.well") : t("overview.looking");
     update(root,
       el("h1", { class: "sentence" }, sentence),
-      el("p", { class: "lead" }, summary(pods, nodes, workloads)),
+      el("p", { class: "lead" }, isKnown ? summary(pods, nodes, workloads) : t("list.loading")),
       found.length ? el("ol", { class: "troubles" }, shown.map(trouble)) : null,
       found.length > shown.length ? el("button", { type: "button", onclick: () => { all = true; draw(); } }, t("overview.more", { n: found.length - shown.length })) : null,
-      el("div", { class: "below" }, room(pods, nodes, app.live.measured()), history.show(), fullestQuotas(of("resourcequotas")),
+      el("div", { class: "below" }, isKnown ? room(pods, nodes, usage) : null, history.show(), fullestQuotas(of("resourcequotas")),
         el("div", { class: "two" }, warnings(app.live.store("events")), changes(workloads))));
   }
 

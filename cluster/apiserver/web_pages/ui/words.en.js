@@ -24,6 +24,7 @@ export default {
   "nav.custom": "Custom",
   "nav.more": "More",
   "nav.helm": "Helm",
+  "nav.less": "Less",
 
   "scope.label": "Namespace",
   "scope.all": "All namespaces",
@@ -250,6 +251,7 @@ export default {
   "ask.force": "At once, without waiting for its node",
   "ask.drain": "Drain {name}?",
   "ask.drainText": "No new Pods come to it, and those that are there move to other nodes as their disruption budgets allow. What they keep on its disk is lost.",
+  "ask.drainLoses": "This Pod belongs to no workload, and will not come back:|These {n} Pods belong to no workload, and will not come back:",
 
   "did.changed": "Changed.",
   "did.restart": "{name} restarts.",

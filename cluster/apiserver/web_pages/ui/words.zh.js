@@ -24,6 +24,7 @@ export default {
   "nav.custom": "自定义",
   "nav.more": "更多",
   "nav.helm": "Helm",
+  "nav.less": "收起",
 
   "scope.label": "命名空间",
   "scope.all": "所有命名空间",
@@ -250,6 +251,7 @@ export default {
   "ask.force": "立即删除，不等待节点确认",
   "ask.drain": "排空 {name}？",
   "ask.drainText": "不再有新的 Pod 调度到该节点，现有 Pod 将按其中断预算迁移到其他节点。它们保存在该节点磁盘上的数据会丢失。",
+  "ask.drainLoses": "以下 {n} 个 Pod 不属于任何工作负载，删除后不会重建：",
 
   "did.changed": "已更改。",
   "did.restart": "{name} 正在重启。",

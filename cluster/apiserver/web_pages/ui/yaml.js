@@ -9,6 +9,9 @@ import { t } from "./words.js";
 const YAML = "application/yaml";
 const APPLY = "application/apply-patch+yaml";
 const MANAGER = "fieldManager=hanse-ui";
+const STATUS = /^status:.*\n(?:(?:[ -].*)?\n)*/m;
+const VERSION = /^ {2}resourceVersion: .*$/m;
+const TRIES = 4;
 
 /** Without what nobody reads: who set which field. */
 export function readable(yaml) {
@@ -28,6 +31,18 @@ function coloured(yaml) {
 
 /** Without what every write changes. */
 const compared = (yaml) => readable(yaml).replace(/^ {2}(resourceVersion|generation): .*\n/gm, "");
+
+const statusOf = (yaml) => STATUS.exec(yaml)?.[0] ?? "";
+
+/**
+ * An edit of `before` as one of `now`, where nothing but the status has moved on: controllers write that all the time.
+ * Null where more has changed.
+ */
+function carriedOver(edited, before, now) {
+  if (compared(before).replace(STATUS, "") !== compared(now).replace(STATUS, "")) return null;
+  const text = edited.replace(VERSION, () => VERSION.exec(now)[0]);
+  return statusOf(edited) === statusOf(before) ? `${text.replace(STATUS, "").replace(/\n?$/, "\n")}${statusOf(now)}` : text;
+}
 
 export function yamlTab(app, root, { kind, namespace, name, api }) {
   const where = path(kind, namespace, name);
@@ -95,13 +110,26 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
       : mayChange ? action(t("yaml.edit"), edit) : el("span", { class: "hint" }, t("yaml.readOnly")));
   }
 
+  /** Hands the text to the API: `{sent, base, after}`, where `base` is what it was a change of. */
+  async function put(wanted, query) {
+    for (let tried = 1; ; tried += 1) {
+      const now = await read();
+      const sent = carriedOver(wanted, before, now);
+      try {
+        return { sent: sent ?? wanted, base: sent ? now : before, after: await api.text(`${where}?${query}`, { method: "PUT", body: sent ?? wanted, type: YAML, accept: YAML }) };
+      } catch (fault) {
+        if (fault.code !== 409 || !sent || tried === TRIES) throw fault;
+      }
+    }
+  }
+
   /** Asks the API what it would make of the text, and whose fields it touches. Nothing is changed. */
   async function check() {
     const wanted = area.value;
     try {
-      const others = await conflicts(wanted);
-      const after = await api.text(`${where}?dryRun=All&${MANAGER}`, { method: "PUT", body: wanted, type: YAML, accept: YAML });
-      const lines = difference(compared(before), compared(after));
+      const { sent, base, after } = await put(wanted, `dryRun=All&${MANAGER}`);
+      const others = await conflicts(sent.replace(VERSION, ""));
+      const lines = difference(compared(base), compared(after));
       checked = wanted;
       fill(found, others.length ? el("div", { class: "warning" }, el("p", {}, t("yaml.others")), el("ul", {}, others.map((one) => el("li", {}, foreign(one, 400))))) : null,
         lines.some((one) => one.sign !== " ") ? el("pre", { class: "diff", tabindex: "0" }, around(lines).map((one) => (one ? el("div", { "data-sign": one.sign }, `${one.sign} ${one.text}`) : el("div", { class: "gap" }, "⋯")))) : el("p", { class: "hint" }, t("yaml.same")));
@@ -117,14 +145,14 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
       await api.text(`${where}?dryRun=All&${MANAGER}`, { method: "PATCH", body: wanted, type: APPLY, accept: YAML });
       return [];
     } catch (fault) {
-      if (fault.code !== 409 || !fault.causes?.length) return []; // the check that follows says what else is wrong
+      if (fault.code !== 409 || !fault.causes?.length) return []; // the check before it has said what else is wrong
       return fault.causes.map((one) => `${one.field} · ${/"([^"]+)"/.exec(one.message)?.[1] ?? one.message}`);
     }
   }
 
   async function apply() {
     try {
-      await api.text(`${where}?${MANAGER}`, { method: "PUT", body: area.value, type: YAML, accept: YAML });
+      await put(area.value, MANAGER);
       leave();
       say(t("yaml.applied", { name }), "good");
     } catch (fault) {
@@ -139,11 +167,9 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
       return;
     }
     const current = await api.request(where);
-    const last = (current.metadata.managedFields ?? []).sort((a, b) => (a.time < b.time ? 1 : -1))[0];
+    const last = (current.metadata.managedFields ?? []).filter((one) => one.subresource !== "status").sort((a, b) => (a.time < b.time ? 1 : -1))[0];
     const rebase = async () => {
-      const version = current.metadata.resourceVersion;
       before = await read();
-      area.value = area.value.replace(/^( {2}resourceVersion: ).*$/m, `$1"${version}"`);
       await check();
     };
     fill(found, el("div", { class: "warning" }, el("p", {}, t("yaml.changed", { manager: last?.manager ?? "?" })), action(t("yaml.compare"), rebase)));
