@@ -13,6 +13,15 @@ spec:
       schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
       additionalPrinterColumns: [{name: Host, type: string, jsonPath: .spec.host}]
 ---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: nodes.hanse.test}
+spec:
+  group: hanse.test
+  names: {kind: Node, plural: nodes}
+  scope: Cluster
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+---
 apiVersion: v1
 kind: ResourceQuota
 metadata: {name: team}

@@ -70,7 +70,14 @@ def plane() -> Iterator[ControlPlane]:
     with control_plane(hollow_nodes=1) as running:
         typed(running, KUBECTL, "create", "namespace", "shop")
         typed(running, KUBECTL, "create", "-f", HERE / "page_objects.yaml")
-        typed(running, KUBECTL, "wait", "--for=condition=Established", "crd/certificates.hanse.test")
+        typed(
+            running,
+            KUBECTL,
+            "wait",
+            "--for=condition=Established",
+            "crd/certificates.hanse.test",
+            "crd/nodes.hanse.test",
+        )
         typed(running, KUBECTL, "create", "-f", "-", stdin=json.dumps(CERTIFICATE))
         typed(running, KUBECTL, "rollout", "status", "deployment/web")
         for number, pod in enumerate(typed(running, KUBECTL, "get", "pods", "-lapp=web", "-oname").split(), 1):
@@ -169,6 +176,13 @@ async def test_a_custom_kind_has_the_columns_of_its_definition(admin: Page) -> N
     admin.expected = ("404",)
     await look_at(admin, "custom/widgets.v1.hanse.test")
     await admin.until("/not (find|found)/.test(document.querySelector('.nothing')?.innerText)")
+
+
+async def test_a_custom_kind_is_not_taken_for_one_of_the_same_name(admin: Page, plane: ControlPlane) -> None:
+    node = {"apiVersion": "hanse.test/v1", "kind": "Node", "metadata": {"name": "node-1"}}
+    await asyncio.to_thread(typed, plane, KUBECTL, "create", "-f", "-", stdin=json.dumps(node))
+    await look_at(admin, "nodes.v1.hanse.test~/-/node-1")
+    await admin.until("document.querySelector('.title .buttons').innerText === 'Delete'")
 
 
 async def test_releases_are_those_that_helm_keeps(admin: Page, plane: ControlPlane) -> None:

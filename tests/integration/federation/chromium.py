@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 import aiohttp
+import psutil
 import pytest
 
 from tests.integration.control_plane_processes import process
@@ -147,12 +148,18 @@ def browser(home: pathlib.Path) -> Iterator[str]:
     home.mkdir(parents=True, exist_ok=True)
     profile, log = home / "profile", home / "chromium.log"
     port = profile / "DevToolsActivePort"
-    with process(log, CHROMIUM, *_FLAGS, f"--user-data-dir={profile}", "about:blank"):
+    with process(log, CHROMIUM, *_FLAGS, f"--user-data-dir={profile}", "about:blank") as running:
         deadline = time.monotonic() + START_SECONDS
         while not (port.exists() and port.read_text().strip()):
             assert time.monotonic() < deadline, log.read_text(errors="replace")[-2000:]
             time.sleep(0.05)
-        yield f"http://127.0.0.1:{port.read_text().split()[0]}"
+        try:
+            yield f"http://127.0.0.1:{port.read_text().split()[0]}"
+        finally:
+            for helper in psutil.Process(running.pid).children(recursive=True):  # they would outlive it, and write on
+                with contextlib.suppress(psutil.NoSuchProcess):
+                    helper.kill()
+            running.kill()
 
 
 @contextlib.asynccontextmanager

@@ -29,9 +29,9 @@ export class Actions {
     const { kind, namespace, name } = this.target;
     const where = { namespace, name };
     const asked = { remove: ["delete", kind, where], change: ["patch", kind, where] };
-    if (SCALED.has(kind.plural)) asked.scale = ["patch", kind, { ...where, subresource: "scale" }];
-    if (kind.plural === "cronjobs") asked.run = ["create", kindOf("jobs"), { namespace }];
-    if (kind.plural === "nodes") asked.evict = ["create", kindOf("pods"), { subresource: "eviction" }];
+    if (SCALED.has(kind.name)) asked.scale = ["patch", kind, { ...where, subresource: "scale" }];
+    if (kind.name === "cronjobs") asked.run = ["create", kindOf("jobs"), { namespace }];
+    if (kind.name === "nodes") asked.evict = ["create", kindOf("pods"), { subresource: "eviction" }];
     this.#may = await this.app.rights.all(asked);
     this.redraw();
   }
@@ -53,12 +53,12 @@ export class Actions {
     const may = this.#may;
     const isHeld = object.spec?.suspend === true;
     return [
-      may.change && RESTARTED.has(kind.plural) ? action(t("do.restart"), () => this.#restart()) : null,
-      may.scale && SCALED.has(kind.plural) ? action(t("do.scale"), () => this.#scale(object)) : null,
-      may.run && kind.plural === "cronjobs" ? action(t("do.run"), () => this.#run(object)) : null,
-      may.change && kind.plural === "cronjobs" ? action(t(isHeld ? "do.resume" : "do.suspend"), () => this.#do(() => suspend(this.target.api, this.target, !isHeld), t("did.changed"))) : null,
-      kind.plural === "nodes" ? this.#ofNode(object, may) : null,
-      may.remove && kind.plural !== "nodes" ? action(t("do.delete"), () => this.#remove(object), { danger: true }) : null,
+      may.change && RESTARTED.has(kind.name) ? action(t("do.restart"), () => this.#restart()) : null,
+      may.scale && SCALED.has(kind.name) ? action(t("do.scale"), () => this.#scale(object)) : null,
+      may.run && kind.name === "cronjobs" ? action(t("do.run"), () => this.#run(object)) : null,
+      may.change && kind.name === "cronjobs" ? action(t(isHeld ? "do.resume" : "do.suspend"), () => this.#do(() => suspend(this.target.api, this.target, !isHeld), t("did.changed"))) : null,
+      kind.name === "nodes" ? this.#ofNode(object, may) : null,
+      may.remove && kind.name !== "nodes" ? action(t("do.delete"), () => this.#remove(object), { danger: true }) : null,
     ].flat().filter(Boolean);
   }
 
@@ -93,7 +93,7 @@ export class Actions {
 
   async #remove(object) {
     const { api, kind, name, namespace } = this.target;
-    const isPod = kind.plural === "pods";
+    const isPod = kind.name === "pods";
     const force = isPod && object.metadata.deletionTimestamp
       ? el("label", { class: "toggle" }, el("input", { type: "checkbox", name: "force" }), t("ask.force")) : null;
     const values = await ask(t("ask.delete", { kind: object.kind ?? kind.kind, name }), { text: t(isPod ? "ask.deletePod" : "ask.deleteText", { namespace }), fields: [force], doIt: t("do.delete"), danger: true });

@@ -63,6 +63,7 @@ class App {
 
   /** The page that the address names. */
   open() {
+    if (this.scope === undefined) return; // `start` is still asking which namespace it is, and opens it then
     const parts = location.hash.replace(/^#\/?/, "").split("/").map(decoded);
     this.page?.close?.();
     this.place = pageOf(parts);
@@ -101,7 +102,7 @@ class App {
 
   find(text) {
     this.found = text.trim().toLowerCase();
-    if (this.page.finds) {
+    if (this.page?.finds) {
       this.page.finds();
       this.draw();
     } else if (this.found) {

@@ -52,7 +52,7 @@ export function remove(api, { kind, namespace, name }, { force = false } = {}) {
 
 /** `[{number, created, images, template | data, isCurrent}]`, the newest first. */
 export async function revisions(api, object, { kind, namespace }) {
-  const isDeployment = kind.plural === "deployments";
+  const isDeployment = kind.name === "deployments";
   const found = await api.items(path(kindOf(isDeployment ? "replicasets" : "controllerrevisions"), namespace));
   const own = found.filter((one) => (one.metadata.ownerReferences ?? []).some((owner) => owner.uid === object.metadata.uid));
   const all = own.map((one) => {
@@ -64,7 +64,7 @@ export async function revisions(api, object, { kind, namespace }) {
 }
 
 export function rollBack(api, { kind, namespace, name }, revision) {
-  if (kind.plural !== "deployments") return patch(api, path(kind, namespace, name), revision.data, STRATEGIC);
+  if (kind.name !== "deployments") return patch(api, path(kind, namespace, name), revision.data, STRATEGIC);
   const { "pod-template-hash": _, ...labels } = revision.template.metadata?.labels ?? {};
   const template = { ...revision.template, metadata: { ...revision.template.metadata, labels } };
   return patch(api, path(kind, namespace, name), [{ op: "replace", path: "/spec/template", value: template }], JSON_PATCH);

@@ -8,7 +8,7 @@ import { placeholder } from "./listing.js";
 import { stamp, t } from "./words.js";
 
 export function eventsTab(app, root, { kind, namespace, name, api }) {
-  const hasPods = !["pods", "nodes"].includes(kind.plural) && !kind.custom;
+  const hasPods = !["pods", "nodes"].includes(kind.name) && !kind.custom;
   const store = new Store(eventRecord, () => draw());
   const isAbout = ({ about }) => about.name === name || (hasPods && ["Pod", "ReplicaSet", "Job"].includes(about.kind) && about.name.startsWith(`${name}-`));
   const selector = hasPods ? "" : where("involvedObject.name", name);

@@ -12,6 +12,7 @@ const NEARLY_FULL = 0.9;
 export class Fullness {
   #polled = null;
   #asked = "";
+  #isClosed = false;
 
   /** Of one claim, or without a `name` of all in a namespace, or of all. */
   constructor(app, { namespace, name = "" }, changed) {
@@ -19,6 +20,7 @@ export class Fullness {
   }
 
   close() {
+    this.#isClosed = true;
     this.#polled?.close();
   }
 
@@ -27,8 +29,8 @@ export class Fullness {
    * its disk with others the figures are the disk's. `state` is null while there is room.
    */
   of(claim) {
-    this.#follow();
-    const found = this.#polled.value?.get(`${claim.namespace}/${claim.name}`);
+    if (!this.#isClosed) this.#follow();
+    const found = this.#polled?.value?.get(`${claim.namespace}/${claim.name}`);
     if (!found || !(found.capacity > 0)) return null;
     const share = 1 - found.available / found.capacity;
     return { ...found, share, isShared: found.capacity > SHARED * claim.size, state: share > NEARLY_FULL ? { word: "full", tone: "bad" } : null };
@@ -44,7 +46,7 @@ export class Fullness {
     if (this.#polled && String(nodes) === this.#asked) return;
     this.#asked = String(nodes);
     const known = this.#polled?.value ?? null;
-    this.close();
+    this.#polled?.close();
     this.#polled = new Polled(this.app, (api) => this.#read(api, nodes), this.changed, EVERY);
     this.#polled.value = known;
   }

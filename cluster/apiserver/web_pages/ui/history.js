@@ -22,14 +22,14 @@ export const HAVE_HISTORY = new Set(["pods", "nodes", "deployments", "statefulse
 /** What Prometheus is asked about an object, or about all Pods of a namespace, or of all. Pure. */
 export function queriesOf({ kind = null, namespace = "", name = "" }) {
   const within = namespace ? { namespace } : {};
-  if (kind?.plural === "nodes") {
+  if (kind?.name === "nodes") {
     const one = labels({ instance: name });
     return { cpu: `sum(instance:node_cpu_utilisation:rate5m${one} * instance:node_num_cpu:sum${one})`, memory: `sum(node_memory_MemTotal_bytes${one} - node_memory_MemAvailable_bytes${one})` };
   }
-  if (kind?.plural === "pods") return { cpu: `sum(${CPU}${labels({ namespace, pod: name })})`, memory: `sum(${MEMORY}${labels({ namespace, pod: name })})` };
+  if (kind?.name === "pods") return { cpu: `sum(${CPU}${labels({ namespace, pod: name })})`, memory: `sum(${MEMORY}${labels({ namespace, pod: name })})` };
   if (!kind) return { cpu: `sum(${CPU}${labels(within)})`, memory: `sum(${MEMORY}${labels(within)})` };
   const pods = `* on (namespace, pod) group_left () group by (namespace, pod) (${OF_WORKLOADS}${labels({ ...within, workload: name, workload_type: kind.kind.toLowerCase() })})`;
-  const ready = READY[kind.plural] && `max(${READY[kind.plural]}${labels({ ...within, [kind.kind.toLowerCase()]: name })})`;
+  const ready = READY[kind.name] && `max(${READY[kind.name]}${labels({ ...within, [kind.kind.toLowerCase()]: name })})`;
   return { cpu: `sum(${CPU}${labels(within)} ${pods})`, memory: `sum(${MEMORY}${labels(within)} ${pods})`, ready };
 }
 

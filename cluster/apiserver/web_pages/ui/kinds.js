@@ -31,28 +31,27 @@ const KINDS = [
   ["clusterroles", "rbac.authorization.k8s.io", "v1", "ClusterRole", "cluster"],
   ["clusterrolebindings", "rbac.authorization.k8s.io", "v1", "ClusterRoleBinding", "cluster"],
   ["customresourcedefinitions", "apiextensions.k8s.io", "v1", "CustomResourceDefinition", "cluster"],
-].map(([plural, group, version, kind, scope]) => ({ plural, group, version, kind, namespaced: scope !== "cluster" }));
+].map(([plural, group, version, kind, scope]) => ({ name: plural, plural, group, version, kind, namespaced: scope !== "cluster" }));
 
 export const WORKLOADS = ["deployments", "statefulsets", "daemonsets", "jobs", "cronjobs"];
 
 const BY_PLURAL = new Map(KINDS.map((one) => [one.plural, one]));
 const BY_KIND = new Map(KINDS.map((one) => [one.kind, one]));
 
-/** By its plural; `widgets.v1.example.com` is a custom resource's, `widgets.v1.example.com~` one without namespaces. */
+/**
+ * By its `name`: the plural, or `widgets.v1.example.com` of a custom resource, `widgets.v1.example.com~` of one without
+ * namespaces. What the page does goes by that name: a custom resource's plural may be `nodes` too.
+ */
 export function kindOf(name) {
   const known = BY_PLURAL.get(name);
   if (known) return known;
   const [, plural, version, group, cluster] = /^([^.~]+)\.([^.~]+)\.([^~]+)(~?)$/.exec(name) ?? [];
-  return plural ? { plural, group, version, kind: plural, namespaced: !cluster, custom: true } : null;
+  return plural ? { name, plural, group, version, kind: plural, namespaced: !cluster, custom: true } : null;
 }
 
 /** Of an owner or of what an Event is about: undefined for a kind that the page has no place for. */
 export function byKind(kind) {
   return BY_KIND.get(kind);
-}
-
-function nameOf(kind) {
-  return kind.custom ? `${kind.plural}.${kind.version}.${kind.group}${kind.namespaced ? "" : "~"}` : kind.plural;
 }
 
 /** In the API. Without a name the list; without a namespace that of all. */
@@ -69,5 +68,5 @@ export function where(field, value) {
 
 /** In this page. */
 export function link(kind, namespace, name, tab = "") {
-  return ["#", nameOf(kind), kind.namespaced ? namespace : "-", name, tab].filter(Boolean).map((part, at) => (at ? encodeURIComponent(part) : part)).join("/");
+  return ["#", kind.name, kind.namespaced ? namespace : "-", name, tab].filter(Boolean).map((part, at) => (at ? encodeURIComponent(part) : part)).join("/");
 }

@@ -12,7 +12,7 @@ const STREAMS = 60;
 const TAIL = 1000;
 
 export function logsTab(app, root, { kind, namespace, name, api }) {
-  const isPod = kind.plural === "pods";
+  const isPod = kind.name === "pods";
   const options = { container: "", pod: "", previous: false, text: "", wrap: true, times: false };
   const streams = new Map();
   const troubles = new Map();

@@ -20,17 +20,16 @@ const RECORDS = { pods: podRecord, nodes: nodeRecord, persistentvolumeclaims: cl
 
 /** For the mark beside the name; null for kinds that have no state. */
 function recordOf(app, kind, object) {
-  if (kind.custom) return null;
-  if (kind.plural === "services") return { state: statesNow(app.live)(object.metadata.namespace, object.metadata.name) };
-  if (RECORDS[kind.plural]) return RECORDS[kind.plural](object);
-  return (RUNS.has(kind.plural) || kind.plural === "cronjobs") ? workloadRecord(kind.plural)(object) : null;
+  if (kind.name === "services") return { state: statesNow(app.live)(object.metadata.namespace, object.metadata.name) };
+  if (RECORDS[kind.name]) return RECORDS[kind.name](object);
+  return (RUNS.has(kind.name) || kind.name === "cronjobs") ? workloadRecord(kind.name)(object) : null;
 }
 
 export function objectPage(app, root, [plural, namespace, name, wanted = "summary"]) {
   const kind = kindOf(plural);
   const api = app.api.again();
-  const hasLogs = kind.plural === "pods" || RUNS.has(kind.plural);
-  const tabs = Object.keys(TABS).filter((one) => (one !== "logs" || hasLogs) && (one !== "terminal" || kind.plural === "pods"));
+  const hasLogs = kind.name === "pods" || RUNS.has(kind.name);
+  const tabs = Object.keys(TABS).filter((one) => (one !== "logs" || hasLogs) && (one !== "terminal" || kind.name === "pods"));
   const chosen = tabs.includes(wanted) ? wanted : "summary";
   const target = { kind, namespace: kind.namespaced ? namespace : "", name, api };
   let object = null;
@@ -72,7 +71,7 @@ export function objectPage(app, root, [plural, namespace, name, wanted = "summar
 
   function draw() {
     const record = object && recordOf(app, kind, object);
-    const ofPods = RUNS.has(kind.plural) && worstStates([...app.live.store("pods").all.values()]).get(`${kind.kind}/${namespace}/${name}`);
+    const ofPods = RUNS.has(kind.name) && worstStates([...app.live.store("pods").all.values()]).get(`${kind.kind}/${namespace}/${name}`);
     const shown = ofPods || (record && stateNow(record));
     const isGone = !object && state !== "loading";
     const missing = state === "forbidden" ? t("object.forbidden") : state === "waiting" ? detail : t("object.gone");

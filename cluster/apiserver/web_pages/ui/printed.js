@@ -3,7 +3,7 @@
 import { path } from "./kinds.js";
 import { plainRecord } from "./records.js";
 
-const TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1";
+const TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1, application/json"; // an extension's server may know no tables
 const PAGE = 500;
 const KNOWN = /^(name|age|created at)$/i; // every table of the page has these
 
@@ -16,9 +16,9 @@ export async function printed(api, kind, namespace, selector = "") {
     const query = [`limit=${PAGE}`, selector, next && `continue=${encodeURIComponent(next)}`].filter(Boolean).join("&");
     const page = JSON.parse(await api.text(`${path(kind, namespace)}?${query}`, { accept: TABLE }));
     if (page.columnDefinitions?.length) columns = page.columnDefinitions.map((one, at) => ({ ...one, at })).filter((one) => !one.priority && !KNOWN.test(one.name));
-    for (const row of page.rows ?? []) {
+    for (const row of page.rows ?? page.items?.map((object) => ({ object })) ?? []) {
       const cells = columns.map(({ at }) => String(row.cells[at] ?? "").replace(/^<(none|unset)>$/, ""));
-      const record = plainRecord(kind.plural)(row.object);
+      const record = plainRecord(kind.name)(row.object);
       rows.push({ ...record, cells, searched: `${record.searched} ${cells.join(" ").toLowerCase()}` });
     }
     next = page.metadata?.continue ?? "";

@@ -34,7 +34,7 @@ export class Revisions {
   async #read(object) {
     const { api, kind, namespace, name } = this.target;
     const { mayRead, mayChange } = await this.app.rights.all({
-      mayRead: ["list", kindOf(kind.plural === "deployments" ? "replicasets" : "controllerrevisions"), { namespace }],
+      mayRead: ["list", kindOf(kind.name === "deployments" ? "replicasets" : "controllerrevisions"), { namespace }],
       mayChange: ["patch", kind, { namespace, name }],
     });
     this.may = mayChange;

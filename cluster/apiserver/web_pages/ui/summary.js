@@ -41,7 +41,7 @@ export function summaryTab(app, root, target) {
 /** `{show(object), close}` of what is said of this kind alone. */
 function ownParts(app, target, redraw) {
   const { kind } = target;
-  const plural = kind.custom ? "" : kind.plural; // a custom resource may be called as any other
+  const plural = kind.name;
   if (Object.hasOwn(FACTS, plural)) return { show: (object) => FACTS[plural](app, object) };
   if (plural === "configmaps" || plural === "secrets") {
     const data = new Data(plural === "secrets", redraw);
@@ -96,11 +96,11 @@ function cronJobFacts(app, cronJob) {
 }
 
 function workloadFacts(object, kind) {
-  const record = workloadRecord(kind.plural)(object);
+  const record = workloadRecord(kind.name)(object);
   const { strategy, updateStrategy } = object.spec;
   return section(t("summary.about"), facts([
     images(record),
-    [t(kind.plural === "jobs" ? "pods" : "column.replicas"), [t(kind.plural === "jobs" ? "summary.completions" : "summary.replicas", { ready: record.ready, n: record.wanted })]],
+    [t(kind.name === "jobs" ? "pods" : "column.replicas"), [t(kind.name === "jobs" ? "summary.completions" : "summary.replicas", { ready: record.ready, n: record.wanted })]],
     [t("summary.strategy"), (strategy ?? updateStrategy)?.type],
     [t("summary.changed"), record.changed && [stamp(record.changed.time), " ", el("span", { class: "hint" }, foreign(record.changed.by, 128))]],
   ]));

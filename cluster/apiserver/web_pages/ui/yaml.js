@@ -23,9 +23,9 @@ function coloured(yaml) {
   let within = Infinity; // columns before the key of such a text
   return yaml.split(/(?<=\n)/).flatMap((line) => {
     if (line.search(/\S|$/) > within || !line.trim()) return line;
-    const [, before, key, after] = /^([ -]*)([^\s"'][^:]*|"[^"]*")(:\s[^]*)$/.exec(line) ?? [];
+    const [, before, key] = /^([ -]*)([^\s"'][^:]*|"[^"]*"):\s/.exec(line.slice(0, 400)) ?? [];
     within = /[:-] \|[-+\d]*\n$/.test(line) ? before?.length ?? line.indexOf("-") : Infinity;
-    return key ? [before, el("span", { class: "key" }, key), after] : line;
+    return key ? [before, el("span", { class: "key" }, key), line.slice(before.length + key.length)] : line;
   }).reduce((all, one) => { all.append(one); return all; }, new DocumentFragment());
 }
 
