@@ -14,7 +14,7 @@ import pytest
 
 from tests.integration.federation import chromium
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
-from tests.integration.web_page import IS_SHOWN, browser as browser, confirm, go, press_button, shows, sign_in
+from tests.integration.web_page import browser as browser, confirm, look_at, press_button, shows, sign_in
 from tests.machines.conftest import WEB, Operator, long_run, wait_for
 
 pytestmark = [NEEDS_CHROMIUM, long_run]
@@ -94,12 +94,6 @@ def pods_of(cluster: Operator, namespace: str) -> list[dict[str, Any]]:
     return [one for one in found if not one["metadata"].get("deletionTimestamp")]
 
 
-async def opened(page: Page, address: str) -> None:
-    """The page of that address, once all of it is there."""
-    await go(page, address)
-    await page.until(f"location.hash === {json.dumps(address)} && {IS_SHOWN}")
-
-
 async def offers(page: Page, *words: str) -> list[str]:
     """Those of the buttons that there are."""
     found = await page.run("[...document.querySelectorAll('button')].map((one) => one.textContent)")
@@ -114,7 +108,7 @@ async def filter_lines(page: Page, text: str) -> None:
 async def reads_logs(page: Page, space: str, pod: str, folder: pathlib.Path) -> None:
     """One Pod's with a word in it, as a file too; all Pods' together; and what was said before a crash."""
     await page.send("Page.setDownloadBehavior", behavior="allow", downloadPath=str(folder))
-    await opened(page, f"#/pods/{space}/{pod}/logs")
+    await look_at(page, f"pods/{space}/{pod}/logs")
     await shows(page, "shop is open", "a <b>needle</b>")
     await filter_lines(page, "NEEDLE")
     await page.until("document.querySelector('.log mark')?.textContent === 'needle'")
@@ -125,10 +119,10 @@ async def reads_logs(page: Page, space: str, pod: str, folder: pathlib.Path) -> 
     await asyncio.to_thread(wait_for, "the file", saved.exists, 20)
     assert "shop is open" in await asyncio.to_thread(saved.read_text)
 
-    await opened(page, f"#/deployments/{space}/shop/logs")
+    await look_at(page, f"deployments/{space}/shop/logs")
     await page.until("new Set([...document.querySelectorAll('.log .source')].map((one) => one.textContent)).size >= 2")
 
-    await opened(page, f"#/pods/{space}/crashing/logs")
+    await look_at(page, f"pods/{space}/crashing/logs")
     await press_toggle(page, "Before the last restart")
     await page.until("document.querySelector('.log').innerText.includes('last words')")
 
@@ -141,13 +135,13 @@ async def press_toggle(page: Page, words: str) -> None:
 
 async def looks_around(page: Page, space: str, pod: str) -> None:
     """What is broken and why, what happened to it, and what a Pod uses."""
-    await opened(page, "#/")
+    await look_at(page, "")
     await shows(page, "crashing", "ends with exit code 3")
-    await opened(page, f"#/pods/{space}/crashing/events")
+    await look_at(page, f"pods/{space}/crashing/events")
     await shows(page, "BackOff")
-    await opened(page, f"#/pods/{space}/{pod}")
+    await look_at(page, f"pods/{space}/{pod}")
     await page.until("/CPU\\s+[<.0-9]+ used/.test(document.body.innerText)", 90)
-    await opened(page, f"#/configmaps/{space}/settings")
+    await look_at(page, f"configmaps/{space}/settings")
     await shows(page, "light green")
 
 
@@ -162,20 +156,20 @@ async def test_an_administrator_does_the_work_of_a_day(
     await reads_logs(page, shop, pod, tmp_path)
 
     # A shell in a container.
-    await opened(page, f"#/pods/{shop}/{pod}/terminal")
+    await look_at(page, f"pods/{shop}/{pod}/terminal")
     await page.until("document.querySelector('.screen')?.innerText.trim()")
     await page.run("document.querySelector('.keys').focus()")
     await page.type("echo $((6 * 7))-here")
     await page.press("Enter")
     await shows(page, "42-here")
 
-    await opened(page, f"#/secrets/{shop}/login")
+    await look_at(page, f"secrets/{shop}/login")
     await shows(page, "11 B, covered")
     await press_button(page, "Reveal")
     await shows(page, "open sesame")
 
     # Scale, restart, edit with a look at the difference, and go back to what was.
-    await opened(page, f"#/deployments/{shop}/shop")
+    await look_at(page, f"deployments/{shop}/shop")
     await press_button(page, "Scale")
     await page.until("document.querySelector('dialog input[name=replicas]')")
     await page.run("document.querySelector('dialog input[name=replicas]').value = 3")
@@ -185,7 +179,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     await confirm(page)
     await shows(page, "shop restarts.")
     await settled(page)
-    await opened(page, f"#/deployments/{shop}/shop/yaml")
+    await look_at(page, f"deployments/{shop}/shop/yaml")
     await press_button(page, "Edit")
     await page.until("document.querySelector('textarea.yaml')?.value.includes('cpu: 20m')")
     page.expected = ("409", "/eviction")  # whose fields these are; and Pods may be gone before their turn comes
@@ -199,7 +193,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     await press_button(page, "Apply")
     await shows(page, "shop is changed.")
     await settled(page)
-    await opened(page, f"#/deployments/{shop}/shop")
+    await look_at(page, f"deployments/{shop}/shop")
     await press_first_revision(page)
     await confirm(page)
     await shows(page, "goes back to revision")
@@ -208,7 +202,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     assert spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "20m"
 
     # A node goes out of service and comes back.
-    await opened(page, f"#/nodes/-/{node}")
+    await look_at(page, f"nodes/-/{node}")
     await shows(page, "Conditions", "Ready", "kubelet")
     await press_button(page, "Drain")
     await confirm(page)
@@ -217,21 +211,21 @@ async def test_an_administrator_does_the_work_of_a_day(
     await shows(page, f"{node} takes Pods again.")
 
     # One Pod is deleted, and another comes.
-    await opened(page, f"#/deployments/{shop}/shop")
+    await look_at(page, f"deployments/{shop}/shop")
     await settled(page)
     old = (await asyncio.to_thread(pods_of, cluster, shop))[0]["metadata"]["name"]
-    await opened(page, f"#/pods/{shop}/{old}")
+    await look_at(page, f"pods/{shop}/{old}")
     await press_button(page, "Delete")
     await confirm(page)
     await shows(page, "This does not exist, or not any more.")
-    await opened(page, f"#/deployments/{shop}/shop")
+    await look_at(page, f"deployments/{shop}/shop")
     await settled(page)
     await asyncio.to_thread(cluster.kubectl, "scale", "-n", shop, "deployment/shop", "--replicas=2")
 
     # One that takes its time is deleted by force.
     slow = ("run", "slow", "-n", shop, f"--image={WEB}", '--overrides={"spec": {"terminationGracePeriodSeconds": 600}}')
     await asyncio.to_thread(cluster.kubectl, *slow, "--command", "--", "sh", "-c", "trap '' TERM; sleep 9999")
-    await opened(page, f"#/pods/{shop}/slow")
+    await look_at(page, f"pods/{shop}/slow")
     await settled(page)
     await press_button(page, "Delete")
     await confirm(page)
@@ -265,14 +259,14 @@ async def test_who_may_look_at_one_namespace_does_all_of_it_that_changes_nothing
     await looks_around(page, shop, pod)
     await reads_logs(page, shop, pod, tmp_path)
 
-    await opened(page, f"#/pods/{shop}/{pod}/terminal")
+    await look_at(page, f"pods/{shop}/{pod}/terminal")
     await shows(page, "You may not run programs in this Pod.")
-    await opened(page, f"#/secrets/{shop}/login")
+    await look_at(page, f"secrets/{shop}/login")
     await shows(page, "You may not read this.")
-    await opened(page, f"#/deployments/{shop}/shop/yaml")
+    await look_at(page, f"deployments/{shop}/shop/yaml")
     await shows(page, "cpu: 20m", "You may read this, and not change it.")
-    await opened(page, f"#/deployments/{shop}/shop")
+    await look_at(page, f"deployments/{shop}/shop")
     await shows(page, "Annotations")
     assert await offers(page, *CHANGES) == []
-    await opened(page, "#/nodes")
+    await look_at(page, "nodes")
     await shows(page, "You may not read this here")

@@ -4,6 +4,7 @@ import { cordon, drain, movable, remove, restart, runNow, scale, suspend } from 
 import { el, foreign } from "./dom.js";
 import { kindOf, link, path } from "./kinds.js";
 import { action, ask, say } from "./parts.js";
+import { controllerOf } from "./records.js";
 import { t } from "./words.js";
 
 const RESTARTED = new Set(["deployments", "statefulsets", "daemonsets"]);
@@ -112,7 +113,7 @@ export class Actions {
 
   async #drain() {
     const { api, name } = this.target;
-    const alone = (await movable(api, name)).map((one) => one.metadata).filter((one) => !one.ownerReferences?.some((owner) => owner.controller));
+    const alone = (await movable(api, name)).filter((one) => !controllerOf(one)).map((one) => one.metadata);
     const lost = alone.length ? el("p", { class: "warning" }, t("ask.drainLoses", { n: alone.length }), foreign(alone.map((one) => `${one.namespace}/${one.name}`).join(", "), 600)) : null;
     if (!(await ask(t("ask.drain", { name }), { text: t("ask.drainText"), fields: [lost], doIt: t("do.drain"), danger: Boolean(lost) }))) return;
     this.draining = new AbortController();

@@ -4,18 +4,17 @@ import { el, foreign } from "./dom.js";
 import { byKind, kindOf, link } from "./kinds.js";
 import { conditions, facts, mark, section } from "./parts.js";
 import { bytes, cores, quantity } from "./quantities.js";
-import { scalerRecord } from "./records.js";
 import { number, stamp, t } from "./words.js";
 
 const HOLDS = new Set(["ScaleDownStabilized", "ScaleUpStabilized", "TooManyReplicas", "TooFewReplicas", "ScaleUpLimit", "ScaleDownLimit"]);
 
 /** On the page of a workload; null for one that has none. */
 export function autoscalerOf(app, { kind, namespace, name }) {
-  const found = [...app.live.store("horizontalpodautoscalers").all.values()].map((one) => one.object)
-    .find((one) => one.metadata.namespace === namespace && one.spec.scaleTargetRef.kind === kind.kind && one.spec.scaleTargetRef.name === name);
+  const found = [...app.live.store("horizontalpodautoscalers").all.values()]
+    .find((one) => one.namespace === namespace && one.object.spec.scaleTargetRef.kind === kind.kind && one.object.spec.scaleTargetRef.name === name);
   if (!found) return null;
-  const own = el("a", { href: link(kindOf("horizontalpodautoscalers"), namespace, found.metadata.name) }, foreign(found.metadata.name, 253));
-  return section(t("scaler.title"), facts([[t("column.name"), [own, " ", mark(scalerRecord(found).state)]], ...decision(found)]));
+  const own = el("a", { href: link(kindOf("horizontalpodautoscalers"), namespace, found.name) }, foreign(found.name, 253));
+  return section(t("scaler.title"), facts([[t("column.name"), [own, " ", mark(found.state)]], ...decision(found.object)]));
 }
 
 /** On its own page. */

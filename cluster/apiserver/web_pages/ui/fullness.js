@@ -1,5 +1,6 @@
 // How full the volumes of claims are: as Prometheus last saw it, or else as their nodes say, for who may ask either.
 
+import { IS_MONITORED } from "./history.js";
 import { kindOf, path } from "./kinds.js";
 import { Polled } from "./polled.js";
 
@@ -54,7 +55,7 @@ export class Fullness {
   async #read(api, nodes) {
     const { rights } = this.app;
     if (!nodes.length) return new Map();
-    if (document.documentElement.dataset.history !== undefined && await rights.mayRead(QUERY)) return remembered(api, this.namespace);
+    if (IS_MONITORED && await rights.mayRead(QUERY)) return remembered(api, this.namespace);
     if (nodes.length > NODES || !(await rights.may("get", kindOf("nodes"), { subresource: "proxy" }))) return null;
     return new Map((await Promise.all(nodes.map((node) => told(api, node)))).flat());
   }

@@ -16,6 +16,9 @@ const READY = { deployments: "kube_deployment_status_replicas_available", statef
 
 const labels = (given) => `{${Object.entries(given).map(([name, value]) => `${name}=${JSON.stringify(value)}`).join(",")}}`;
 
+/** Whether there is a Prometheus behind this apiserver. */
+export const IS_MONITORED = document.documentElement.dataset.history !== undefined;
+
 /** Kinds whose objects have one. */
 export const HAVE_HISTORY = new Set(["pods", "nodes", "deployments", "statefulsets", "daemonsets"]);
 
@@ -59,7 +62,7 @@ export class History {
     this.queries = queriesOf(target);
     this.redraw = gathered(redraw, 16);
     this.api = app.api.again();
-    if (document.documentElement.dataset.history !== undefined) this.#begin();
+    if (IS_MONITORED) this.#begin();
   }
 
   close() {

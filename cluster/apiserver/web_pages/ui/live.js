@@ -1,12 +1,11 @@
 // The cluster as the page has it: each kind is followed from when a page first wants it, and kept.
 
 import { gathered } from "./dom.js";
-import { WORKLOADS, kindOf, path } from "./kinds.js";
-import { claimRecord, eventRecord, nodeRecord, plainRecord, podRecord, scalerRecord, workloadRecord } from "./records.js";
+import { kindOf, path } from "./kinds.js";
+import { WITH_STATE, eventRecord, plainRecord } from "./records.js";
 import { Store } from "./store.js";
 
-const RECORDS = { pods: podRecord, nodes: nodeRecord, events: eventRecord, persistentvolumeclaims: claimRecord, horizontalpodautoscalers: scalerRecord };
-for (const kind of WORKLOADS) RECORDS[kind] = workloadRecord(kind);
+const RECORDS = new Map([...WITH_STATE, ["events", eventRecord]]);
 const AGAIN = 60_000; // ms until what was refused is asked for once more
 const USAGE_EVERY = 15_000;
 const FEEL_EVERY = 2500;
@@ -65,7 +64,7 @@ export class Live {
   store(name) {
     const known = this.#stores.get(name);
     if (known) return known;
-    const store = new Store(RECORDS[name] ?? plainRecord(name), () => {
+    const store = new Store(RECORDS.get(name) ?? plainRecord(name), () => {
       store.version += 1;
       this.changed();
     });

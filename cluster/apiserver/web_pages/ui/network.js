@@ -5,7 +5,7 @@ import { kindOf, link } from "./kinds.js";
 import { Listing } from "./listing.js";
 import { facts, mark, section } from "./parts.js";
 import { podList } from "./pod_list.js";
-import { outside, pathsOf, routes, serviceStates } from "./routes.js";
+import { SERVICE, outside, pathsOf, routes, serviceStates } from "./routes.js";
 import { Table, namespaceColumn, stateColumn } from "./table.js";
 import { t } from "./words.js";
 
@@ -45,7 +45,7 @@ export function ingressFacts(app, ingress) {
 
 export function serviceFacts(app, service) {
   const { metadata: { name, namespace }, spec = {} } = service;
-  const slices = [...app.live.store("endpointslices").all.values()].filter(({ object }) => object.metadata.namespace === namespace && object.metadata.labels?.["kubernetes.io/service-name"] === name);
+  const slices = [...app.live.store("endpointslices").all.values()].filter(({ object }) => object.metadata.namespace === namespace && object.metadata.labels?.[SERVICE] === name);
   const names = new Set(slices.flatMap(({ object }) => object.endpoints ?? []).map((one) => one.targetRef?.name));
   const port = (one) => el("div", {}, foreign(`${one.port}/${one.protocol} → ${one.targetPort ?? one.port}`), one.nodePort ? el("span", { class: "hint" }, " ", t("network.nodePort", { port: one.nodePort })) : null);
   return [

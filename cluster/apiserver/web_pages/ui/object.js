@@ -7,7 +7,7 @@ import { kindOf, link, path, where } from "./kinds.js";
 import { logsTab } from "./logs.js";
 import { statesNow } from "./network.js";
 import { mark, why } from "./parts.js";
-import { claimRecord, nodeRecord, podRecord, scalerRecord, workloadRecord } from "./records.js";
+import { WITH_STATE } from "./records.js";
 import { summaryTab } from "./summary.js";
 import { stateNow, worstStates } from "./troubles.js";
 import { terminalTab } from "./terminal.js";
@@ -16,13 +16,11 @@ import { yamlTab } from "./yaml.js";
 
 const TABS = { summary: summaryTab, logs: logsTab, terminal: terminalTab, events: eventsTab, yaml: yamlTab };
 const RUNS = new Set(["deployments", "statefulsets", "daemonsets", "replicasets", "jobs"]);
-const RECORDS = { pods: podRecord, nodes: nodeRecord, persistentvolumeclaims: claimRecord, horizontalpodautoscalers: scalerRecord };
 
 /** For the mark beside the name; null for kinds that have no state. */
 function recordOf(app, kind, object) {
   if (kind.name === "services") return { state: statesNow(app.live)(object.metadata.namespace, object.metadata.name) };
-  if (RECORDS[kind.name]) return RECORDS[kind.name](object);
-  return (RUNS.has(kind.name) || kind.name === "cronjobs") ? workloadRecord(kind.name)(object) : null;
+  return WITH_STATE.get(kind.name)?.(object) ?? null;
 }
 
 export function objectPage(app, root, [plural, namespace, name, wanted = "summary"]) {

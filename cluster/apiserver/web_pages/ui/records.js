@@ -1,6 +1,7 @@
 // What lists need of objects, and nothing else: thousands of them are kept. Pure.
 
 import { podState } from "./causes.js";
+import { WORKLOADS } from "./kinds.js";
 import { quantity } from "./quantities.js";
 
 function common(kind, object) {
@@ -9,9 +10,11 @@ function common(kind, object) {
   return { kind, key: `${kind}/${namespace}/${name}`, namespace, name, uid, created: creationTimestamp, searched: words.join(" ").toLowerCase() };
 }
 
+export const controllerOf = ({ metadata }) => (metadata.ownerReferences ?? []).find((one) => one.controller);
+
 /** What a Pod belongs to: of a Deployment it is a ReplicaSet with its name and a hash, of a CronJob a Job with a time. */
 export function ownerOf(pod) {
-  const owner = (pod.metadata.ownerReferences ?? []).find((one) => one.controller);
+  const owner = controllerOf(pod);
   if (!owner) return null;
   const hash = pod.metadata.labels?.["pod-template-hash"];
   if (owner.kind === "ReplicaSet" && hash && owner.name.endsWith(`-${hash}`)) return { kind: "Deployment", name: owner.name.slice(0, -hash.length - 1) };
@@ -35,7 +38,7 @@ export function podRecord(pod) {
     images,
     node: pod.spec?.nodeName ?? "",
     owner: ownerOf(pod),
-    controller: (pod.metadata.ownerReferences ?? []).find((one) => one.controller)?.name,
+    controller: controllerOf(pod)?.name,
     wanted: containers.length,
     ready: statuses.filter((one) => one.ready).length,
     restarts: statuses.reduce((sum, one) => sum + (one.restartCount ?? 0), 0),
@@ -104,7 +107,7 @@ export function workloadRecord(kind) {
       images, wanted, ready,
       changed: lastChange(object),
       release: ["namespace", "name"].map((one) => object.metadata.annotations?.[`meta.helm.sh/release-${one}`]).join("/"),
-      owner: (object.metadata.ownerReferences ?? []).find((one) => one.controller) ?? null,
+      owner: controllerOf(object) ?? null,
       schedule: kind === "cronjobs" ? object.spec?.schedule ?? "" : "",
       state: workloadState(kind, object, wanted, ready, updated),
     };
@@ -178,3 +181,9 @@ export function scalerRecord(scaler) {
 export function plainRecord(kind) {
   return (object) => ({ ...common(kind, object), object });
 }
+
+/** What makes the record of an object, for the kinds that have a state. */
+export const WITH_STATE = new Map([
+  ["pods", podRecord], ["nodes", nodeRecord], ["persistentvolumeclaims", claimRecord], ["horizontalpodautoscalers", scalerRecord],
+  ...[...WORKLOADS, "replicasets"].map((kind) => [kind, workloadRecord(kind)]),
+]);

@@ -2,7 +2,7 @@
 
 import { kindOf, link } from "./kinds.js";
 
-const SERVICE = "kubernetes.io/service-name";
+export const SERVICE = "kubernetes.io/service-name";
 const OTHER_PROXY = "service.kubernetes.io/service-proxy-name";
 
 /** What tells the state of a Service by its namespace and name. Both are records. */

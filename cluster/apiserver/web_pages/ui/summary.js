@@ -41,24 +41,23 @@ export function summaryTab(app, root, target) {
 /** `{show(object), close}` of what is said of this kind alone. */
 function ownParts(app, target, redraw) {
   const { kind } = target;
-  const plural = kind.name;
-  if (Object.hasOwn(FACTS, plural)) return { show: (object) => FACTS[plural](app, object) };
-  if (plural === "configmaps" || plural === "secrets") {
-    const data = new Data(plural === "secrets", redraw);
+  if (Object.hasOwn(FACTS, kind.name)) return { show: (object) => FACTS[kind.name](app, object) };
+  if (kind.name === "configmaps" || kind.name === "secrets") {
+    const data = new Data(kind.name === "secrets", redraw);
     return { show: (object) => data.show(object) };
   }
-  if (plural === "persistentvolumeclaims") {
+  if (kind.name === "persistentvolumeclaims") {
     const fullness = new Fullness(app, target, redraw);
     return { show: (object) => claimFacts(app, object, fullness), close: () => fullness.close() };
   }
-  if (!HAVE_HISTORY.has(plural) && plural !== "jobs" && plural !== "replicasets") return anyKind(app, target, redraw);
-  const history = HAVE_HISTORY.has(plural) ? new History(app, target, redraw) : null;
-  const revisions = REVISED.has(plural) ? new Revisions(app, target, redraw) : null;
+  if (!HAVE_HISTORY.has(kind.name) && kind.name !== "jobs" && kind.name !== "replicasets") return anyKind(app, target, redraw);
+  const history = HAVE_HISTORY.has(kind.name) ? new History(app, target, redraw) : null;
+  const revisions = REVISED.has(kind.name) ? new Revisions(app, target, redraw) : null;
   const show = {
     nodes: (node) => nodeFacts(app, node, history.show()),
     pods: (pod) => [podFacts(app, pod), history.show()],
-  }[plural] ?? ((object) => [
-    workloadFacts(object, kind), HAS_SCALER.has(plural) ? autoscalerOf(app, target) : null, history?.show(), podsOf(app, object, kind), revisions?.show(object),
+  }[kind.name] ?? ((object) => [
+    workloadFacts(object, kind), HAS_SCALER.has(kind.name) ? autoscalerOf(app, target) : null, history?.show(), podsOf(app, object, kind), revisions?.show(object),
   ]);
   return { show, close: () => history?.close() };
 }
