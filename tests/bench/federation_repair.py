@@ -3,7 +3,6 @@
 import asyncio
 import tempfile
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 from cluster.api.resources import CONFIG_MAPS, DEPLOYMENTS
@@ -15,6 +14,7 @@ from tests.bench.federation_propagation import settle
 from tests.bench.figures import Figures
 from tests.federations.proxy import REFUSE
 from tests.federations.world import World, world
+from tests.waiting import until
 
 REPLICAS = 9
 
@@ -32,7 +32,7 @@ async def failover(figures: Figures) -> None:
             }
             await federation.api.create(PROPAGATION_POLICIES, policy)
             await federation.api.create(DEPLOYMENTS, deployment("web", REPLICAS))
-            await _until(lambda: sum(_replicas(federation).values()) == REPLICAS)
+            await until(lambda: sum(_replicas(federation).values()) == REPLICAS, timeout=60, interval=0.02)
             least = dict(_replicas(federation))
             reduced = 0
 
@@ -44,7 +44,7 @@ async def failover(figures: Figures) -> None:
 
             began = time.perf_counter()
             federation.to_members["m0"].turn(REFUSE)
-            await _until(moved)
+            await until(moved, timeout=60, interval=0.02)
             figures.add("federation 9: replicas of a dead member elsewhere", time.perf_counter() - began, "s")
             figures.add("federation 9: times that survivors were seen reduced", reduced, "")
 
@@ -115,9 +115,3 @@ def _replicas(federation: World) -> dict[str, int]:
         copy = member.get(DEPLOYMENTS, "web", "default")
         found[name] = copy["spec"]["replicas"] if copy is not None else 0
     return found
-
-
-async def _until(holds: Callable[[], bool], seconds: float = 60.0) -> None:
-    async with asyncio.timeout(seconds):
-        while not holds():  # noqa: ASYNC110  (of fakes' stores)
-            await asyncio.sleep(0.02)

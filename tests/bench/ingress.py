@@ -25,8 +25,8 @@ from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from tests.bench.failover import internal_address, own_address
 from tests.bench.figures import Figures
 from tests.bench.local_cluster import LocalCluster
-from tests.bench.waiting import until
 from tests.http_load import load
+from tests.waiting import until
 
 INGRESSES = resources.named("ingresses.networking.k8s.io")
 DEPLOYMENTS = resources.named("deployments.apps")
@@ -80,11 +80,11 @@ async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node:
             except aiohttp.ClientError as error:
                 return type(error).__name__
 
-        await until(lambda: _begins(says(HOST), "200"))
+        await until(lambda: _begins(says(HOST), "200"), timeout=120, interval=0.02)
         async with _own_service(api, says, place):
             async with load(f"http://{address}/", host=OWN, every=0.5) as results, _reloading(api, "own"):
                 first = await reloads()
-                await until(lambda: _reaches(reloads(), first + RELOADS), every=1, patience=10 * RELOADS)
+                await until(lambda: _reaches(reloads(), first + RELOADS), timeout=10 * RELOADS, interval=1)
                 done = await reloads() - first
             _tell(figures, f"{done} reloads", results)
         async with load(f"http://{address}/", host=HOST, every=0.5) as results:
@@ -139,7 +139,7 @@ async def _own_service(api: ApiClient, says: Says, node: str) -> AsyncIterator[d
         }
         await api.create(resources.ENDPOINT_SLICES, behind)
         await api.create(INGRESSES, _ingress("own", OWN, service="own"))
-        await until(lambda: _begins(says(OWN), "200 one"))
+        await until(lambda: _begins(says(OWN), "200 one"), timeout=120, interval=0.02)
         yield {"one": one, "two": two}
     for resource in (INGRESSES, resources.SERVICES, resources.ENDPOINT_SLICES):
         await api.delete(resource, "own", namespace=NAMESPACE)
@@ -153,7 +153,7 @@ async def _endpoints(figures: Figures, api: ApiClient, says: Says, node: str, re
             began = time.perf_counter()
             ports = [{"port": servers[said], "protocol": "TCP"}]
             await api.patch(resources.ENDPOINT_SLICES, "own", {"ports": ports}, namespace=NAMESPACE)
-            await until(lambda said=said: _begins(says(OWN), f"200 {said}"), every=0.005)
+            await until(lambda said=said: _begins(says(OWN), f"200 {said}"), timeout=120, interval=0.005)
             changes.append(time.perf_counter() - began)
             await asyncio.sleep(0.5)
         figures.add("ingress: other endpoints, reloads", await reloads() - first, "reloads")
@@ -167,7 +167,7 @@ async def _certificates(figures: Figures, api: ApiClient, address: str) -> None:
         before, renewed = await asyncio.to_thread(_shown, address), _certificate()
         began = time.perf_counter()
         await api.patch(resources.SECRETS, "web-tls", {"data": renewed["data"]}, namespace=NAMESPACE)
-        await until(lambda before=before: _shows_another(address, before), every=0.01)
+        await until(lambda before=before: _shows_another(address, before), timeout=120, interval=0.01)
         changes.append(time.perf_counter() - began)
         await asyncio.sleep(0.5)
     figures.add("ingress: a renewed certificate written → shown, worst of 5", 1e3 * max(changes), "ms")
@@ -192,13 +192,13 @@ async def _many(
         places = [(name, path) for name in (names[0], names[MANY // 2], names[-1]) for path in ("/0", "/1")]
         return all([await _begins(says(f"{name}.example.com", *where, path=path), "200") for name, path in places])
 
-    await until(answer)
+    await until(answer, timeout=120, interval=0.02)
     figures.add(f"ingress: {MANY} x {PATHS} paths, last one made → all answer", time.perf_counter() - began, "s")
     units = "cluster-ingress ingress-haproxy"
     script = f"systemctl stop {units}; rm -rf /var/lib/hanse/ingress/*; systemctl start --no-block {units}"
     await asyncio.to_thread(cluster.shell, node, script)
     began = time.perf_counter()
-    await until(lambda: answer(node))
+    await until(lambda: answer(node), timeout=120, interval=0.02)
     figures.add(f"ingress: {MANY} x {PATHS} paths from nothing, services started", time.perf_counter() - began, "s")
     figures.add(f"ingress: {MANY} x {PATHS} paths from nothing, reloads", await reloads(), "reloads")
     await api.delete_collection(INGRESSES, namespace=NAMESPACE)

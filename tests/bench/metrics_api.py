@@ -17,8 +17,8 @@ from cluster.machinery.timestamps import parse_time
 from tests.bench.failover import internal_address
 from tests.bench.figures import Figures
 from tests.bench.local_cluster import LocalCluster
-from tests.bench.waiting import until
 from tests.fakes.kubelet_metrics import Addresses, FakeKubelet, where
+from tests.waiting import until
 
 HOLLOW, PODS_A_NODE, ROUNDS = 100, 30, 4
 NAMESPACE = "burning"
@@ -42,7 +42,7 @@ async def on_hosts(figures: Figures, cluster: LocalCluster, api: ApiClient) -> N
     """The last node hangs for a while."""
     *others, last = (await api.list(resources.NODES))["items"]
     await api.create(resources.NAMESPACES, {"metadata": {"name": NAMESPACE}})
-    await until(lambda: _has(api, resources.SERVICE_ACCOUNTS))
+    await until(lambda: _has(api, resources.SERVICE_ACCOUNTS), timeout=120, interval=0.02)
     spec = {"nodeName": others[-1]["metadata"]["name"], "containers": [BURNER]}
     await api.create(resources.PODS, {"metadata": {"name": "burner", "namespace": NAMESPACE}, "spec": spec})
     for _ in range(4):  # who asks keeps the figures new

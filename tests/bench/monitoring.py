@@ -17,7 +17,7 @@ from cluster.grafana import render
 from tests.bench import metrics_api
 from tests.bench.figures import Figures, process_cpu_seconds, resident_memory
 from tests.bench.local_cluster import LocalCluster
-from tests.bench.waiting import until
+from tests.waiting import until
 
 CLUSTER = LocalCluster("monitoring")
 NODES, PODS = 5, 100
@@ -39,13 +39,13 @@ def measure(figures: Figures) -> None:
 async def _measure(figures: Figures) -> None:
     async with ApiClient.from_kubeconfig(CLUSTER.kubeconfig) as api:
         began = time.monotonic()
-        await until(lambda: _top_has_all_nodes(api), every=0.5)
+        await until(lambda: _top_has_all_nodes(api), timeout=120, interval=0.5)
         figures.add("cluster made → `kubectl top nodes` has all", time.monotonic() - began, "s")
         began = time.monotonic()
         await asyncio.to_thread(CLUSTER.provision, "cluster", CLUSTER.name, "--monitoring", "--no-merge")
         figures.add("provision cluster --monitoring", time.monotonic() - began, "s")
         await asyncio.to_thread(CLUSTER.kubectl, "create", "deployment", "web", WEB, f"--replicas={PODS}")
-        await until(lambda: _board_is_filled(api), every=5, patience=600)
+        await until(lambda: _board_is_filled(api), timeout=600, interval=5)
         figures.add("provision cluster --monitoring → first board filled", time.monotonic() - began, "s")
         await asyncio.to_thread(CLUSTER.kubectl, "rollout", "status", "deployment/web")
         await _prometheus(figures, api, 60 if figures.full else 5)

@@ -15,7 +15,7 @@ from tests.bench import failover, ingress
 from tests.bench.failover import internal_address
 from tests.bench.figures import Figures
 from tests.bench.local_cluster import LocalCluster
-from tests.bench.waiting import until
+from tests.waiting import until
 
 POLICIES = resources.named("networkpolicies.networking.k8s.io")
 CLUSTER = LocalCluster("ways-in")
@@ -117,7 +117,7 @@ async def _first_packets(figures: Figures, api: ApiClient) -> None:
     async def address() -> str:
         return str((await api.get(resources.PODS, "server", namespace=NAMESPACE))["status"].get("podIP") or "")
 
-    await until(lambda: _is_true(address()))
+    await until(lambda: _is_true(address()), timeout=120, interval=0.02)
     server = await address()
     to_server = {"to": [{"podSelector": {"matchLabels": {"app": "server"}}}], "ports": [{"port": 80}]}
     for may, egress in (("talk", [to_server]), ("not", [])):

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import cast
 
 from cluster.net.grpc import frames
+from tests.waiting import TIMEOUT
 
 OK_HEADERS = b"\x88\x0f\x10\x10application/grpc"
 """`:status: 200` and the content type, in HPACK without a table."""
@@ -69,14 +70,14 @@ class Peer(asyncio.Protocol):
 
     async def until(self, kind: int, number: int = 1) -> frames.Frame:
         """The `number`th frame of that kind, once it has come. Raises TimeoutError."""
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(TIMEOUT):
             while len(self.of(kind)) < number:
                 self._news.clear()
                 await self._news.wait()
         return self.of(kind)[number - 1]
 
     async def until_gone(self) -> None:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(TIMEOUT):
             while not self.gone:
                 self._news.clear()
                 await self._news.wait()

@@ -22,12 +22,11 @@ from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.world import World, stop, world
 from tests.histories.servers import Server
 from tests.integration.federation.members import deployment
-from tests.patience import patience
 from tests.ports import free_port
+from tests.waiting import TIMEOUT
 
 ZONE = "example.com"
 WEB = f"web.shop.fed.svc.{ZONE}"
-PATIENCE = 20.0  # seconds
 
 
 def address(at: int) -> str:
@@ -61,15 +60,15 @@ class Names:
         code = dns.rcode.to_text(answer.rcode())
         return ["NODATA" if code == "NOERROR" else code], 0
 
-    async def until(self, wanted: list[str], name: str = WEB, *, seconds: float = PATIENCE, client: str = "") -> None:
+    async def until(self, wanted: list[str], name: str = WEB, *, seconds: float = TIMEOUT, client: str = "") -> None:
         """Raises AssertionError, with what is answered instead."""
         found: list[str] = []
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(patience(seconds)):
+            async with asyncio.timeout(seconds):
                 while (found := await self.ask(name, client=client)) != wanted:  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
                 return
-        raise AssertionError(f"{name} is {found}, not {wanted}, after {patience(seconds):g} s")
+        raise AssertionError(f"{name} is {found}, not {wanted}, after {seconds:g} s")
 
     def endpoints(self, member: str, *, ready: bool, name: str = "web") -> None:
         """Make those of the Service ready there, or not."""

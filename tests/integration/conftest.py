@@ -26,8 +26,8 @@ from yarl import URL
 
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 TOKEN = "integration-token"
 LONGEST = (
@@ -112,7 +112,7 @@ def etcd_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 def _wait_healthy(url: str, process: "subprocess.Popen[bytes]") -> None:
-    deadline = time.monotonic() + patience(20)
+    deadline = time.monotonic() + TIMEOUT
     while time.monotonic() < deadline:
         if process.poll() is not None:
             pytest.fail(f"etcd ended with {process.returncode} before it was healthy")

@@ -1,8 +1,6 @@
 """The folder of addons is kept applied: by the real controller, on a real apiserver."""
 
 import asyncio
-import time
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +16,7 @@ from cluster.controller_manager.manager import run_controllers
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from cluster.single_process.control_plane import Settings, running
-from tests.patience import patience
+from tests.waiting import until
 
 MODE = "addonmanager.kubernetes.io/mode"
 CONFIG_MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}, labels: {{{mode}}}}}\ndata: {{a: {value}}}\n"
@@ -63,13 +61,6 @@ class World:
         return [event for event in found if event["reason"] == "AddonNotApplied"]
 
 
-async def eventually(what: str, condition: Callable[[], Awaitable[Any]]) -> None:
-    deadline = time.monotonic() + patience(60)
-    while not await condition():
-        assert time.monotonic() < deadline, f"not in time: {what}"
-        await asyncio.sleep(0.05)
-
-
 @pytest.mark.timeout(300)
 async def test_a_folder_is_kept_applied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("LOOK_EVERY", "CHECK_EVERY", "TRY_AGAIN"):
@@ -94,14 +85,14 @@ async def _story(world: World) -> None:
     async def reads(name: str, value: str | None) -> bool:
         return bool(await world.data(name) == (None if value is None else {"a": value}))
 
-    await eventually("both are made", lambda: reads("made", "one"))
-    await eventually("the broken file is told", world.events)
+    await until(lambda: reads("made", "one"), "both are made", timeout=60)
+    await until(world.events, "the broken file is told", timeout=60)
     assert "broken.yaml: yaml: line" in (await world.events())[0]["message"]
 
     # What somebody changes is put back, but for what is only made.
     for name in ("made", "kept"):
         await world.client.patch(resources.CONFIG_MAPS, name, {"data": {"a": "theirs"}}, namespace="default")
-    await eventually("it is put back", lambda: reads("kept", "one"))
+    await until(lambda: reads("kept", "one"), "it is put back", timeout=60)
     assert await reads("made", "theirs")
 
     async def has_things() -> bool:
@@ -110,7 +101,7 @@ async def _story(world: World) -> None:
         except NotFound:
             return False
 
-    await eventually("a kind and its object come together", has_things)
+    await until(has_things, "a kind and its object come together", timeout=60)
 
     # A file that breaks takes nothing with it; one that goes does, what was only made aside.
     (world.folder / "kept.yaml").write_text("a: [")
@@ -120,8 +111,8 @@ async def _story(world: World) -> None:
     async def no_things() -> bool:
         return not await has_things()
 
-    await eventually("things have gone", no_things)
+    await until(no_things, "things have gone", timeout=60)
     assert await reads("kept", "one")
     (world.folder / "kept.yaml").unlink()
-    await eventually("the last one goes", lambda: reads("kept", None))
+    await until(lambda: reads("kept", None), "the last one goes", timeout=60)
     assert await reads("made", "theirs")

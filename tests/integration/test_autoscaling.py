@@ -5,8 +5,7 @@ import contextlib
 import os
 import shutil
 import sys
-import time
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -22,7 +21,7 @@ from cluster.controller_manager.manager import run_controllers
 from cluster.single_process.control_plane import Settings, running
 from cluster.single_process.hollow_nodes import HollowNodes
 from tests.fakes.kubelet_metrics import FakeKubelet
-from tests.patience import patience
+from tests.waiting import until
 
 KUBECTL = shutil.which("kubectl", path=os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", "")]))
 
@@ -46,14 +45,6 @@ class Plane:
         )
         out, _ = await process.communicate()
         return out.decode()
-
-
-async def eventually(what: str, condition: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + patience(60)
-    while not (found := await condition()):
-        assert time.monotonic() < deadline, f"not in time: {what}"
-        await asyncio.sleep(0.1)
-    return found
 
 
 @contextlib.asynccontextmanager
@@ -125,17 +116,19 @@ async def test_replicas_follow_the_load(tmp_path: Path, monkeypatch: pytest.Monk
             shown = await plane.kubectl("top", "pods", "--containers", "--no-headers")
             return shown.split() if "main" in shown else []
 
-        pod = await eventually("the pod is measured", measured_pod)
+        pod = await until(measured_pod, "the pod is measured", timeout=60)
         assert (pod[0][:4], pod[1], pod[3]) == ("web-", "main", "64Mi")
         assert 200 <= int(pod[2].removesuffix("m")) <= 300
         assert "node-1" in await plane.kubectl("top", "nodes")
-        await eventually("its load is known", lambda: said("ValidMetricFound"))
+        await until(lambda: said("ValidMetricFound"), "its load is known", timeout=60)
 
         plane.load["web"] = 2.0
         up = "New size: 4; reason: cpu resource utilization (percentage of request) above target"
-        await eventually("there are more for a high load", lambda: said(up))
+        await until(lambda: said(up), "there are more for a high load", timeout=60)
         assert await replicas() == 4
 
         plane.load["web"] = 0.25
-        await eventually("there is one for a low load", lambda: said("New size: 1; reason: All metrics below target"))
+        await until(
+            lambda: said("New size: 1; reason: All metrics below target"), "there is one for a low load", timeout=60
+        )
         assert await replicas() == 1

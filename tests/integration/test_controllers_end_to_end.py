@@ -11,7 +11,7 @@ import os
 import pathlib
 import shutil
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 
 import pytest
 from cryptography.hazmat.primitives import serialization
@@ -22,6 +22,7 @@ from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, NotFound
 from tests.ports import free_port
+from tests.waiting import until
 
 _DIRECTORIES = (os.environ.get("PATH", ""), os.environ.get("HANSE_ETCD_BIN", ""), "/opt/hanse/current/bin")
 ETCD = shutil.which("etcd", path=os.pathsep.join(d for d in _DIRECTORIES if d))
@@ -50,15 +51,6 @@ async def running(log: pathlib.Path, *argv: str) -> AsyncIterator[None]:
             with contextlib.suppress(ProcessLookupError):
                 process.terminate()
             await process.wait()
-
-
-async def eventually(condition: Callable[[], Awaitable[bool]], what: str) -> None:
-    for _ in range(500):
-        with contextlib.suppress(ApiError):
-            if await condition():
-                return
-        await asyncio.sleep(0.1)
-    pytest.fail(f"not within 50 s: {what}")
 
 
 @contextlib.asynccontextmanager
@@ -120,7 +112,7 @@ async def control_plane(home: pathlib.Path, kind: str) -> AsyncIterator[ApiClien
         async def ready() -> bool:
             return await client.request("GET", "/readyz") == b"ok"
 
-        await eventually(ready, "the apiserver is ready")
+        await until(ready, "the apiserver is ready", ignore=(ApiError,))
         for service in ("controller_manager", "scheduler"):
             await stack.enter_async_context(running(home / f"{service}.log", *python, f"cluster.{service}", *flags))
         yield client
@@ -168,15 +160,15 @@ async def test_a_deployment_is_spread_over_nodes_and_leaves_nothing_behind(tmp_p
         async def open_to_pods() -> bool:
             return not any(node["spec"].get("taints") for node in (await client.list(resources.NODES))["items"])
 
-        await eventually(account, "the namespace has its default account")
-        await eventually(open_to_pods, "the nodes have lost the taint that each begins with")
+        await until(account, "the namespace has its default account", ignore=(ApiError,))
+        await until(open_to_pods, "the nodes have lost the taint that each begins with", ignore=(ApiError,))
         await client.create(resources.DEPLOYMENTS, deployment("team", 6))
 
         async def spread() -> bool:
             pods = (await client.list(resources.PODS, namespace="team"))["items"]
             return sorted(p["spec"].get("nodeName", "") for p in pods) == ["n0", "n0", "n1", "n1", "n2", "n2"]
 
-        await eventually(spread, "six pods are bound, two a node")
+        await until(spread, "six pods are bound, two a node", ignore=(ApiError,))
         await client.delete(resources.DEPLOYMENTS, "web", namespace="team")
 
         async def collected() -> bool:
@@ -184,7 +176,7 @@ async def test_a_deployment_is_spread_over_nodes_and_leaves_nothing_behind(tmp_p
             pods = await client.list(resources.PODS, namespace="team")
             return not left["items"] and all("deletionTimestamp" in p["metadata"] for p in pods["items"])
 
-        await eventually(collected, "replica set and pods follow their deployment")
+        await until(collected, "replica set and pods follow their deployment", ignore=(ApiError,))
         await client.delete(resources.NAMESPACES, "team")
 
         async def gone() -> bool:
@@ -197,4 +189,4 @@ async def test_a_deployment_is_spread_over_nodes_and_leaves_nothing_behind(tmp_p
                 await client.delete(resources.PODS, pod["metadata"]["name"], namespace="team", options=options)
             return False
 
-        await eventually(gone, "the namespace is emptied and gone")
+        await until(gone, "the namespace is emptied and gone", ignore=(ApiError,))

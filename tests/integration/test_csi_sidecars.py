@@ -11,7 +11,8 @@ from typing import Any
 
 from cluster.testing import ControlPlane, control_plane
 from tests.fakes.protobuf_encoder import envelope
-from tests.integration.test_single_process import call, eventually
+from tests.integration.test_single_process import call
+from tests.waiting import eventually
 
 DRIVER = "disks.example.com"
 CLAIMS, VOLUMES = "/api/v1/namespaces/default/persistentvolumeclaims", "/api/v1/persistentvolumes"

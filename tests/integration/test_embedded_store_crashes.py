@@ -16,7 +16,7 @@ from cluster.store.backend import StoreError, range_end
 from cluster.store.embedded.address import Address
 from cluster.store.embedded.store import EmbeddedStore
 from tests.integration.conftest import serving
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 ROOT = Path(__file__).parents[2]
 
@@ -141,7 +141,7 @@ async def test_on_a_full_disk_deletes_work_and_make_room(small_disk: Path) -> No
         assert (await store.delete(key)).deleted == 1, f"{at} of {len(taken) - 1} were deleted"
     assert (await store.range(b"/", b"0", count_only=True)).count == 1
     fill.unlink()
-    async with asyncio.timeout(patience(20)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             with contextlib.suppress(StoreError):
                 await store.txn([], [backend.put(b"/again", b"x" * 100_000)])

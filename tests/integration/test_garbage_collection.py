@@ -9,7 +9,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from cluster.testing import control_plane
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
 GROUP = "garden.hanse.test"
@@ -39,7 +39,7 @@ async def collected_with(client: ApiClient, owner: Resource, body: Object) -> No
     await client.create(resources.CONFIG_MAPS, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
     await asyncio.sleep(3)  # as long as an operator's first object may live
     await client.delete(owner, "south", namespace="default")
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         with contextlib.suppress(NotFound):
             while await client.get(resources.CONFIG_MAPS, "tomatoes", namespace="default"):  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
@@ -47,7 +47,7 @@ async def collected_with(client: ApiClient, owner: Resource, body: Object) -> No
 
 async def made(client: ApiClient, resource: Resource, body: Object) -> Object:
     """Once its kind is served."""
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             with contextlib.suppress(NotFound):
                 return await client.create(resource, body)

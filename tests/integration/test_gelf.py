@@ -18,7 +18,7 @@ from cluster.log_shipper.outputs.gelf import GelfOutput
 from cluster.log_shipper.outputs.http import HttpOutput
 from cluster.log_shipper.record import Record, Source
 from cluster.machinery.log_receiver import read_receiver
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 TSHARK = shutil.which("tshark")
 pytestmark = pytest.mark.skipif(TSHARK is None, reason="tshark is not installed: apt-get install tshark")
@@ -47,7 +47,7 @@ def captured(file: Path, port: int) -> Iterator[None]:
     """What goes over loopback to that port while the block runs."""
     argv = [str(TSHARK), "-Q", "-i", "lo", "-B", "64", "-f", f"port {port}", "-w", str(file)]
     with subprocess.Popen(argv, stderr=subprocess.DEVNULL) as process, socket.socket(type=socket.SOCK_DGRAM) as probe:
-        deadline = time.monotonic() + patience(20)
+        deadline = time.monotonic() + TIMEOUT
         while not file.exists() or file.stat().st_size < 400:
             assert time.monotonic() < deadline, "tshark captures nothing"
             probe.sendto(b'{"short_message": "are you there?"}', ("127.0.0.1", port))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 MOUNTS_AND_WAITS = """
 import sys
@@ -24,7 +24,7 @@ def test_a_program_and_its_mounts_end_with_a_killed_run(tmp_path: Path) -> None:
     folder = tmp_path / "mount"
     folder.mkdir()
     run = subprocess.Popen([sys.executable, "-c", MOUNTS_AND_WAITS, str(folder)])
-    deadline = time.monotonic() + patience(20)
+    deadline = time.monotonic() + TIMEOUT
     while not Path(f"{folder}.done").exists():
         assert time.monotonic() < deadline
         time.sleep(0.05)

@@ -15,7 +15,6 @@ from cluster.api import resources
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.single_process.control_plane import Settings, running
-from tests.patience import patience
 
 LINES = 3000
 
@@ -39,7 +38,7 @@ class Receiver:
         return web.Response()
 
     async def wait_for(self, lines: int) -> None:
-        async with asyncio.timeout(patience(60)), self.changed:
+        async with asyncio.timeout(60), self.changed:
             await self.changed.wait_for(lambda: len({line["message"] for line in self.got}) >= lines)
 
 

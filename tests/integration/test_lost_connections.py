@@ -14,7 +14,7 @@ from provisioner.transports import ssh
 from provisioner.transports.reconnecting import ReconnectingTransport
 from provisioner.transports.ssh import SshTransport, connect
 from tests.integration.loopback_sshd import SSHD, Sshd, running_sshd
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 pytestmark = pytest.mark.skipif(not SSHD, reason="sshd is not installed (apt-get install openssh-server)")
 
@@ -42,7 +42,7 @@ async def host(sshd: Sshd) -> AsyncIterator[ReconnectingTransport]:
 
 
 async def when_there(path: pathlib.Path) -> None:
-    async with asyncio.timeout(patience(20)):
+    async with asyncio.timeout(TIMEOUT):
         while not path.exists():  # noqa: ASYNC110, ASYNC240 - another process makes it
             await asyncio.sleep(0.02)
 
@@ -111,7 +111,7 @@ async def test_after_a_silence_the_old_commands_are_ended_and_the_locks_are_held
         for session in silenced:
             session.send_signal(signal.SIGSTOP)
         try:
-            async with asyncio.timeout(patience(30)):
+            async with asyncio.timeout(TIMEOUT):
                 while (tmp_path / "runs").read_text().count("x") < 2:  # noqa: ASYNC110 - a busy host seems silent too
                     await asyncio.sleep(0.05)
         finally:

@@ -22,7 +22,6 @@ from cluster.pki.authority import Authority, make_authority
 from cluster.pki.catalogue import CERTIFICATES, ClusterFacts, HostFacts
 from cluster.pki.issue import issue_key_pair
 from tests.integration.conftest import TOKEN, Api, release_program, serving
-from tests.patience import patience
 from tests.ports import free_ports
 
 TEMPLATES = pathlib.Path(playbooks.__path__[0]) / "roles" / "monitoring" / "templates"
@@ -103,7 +102,7 @@ async def test_prometheus_reads_the_api_and_is_read_through_it(etcd_url: str, tm
         assert "Prometheus at" in answer["message"]
         config = CONFIG.format(serving=api.server.serving[0], pki=tmp_path, port=port)
         async with prometheus(tmp_path, own, config):
-            async with asyncio.timeout(patience(60)):
+            async with asyncio.timeout(60):
                 while await value_of(api, 'up{job="apiserver"}') != "1":  # noqa: ASYNC110  # the other side is a server
                     await asyncio.sleep(0.2)
             assert await value_of(api, "apiserver_request_total")

@@ -3,7 +3,6 @@
 import asyncio
 import itertools
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
 
@@ -15,7 +14,7 @@ from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.operations import drain
 from provisioner.operations.node_reports import still_reporting
 from provisioner.operations.node_taints import taint_actions, taint_steps
-from tests.patience import patience
+from tests.waiting import until
 
 LABELS = {"app": "web"}
 POD = {"metadata": {"labels": LABELS}, "spec": {"containers": [{"name": "web", "image": "hanse.local/web:1"}]}}
@@ -26,12 +25,6 @@ MASTER = frozenset({Role.CONTROL_PLANE, Role.ETCD, Role.NODE})
 def small() -> Iterator[ControlPlane]:
     with control_plane(hollow_nodes=2) as running:
         yield running
-
-
-async def until(what: Any) -> None:
-    async with asyncio.timeout(patience(30)):
-        while not await what():  # noqa: ASYNC110 - the API is asked
-            await asyncio.sleep(0.05)
 
 
 async def test_pods_of_a_host_that_is_given_up_count_no_longer_and_are_replaced(small: ControlPlane) -> None:

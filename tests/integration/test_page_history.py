@@ -13,7 +13,6 @@ from tests.integration.federation.chromium import NEEDS_CHROMIUM
 from tests.integration.test_alerts import promtool as promtool
 from tests.integration.test_monitoring import flags, prometheus, value_of, write_pki
 from tests.integration.web_page import press_button, shows, sign_in
-from tests.patience import patience
 from tests.ports import free_ports
 
 pytestmark = NEEDS_CHROMIUM
@@ -51,11 +50,11 @@ async def test_charts_show_the_last_hour(etcd_url: str, remembered: None, tmp_pa
             prometheus(tmp_path, own, "global: {}"),
             chromium.page(address) as page,
         ):
-            async with asyncio.timeout(patience(60)):
+            async with asyncio.timeout(60):
                 while not await value_of(api, CPU):  # noqa: ASYNC110  # the other side is a server
                     await asyncio.sleep(0.2)
             await sign_in(page, api.url, TOKEN)
-            await shows(page, "2 · at most 2", "310 MiB · at most 310 MiB")
+            await shows(page, "2 · peak 2", "310 MiB · peak 310 MiB")
             assert MINUTES < await page.run(POINTS) <= 2 * MINUTES + 1
             await press_button(page, "24 h")
             await page.until(f"{POINTS} < 15")

@@ -5,7 +5,8 @@ from typing import Any
 
 from cluster.testing import ControlPlane
 from tests.integration.test_scheduler import PODS, cluster, node_of, patch, pod
-from tests.integration.test_single_process import call, eventually
+from tests.integration.test_single_process import call
+from tests.waiting import eventually
 
 CLAIMS = "/api/v1/namespaces/default/persistentvolumeclaims"
 VOLUMES = "/api/v1/persistentvolumes"

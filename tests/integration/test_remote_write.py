@@ -12,8 +12,8 @@ import pytest
 from provisioner.bundle import debian
 from tests.integration.conftest import release_program
 from tests.integration.control_plane_processes import process
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 CONFIG = """
 global: {{scrape_interval: 1s, scrape_timeout: 1s, external_labels: {{cluster: dev}}}}
@@ -44,7 +44,7 @@ async def test_influxdb_gets_what_prometheus_sees(influxd: str, tmp_path: pathli
     (tmp_path / "prometheus.yml").write_text(CONFIG.format(port=port, database=database))
     told = [f"{name}={value}" for name, value in environment.items()]
     with process(tmp_path / "influxd.log", "env", "-i", *told, influxd, "run", "-config", "/dev/null"):
-        async with aiohttp.ClientSession() as session, asyncio.timeout(patience(40)):
+        async with aiohttp.ClientSession() as session, asyncio.timeout(TIMEOUT):
 
             async def asked(url: str, **params: str) -> Any:
                 async with session.get(url, params=params) as answer:

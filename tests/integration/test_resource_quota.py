@@ -1,7 +1,6 @@
 """A quota from its making to its end, with the apiserver that books and the controller manager that counts."""
 
 import json
-import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -9,7 +8,7 @@ import pytest
 
 from tests.integration.badinput.raw_http import Talk
 from tests.integration.control_plane_processes import ControlPlane, running
-from tests.patience import patience
+from tests.waiting import eventually
 
 NAMESPACE = "/api/v1/namespaces/small"
 
@@ -26,13 +25,8 @@ def ask(talk: Talk, method: str, path: str, body: object = None) -> Any:
     return json.loads(answer.body)
 
 
-def until(talk: Talk, path: str, holds: Callable[[Any], bool]) -> Any:
-    deadline = time.monotonic() + patience(20)
-    while not holds(found := ask(talk, "GET", path)):
-        if time.monotonic() > deadline:
-            pytest.fail(f"{path} stays {found}")
-        time.sleep(0.1)
-    return found
+def wait_for_object(talk: Talk, path: str, holds: Callable[[Any], bool]) -> Any:
+    return eventually(lambda: holds(found := ask(talk, "GET", path)) and found, path)
 
 
 def pod(name: str) -> dict[str, Any]:
@@ -43,12 +37,12 @@ def pod(name: str) -> dict[str, Any]:
 def test_a_quota_is_taken_over_holds_and_gives_back(plane: ControlPlane) -> None:
     with Talk(plane) as talk:
         ask(talk, "POST", "/api/v1/namespaces", {"metadata": {"name": "small"}})
-        until(talk, f"{NAMESPACE}/serviceaccounts", lambda found: bool(found["items"]))
+        wait_for_object(talk, f"{NAMESPACE}/serviceaccounts", lambda found: bool(found["items"]))
         ask(talk, "POST", f"{NAMESPACE}/configmaps", {"metadata": {"name": "before"}})
         hard = {"pods": "2", "requests.cpu": "1", "configmaps": "3"}
         ask(talk, "POST", f"{NAMESPACE}/resourcequotas", {"metadata": {"name": "all"}, "spec": {"hard": hard}})
         path = f"{NAMESPACE}/resourcequotas/all"
-        taken = until(talk, path, lambda found: found.get("status", {}).get("hard") == hard)
+        taken = wait_for_object(talk, path, lambda found: found.get("status", {}).get("hard") == hard)
         # The ConfigMap with the CA is only published where there is one.
         assert taken["status"]["used"] == {"pods": "0", "requests.cpu": "0", "configmaps": "1"}
 
@@ -59,5 +53,5 @@ def test_a_quota_is_taken_over_holds_and_gives_back(plane: ControlPlane) -> None
         assert b"exceeded quota: all, requested: pods=1,requests.cpu=500m, used: pods=2,requests.cpu=1" in refused.body
 
         ask(talk, "DELETE", f"{NAMESPACE}/pods/first?gracePeriodSeconds=0")
-        until(talk, path, lambda found: found["status"]["used"]["pods"] == "1")
+        wait_for_object(talk, path, lambda found: found["status"]["used"]["pods"] == "1")
         ask(talk, "POST", f"{NAMESPACE}/pods", pod("third"))

@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from cluster.testing import ControlPlane, control_plane
-from tests.integration.test_single_process import call, eventually
+from tests.integration.test_single_process import call
+from tests.waiting import eventually
 
 PODS = "/api/v1/namespaces/default/pods"
 GPU = "example.com/gpu"

@@ -9,10 +9,9 @@ import ssl
 import subprocess
 import sys
 import tempfile
-import time
 import tomllib
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +19,7 @@ import psutil
 import pytest
 
 from cluster.testing import ControlPlane, EndedError, control_plane
-from tests.patience import patience
+from tests.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
 KUBECTL = shutil.which("kubectl", path=os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", "")]))
@@ -38,13 +37,6 @@ def call(plane: ControlPlane, path: str, body: Any = None, method: str = "") -> 
     with urllib.request.urlopen(request, context=context, timeout=60) as answer:
         raw = answer.read()
     return json.loads(raw) if raw.startswith(b"{") else raw
-
-
-def eventually(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + patience(30)
-    while not condition():
-        assert time.monotonic() < deadline, f"not within 30 s: {what}"
-        time.sleep(0.1)
 
 
 def deployment(name: str, replicas: int) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from cluster.store import backend
 from cluster.store.backend import Backend, StoreError, WatchControl, range_end
 from cluster.store.generated import etcd_pb2 as pb
 from cluster.store.opening import open_backend
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 PUT, DELETE = pb.Event.PUT, pb.Event.DELETE
 
@@ -57,7 +57,7 @@ async def seen(store: Backend, prefix: bytes, start: int, number: int) -> list[t
     """The first events from `start` on: type, key, value, revision."""
     found: list[tuple[int, bytes, bytes, int]] = []
     stream = store.watch(prefix, range_end(prefix), start, nothing)
-    async with asyncio.timeout(patience(15)), contextlib.aclosing(stream):  # type: ignore[type-var]
+    async with asyncio.timeout(TIMEOUT), contextlib.aclosing(stream):  # type: ignore[type-var]
         async for answer in stream:
             for event in answer.events:
                 kv = event.kv
@@ -86,7 +86,7 @@ class Following:
             await self.answers.put(answer)
 
     async def next(self) -> Any:
-        async with asyncio.timeout(patience(15)):
+        async with asyncio.timeout(TIMEOUT):
             return await self.answers.get()
 
     async def stop(self) -> None:
@@ -252,7 +252,7 @@ async def test_a_watch_tells_history_and_then_what_happens(
     deleted = (await store.delete(prefix + b"a")).header.revision
     await put(store, b"/contract/elsewhere", b"x")
     watch = follow(first)
-    await asyncio.wait_for(watch.opened.wait(), patience(10))
+    await asyncio.wait_for(watch.opened.wait(), TIMEOUT)
     last = await put(store, prefix + b"b", b"2")
     events: list[Any] = []
     while len(events) < 3:
@@ -265,7 +265,7 @@ async def test_all_changes_of_a_revision_come_together_and_in_order(
 ) -> None:
     start = await store.current_revision() + 1
     live = follow(start)
-    await asyncio.wait_for(live.opened.wait(), patience(10))
+    await asyncio.wait_for(live.opened.wait(), TIMEOUT)
     names = [b"%03d" % number for number in range(300)]
     await asyncio.gather(
         *(
@@ -305,7 +305,7 @@ async def test_a_watch_says_how_far_it_is_when_asked(
     store: Backend, prefix: bytes, follow: Callable[[int], Following]
 ) -> None:
     watch = follow(await store.current_revision() + 1)
-    await asyncio.wait_for(watch.opened.wait(), patience(10))
+    await asyncio.wait_for(watch.opened.wait(), TIMEOUT)
     revision = await put(store, b"/contract/elsewhere", b"1")
     assert watch.control is not None
     reached = 0
@@ -322,11 +322,11 @@ async def test_a_watch_that_is_given_up_ends_with_an_error(
 ) -> None:
     watch = follow(await store.current_revision() + 1)
     assert (await watch.next()).created
-    await asyncio.wait_for(watch.opened.wait(), patience(10))
+    await asyncio.wait_for(watch.opened.wait(), TIMEOUT)
     assert watch.control is not None
     watch.control.abandon()
     with pytest.raises(StoreError):
-        await asyncio.wait_for(watch.task, patience(10))
+        await asyncio.wait_for(watch.task, TIMEOUT)
 
 
 async def test_keys_go_with_their_lease_and_the_watch_tells(store: Backend, prefix: bytes) -> None:

@@ -25,7 +25,7 @@ from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.ssh import connect
 from tests.fakes.fake_transport import FakeTransport
 from tests.integration.loopback_sshd import SSHD, Sshd, running_sshd
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 pytestmark = pytest.mark.skipif(not SSHD, reason="sshd is not installed (apt-get install openssh-server)")
 
@@ -109,7 +109,7 @@ async def test_a_lock_falls_with_the_connection(sshd: Sshd, tmp_path: pathlib.Pa
 
     await first.close()
 
-    async with asyncio.timeout(patience(5)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             try:
                 async with second.hold_lock(str(tmp_path / "lock")):
@@ -192,7 +192,7 @@ def agent(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[N
     """With more keys than sshd listens to."""
     monkeypatch.setenv("SSH_AUTH_SOCK", str(tmp_path / "agent"))
     with subprocess.Popen(["ssh-agent", "-D", "-a", str(tmp_path / "agent")], stdout=subprocess.DEVNULL) as running:
-        deadline = time.monotonic() + patience(20)
+        deadline = time.monotonic() + TIMEOUT
         while not (tmp_path / "agent").exists() and time.monotonic() < deadline:
             time.sleep(0.02)
         for number in range(8):

@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 PROGRAM = Path(__file__).parents[1] / "tried_twice.py"
 QUICKLY = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
@@ -71,7 +71,7 @@ def test_an_interrupted_run_takes_away_what_it_made(folder: Path, number: signal
     (folder / "test_waits.py").write_text(WAITS)
     argv = [sys.executable, PROGRAM, "-q"]
     with subprocess.Popen(argv, env=QUICKLY, cwd=folder, stdout=subprocess.PIPE, text=True) as running:
-        deadline = time.monotonic() + patience(40)
+        deadline = time.monotonic() + TIMEOUT
         while not sleeping(folder):
             assert time.monotonic() < deadline
             time.sleep(0.05)

@@ -32,14 +32,13 @@ import pathlib
 import subprocess
 import time
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from provisioner.bundle import debian
 from tests.long_runs import long_run as long_run
-from tests.patience import patience
 
 ROOT = pathlib.Path(__file__).parents[2]
 BIN = ROOT / ".venv" / "bin"
@@ -88,16 +87,6 @@ def run(
         check=False,
     )
     return Done(done.returncode, done.stdout, done.stderr, time.monotonic() - started)
-
-
-def wait_for(what: str, probe: Callable[[], Any], seconds: float) -> Any:
-    """The first true answer of `probe`; fails with what was waited for, and the last answer."""
-    deadline = time.monotonic() + patience(seconds)
-    while not (answer := probe()):
-        if time.monotonic() > deadline:
-            pytest.fail(f"{what}: not within {patience(seconds):.0f} s; last answer {answer!r}")
-        time.sleep(0.5)
-    return answer
 
 
 @dataclasses.dataclass

@@ -6,7 +6,8 @@ import time
 from collections.abc import Iterable
 
 from cluster.client.rest import ApiClient
-from tests.machines.conftest import Operator, wait_for
+from tests.machines.conftest import Operator
+from tests.waiting import eventually
 
 
 def seen(person: Operator, queries: Iterable[str], minutes: int = 10) -> list[int]:
@@ -34,4 +35,4 @@ def wait_for_all_pages(person: Operator) -> None:
         known, silent = seen(person, ["up", "up == 0"], 0)
         return known > 0 and silent == 0
 
-    wait_for("all pages answer Prometheus", are_read, 90)
+    eventually(are_read, "all pages answer Prometheus", timeout=90)

@@ -12,8 +12,9 @@ import pytest
 import yaml
 
 from tests.long_runs import LONG
-from tests.machines.conftest import NAME, Operator, machine_address, on_host, run, wait_for
+from tests.machines.conftest import NAME, Operator, machine_address, on_host, run
 from tests.machines.tls import certificate_for
+from tests.waiting import eventually
 
 SPACE = "traffic"
 HOSTS = {"ingress": "ingress.example.com", "gateway": "gateway.example.com"}
@@ -73,10 +74,8 @@ def test_a_host_with_tls_by_an_ingress_and_by_a_gateway(
     cluster: Operator, equipped: None, authority: pathlib.Path
 ) -> None:
     cluster.kubectl("create", "deployment", "web", "-n", SPACE, "--image=hanse.local/web:1", "--replicas=2")
-    wait_for(
-        "Gateways are known",
-        lambda: cluster.try_kubectl("apply", "-n", SPACE, "-f", "-", stdin=OBJECTS).code == 0,
-        30,
+    eventually(
+        lambda: cluster.try_kubectl("apply", "-n", SPACE, "-f", "-", stdin=OBJECTS).code == 0, "Gateways are known"
     )
 
     def status(kind: str) -> Any:
@@ -86,11 +85,11 @@ def test_a_host_with_tls_by_an_ingress_and_by_a_gateway(
         ingress = (status("ingress").get("loadBalancer") or {}).get("ingress") or ()
         return [one["ip"] for one in ingress] + [one["value"] for one in status("gateway").get("addresses") or ()]
 
-    wait_for("both have an address", lambda: len(set(addresses())) == 2, 30)
+    eventually(lambda: len(set(addresses())) == 2, "both have an address")
     for host, address in zip(HOSTS.values(), addresses(), strict=True):
         place = ("--resolve", f"{host}:443:{address}", f"https://{host}/")
         argv = ["curl", "-sf", "-o", "/dev/null", "--max-time", "3", "--cacert", str(authority), *place]
-        wait_for(f"{host} answers at {address}", lambda argv=argv: run(argv).code == 0, 30)
+        eventually(lambda argv=argv: run(argv).code == 0, f"{host} answers at {address}")
 
     # Another controller's, with an address that it wrote.
     others = yaml.safe_load(OBJECTS.split("---")[1])
@@ -105,5 +104,5 @@ def test_a_host_with_tls_by_an_ingress_and_by_a_gateway(
     places = "/var/lib/hanse/ingress /run/hanse-ingress /etc/kubernetes/cluster-ingress.conf"
     assert on_host(cluster, 1, f"ls -d {places}; pidof haproxy; true") == ""
     if LONG:  # it takes ten seconds until nobody else may write them
-        wait_for("nobody says any more that it is served", lambda: addresses() == [], 60)
+        eventually(lambda: addresses() == [], "nobody says any more that it is served", timeout=60)
     assert cluster.get("ingress", "theirs", "-n", SPACE)["status"] == theirs

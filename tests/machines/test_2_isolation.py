@@ -4,7 +4,8 @@ import uuid
 
 import yaml
 
-from tests.machines.conftest import WEB, Operator, wait_for
+from tests.machines.conftest import WEB, Operator
+from tests.waiting import eventually
 
 TRY = "wget -T {seconds} -q -O /dev/null http://{address}/"
 
@@ -49,7 +50,7 @@ def test_new_pods_reach_what_they_may_and_nothing_else(cluster: Operator) -> Non
         def ended() -> bool:
             return not {"Pending", "Running"} & set().union(*phases().values())
 
-        wait_for("all have tried", ended, 100)
+        eventually(ended, "all have tried", timeout=100)
         assert phases() == {"talk": {"Succeeded"}, "not": {"Failed"}}
     finally:
         cluster.kubectl("delete", "namespace", namespace, "--wait=false")

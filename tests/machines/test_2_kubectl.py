@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from tests.machines.conftest import WEB, Operator, pod_names, wait_for
-from tests.patience import patience
+from tests.machines.conftest import WEB, Operator, pod_names
+from tests.waiting import TIMEOUT, eventually
 
 MANIFEST = """
 apiVersion: v1
@@ -67,7 +67,7 @@ def test_watch_shows_a_change_when_it_happens(person: Operator, namespace: str) 
     try:
         assert watching.stdout is not None
         person.kubectl("create", "configmap", "seen", "--from-literal=a=b", "-n", namespace)
-        deadline = time.monotonic() + patience(20)
+        deadline = time.monotonic() + TIMEOUT
         for line in watching.stdout:
             if line.startswith("seen"):
                 break
@@ -82,7 +82,7 @@ def test_logs_can_be_followed(person: Operator, namespace: str) -> None:
     script = "for i in 1 2 3 4 5; do echo line $i; sleep 0.3; done"
     person.kubectl("run", "talker", f"--image={WEB}", "--restart=Never", "-n", namespace,
                    "--command", "--", "sh", "-c", script)  # fmt: skip
-    wait_for("talker runs", lambda: person.get("pod", "talker", "-n", namespace)["status"]["phase"] != "Pending", 30)
+    eventually(lambda: person.get("pod", "talker", "-n", namespace)["status"]["phase"] != "Pending", "talker runs")
 
     text = person.kubectl("logs", "-f", "talker", "-n", namespace)
 
@@ -117,7 +117,7 @@ def test_a_service_answers_by_name_from_a_pod(person: Operator, namespace: str, 
         done = person.try_kubectl("exec", pods[0], "-n", namespace, "--", "curl", "-sSm3", "http://web")
         return done.out if done.code == 0 else ""
 
-    wait_for("the service answers", answer, 20)
+    eventually(answer, "the service answers")
     answers = {answer().splitlines()[0] for _ in range(12)}
     assert answers <= {f"hello from {pod}" for pod in pods}
     assert len(answers) >= 2, "requests are spread over Pods"
@@ -127,7 +127,7 @@ def test_scale_up_and_down(person: Operator, namespace: str, web: str) -> None:
     for replicas in (2, 5):
         person.kubectl("scale", "deployment/web", f"--replicas={replicas}", "-n", namespace)
         person.kubectl("rollout", "status", "deployment/web", "-n", namespace, "--timeout=60s")
-        wait_for(f"{replicas} pods", lambda n=replicas: len(pod_names(person, namespace)) == n, 60)  # type: ignore[misc]
+        eventually(lambda n=replicas: len(pod_names(person, namespace)) == n, f"{replicas} pods", timeout=60)  # type: ignore[misc]
 
 
 def test_roll_out_and_back(person: Operator, namespace: str, web: str) -> None:

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.machines.conftest import NAME, WEB, Operator, on_host, wait_for
+from tests.machines.conftest import NAME, WEB, Operator, on_host
+from tests.waiting import eventually
 
 HOST = 2
 POD = f"""
@@ -57,11 +58,15 @@ def test_a_pod_of_an_addon_is_heard_at_the_receiver(cluster: Operator, tmp_path:
         "cluster", NAME, "--logs-to", "http://127.0.0.1:8099/", "--addons", str(tmp_path / "talker.yaml")
     )
     assert done.code == 0, done.err + done.out
-    wait_for("the Pod's line has arrived", received, 120)
+    eventually(received, "the Pod's line has arrived", timeout=120)
     where = received()[0]["kubernetes"]
     assert (where["pod_name"], where["host"], where["labels"]) == ("talker", f"{NAME}-{HOST}", {"app": "talker"})
 
     done = cluster.provision("cluster", NAME, "--logs-to", "", "--addons", "")
     assert done.code == 0, done.err + done.out
-    wait_for("the Pod has gone with its file", lambda: "talker" not in cluster.kubectl("get", "pods", "-o", "name"), 60)
+    eventually(
+        lambda: "talker" not in cluster.kubectl("get", "pods", "-o", "name"),
+        "the Pod has gone with its file",
+        timeout=60,
+    )
     assert on_host(cluster, HOST, "systemctl is-active log-shipper || true").strip() == "inactive"

@@ -16,7 +16,8 @@ from typing import Any
 import pytest
 
 from tests.fakes.extension_server import Certificates, ExtensionServer, api_service, service_objects
-from tests.machines.conftest import Operator, wait_for
+from tests.machines.conftest import Operator
+from tests.waiting import eventually
 
 USAGE = {"cpu": "250m", "memory": "64Mi"}
 VERBS = ["get", "list"]
@@ -82,7 +83,9 @@ def top(person: Operator, *arguments: str) -> list[list[str]]:
 
 
 def test_an_autoscaler_follows_the_load_of_real_containers(cluster: Operator, autoscaled: str) -> None:
-    wait_for("more Pods", lambda: cluster.get("deployment", "web", "-n", autoscaled)["spec"]["replicas"] > 1, 180)
+    eventually(
+        lambda: cluster.get("deployment", "web", "-n", autoscaled)["spec"]["replicas"] > 1, "more Pods", timeout=180
+    )
     said = cluster.kubectl("describe", "hpa", "web", "-n", autoscaled)
     assert "reason: cpu resource utilization (percentage of request) above target" in said
 
@@ -101,7 +104,7 @@ def test_top_shows_what_a_metrics_server_measures(cluster: Operator, tmp_path: p
     context = certificates.server_context(f"extension.{namespace}.svc")
     authorities = base64.b64encode(certificates.servers.certificate_pem).decode()
 
-    wait_for("the cluster's own figures", lambda: len(top(cluster, "nodes")) == len(nodes), 90)
+    eventually(lambda: len(top(cluster, "nodes")) == len(nodes), "the cluster's own figures", timeout=90)
     with in_a_thread(server, host, context):
         objects = [obj for _, obj in service_objects(namespace, host, server.port)]
         wanted = [*objects, api_service(server, namespace, authorities)]
@@ -116,7 +119,7 @@ def test_top_shows_what_a_metrics_server_measures(cluster: Operator, tmp_path: p
                     for _ in range(3)
                 )
 
-            wait_for("the server's figures", is_told_everywhere, 60)
+            eventually(is_told_everywhere, "the server's figures", timeout=60)
             shown = cluster.kubectl("top", "pods", "-n", namespace).splitlines()
             assert shown[1].split() == ["busy", "250m", "64Mi"]
             users = {headers.get("X-Remote-User") for _, _, headers in server.asked}
@@ -124,8 +127,8 @@ def test_top_shows_what_a_metrics_server_measures(cluster: Operator, tmp_path: p
         finally:
             cluster.kubectl("delete", "apiservice", "v1beta1.metrics.k8s.io")
             cluster.kubectl("delete", "namespace", namespace, "--timeout=60s", timeout=90)
-    wait_for(
-        "the cluster's own figures again",
+    eventually(
         lambda: len([row for row in top(cluster, "nodes") if row[3] != "64Mi"]) == len(nodes),
-        90,
+        "the cluster's own figures again",
+        timeout=90,
     )

@@ -11,7 +11,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.machines.conftest import Done, Operator, run, wait_for
+from tests.machines.conftest import Done, Operator, run
+from tests.waiting import eventually
 
 WEB = "hanse.local/web:1"
 SPDY = {"KUBECTL_REMOTE_COMMAND_WEBSOCKETS": "false", "KUBECTL_PORT_FORWARD_WEBSOCKETS": "false"}
@@ -109,7 +110,7 @@ def test_pages_are_shown_through_kubectl_proxy(cluster: Operator, namespace: str
                 return page(f"{base}/services/web:80/proxy/")
             return ""
 
-        assert wait_for("the service's page", answer, 20).startswith(f"hello from {pod}")
+        assert eventually(answer, "the service's page").startswith(f"hello from {pod}")
         assert page(f"{base}/pods/{pod}:80/proxy").startswith(f"hello from {pod}"), "the slash is added"
         node = cluster.get("pod", pod, "-n", namespace)["spec"]["nodeName"]
         assert page(f"http://127.0.0.1:{port}/api/v1/nodes/{node}/proxy/healthz") == "ok"

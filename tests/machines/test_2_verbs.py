@@ -11,7 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from tests.machines.conftest import WEB, Operator, long_run, wait_for, with_kubectl
+from tests.machines.conftest import WEB, Operator, long_run, with_kubectl
+from tests.waiting import eventually
 
 
 @pytest.fixture(scope="module", params=["1.32", pytest.param("1.37", marks=long_run)])
@@ -49,7 +50,7 @@ def test_a_debug_container_joins_a_running_pod(person: Operator, namespace: str,
         status = person.get("pod", pod, "-n", namespace)["status"].get("ephemeralContainerStatuses") or [{}]
         return "terminated" in status[0].get("state", {})
 
-    wait_for("the debug container ends", ended, 30)
+    eventually(ended, "the debug container ends")
     told = person.kubectl("logs", pod, "-c", "looker", "-n", namespace)
     assert int(told.partition("processes: ")[2].split()[0]) >= 2, "it sees the processes of its target"
     assert "looker" in person.kubectl("describe", "pod", pod, "-n", namespace)
@@ -74,7 +75,7 @@ def test_a_node_is_debugged_from_a_pod(person: Operator, namespace: str) -> None
         found = [p for p in pods if p["metadata"]["name"].startswith("node-debugger-")]
         return next((p["metadata"]["name"] for p in found if p["status"]["phase"] == "Succeeded"), "")
 
-    assert person.kubectl("logs", wait_for("the debugger ends", finished, 30), "-n", namespace).strip() == node
+    assert person.kubectl("logs", eventually(finished, "the debugger ends"), "-n", namespace).strip() == node
 
 
 def test_a_node_shows_its_logs_its_settings_and_what_runs(person: Operator, namespace: str, pod: str) -> None:
@@ -194,7 +195,7 @@ def test_a_certificate_is_approved_and_another_denied(person: Operator, namespac
     def issued() -> str:
         return str(person.get("csr", f"{namespace}-approve")["status"].get("certificate", ""))
 
-    made = x509.load_pem_x509_certificate(base64.b64decode(wait_for("the certificate", issued, 15)))
+    made = x509.load_pem_x509_certificate(base64.b64decode(eventually(issued, "the certificate")))
     assert made.subject == name
     assert made.public_key() == key.public_key()
     assert "Denied" in person.kubectl("get", "csr", f"{namespace}-deny")

@@ -5,7 +5,8 @@ size of its own, whose snapshot becomes another one.
 
 import pytest
 
-from tests.machines.conftest import WEB, Operator, long_run, wait_for
+from tests.machines.conftest import WEB, Operator, long_run
+from tests.waiting import eventually
 
 DATABASE = f"""
 apiVersion: apps/v1
@@ -45,7 +46,7 @@ def test_data_outlives_its_pod(database: Operator) -> None:
 
     # Its set may not have noticed yet, and still call itself ready: the successor is asked itself.
     read = ("exec", "database-0", "--", "cat", "/data/file")
-    wait_for("the data is there again", lambda: database.try_kubectl(*read).out == "kept\n", 90)
+    eventually(lambda: database.try_kubectl(*read).out == "kept\n", "the data is there again", timeout=90)
     assert database.get("pod", "database-0")["spec"]["nodeName"] == home
 
 
@@ -54,7 +55,7 @@ def test_data_is_deleted_with_its_claim(database: Operator) -> None:
 
     database.kubectl("delete", "statefulset/database", "pvc/data-database-0")
 
-    wait_for("the volume is gone", lambda: volume not in database.kubectl("get", "pv", "-o", "name"), 60)
+    eventually(lambda: volume not in database.kubectl("get", "pv", "-o", "name"), "the volume is gone", timeout=60)
 
 
 DISK = f"""

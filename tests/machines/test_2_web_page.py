@@ -15,7 +15,8 @@ import pytest
 from tests.integration.federation import chromium
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
 from tests.integration.web_page import browser as browser, confirm, look_at, press_button, shows, sign_in
-from tests.machines.conftest import WEB, Operator, long_run, wait_for
+from tests.machines.conftest import WEB, Operator, long_run
+from tests.waiting import eventually
 
 pytestmark = [NEEDS_CHROMIUM, long_run]
 CHANGES = ("Restart", "Scale", "Delete", "Go back to this")
@@ -79,7 +80,7 @@ def shop(cluster: Operator) -> Iterator[str]:
     cluster.kubectl("create", "namespace", name)
     cluster.kubectl("apply", "-n", name, "-f", "-", stdin=OBJECTS.replace("IMAGE", WEB))
     cluster.kubectl("rollout", "status", "-n", name, "deployment/shop", "--timeout=120s", timeout=130)
-    wait_for("a crash", lambda: status_of_crashing(cluster, name).get("lastState", {}).get("terminated"), 60)
+    eventually(lambda: status_of_crashing(cluster, name).get("lastState", {}).get("terminated"), "a crash", timeout=60)
     yield name
     cluster.kubectl("delete", "namespace", name, "--timeout=60s", timeout=90)
 
@@ -116,7 +117,7 @@ async def reads_logs(page: Page, space: str, pod: str, folder: pathlib.Path) -> 
     await press_button(page, "Download")
     await shows(page, f"Saved as {pod}.log.")
     saved = folder / f"{pod}.log"
-    await asyncio.to_thread(wait_for, "the file", saved.exists, 20)
+    await asyncio.to_thread(eventually, saved.exists, "the file")
     assert "shop is open" in await asyncio.to_thread(saved.read_text)
 
     await look_at(page, f"deployments/{space}/shop/logs")

@@ -6,7 +6,6 @@ import time
 from cluster.grafana import render
 from tests.machines.conftest import NAME, Operator
 from tests.machines.prometheus import seen, wait_for_all_pages
-from tests.patience import patience
 
 
 def test_own_boards_show_what_was_tried_here(cluster: Operator, equipped: None, autoscaled: str) -> None:
@@ -25,7 +24,7 @@ def test_own_boards_show_what_was_tried_here(cluster: Operator, equipped: None, 
         full = {panel for (panel, _), series in zip(asked, found, strict=True) if series}
         return sorted({panel for panel, _ in asked} - full)
 
-    deadline = time.monotonic() + patience(180)  # alone, rates need a second look at every page
+    deadline = time.monotonic() + 180  # alone, rates need a second look at every page
     while empty() and time.monotonic() < deadline:
         time.sleep(5)
     assert empty() == []

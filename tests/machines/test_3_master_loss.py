@@ -4,7 +4,8 @@ import time
 
 import pytest
 
-from tests.machines.conftest import NAME, Operator, long_run, wait_for
+from tests.machines.conftest import NAME, Operator, long_run
+from tests.waiting import eventually
 
 
 @pytest.mark.parametrize("number", [1, *(pytest.param(number, marks=long_run) for number in (2, 3))])
@@ -19,23 +20,21 @@ def test_losing_a_master(cluster: Operator, number: int) -> None:
     assert killed.code == 0, killed.err
     lost_at = time.monotonic()
     try:
-        wait_for(
-            "the API answers and takes writes",
-            lambda: (
+        eventually(lambda: (
                 cluster.try_kubectl("annotate", "deployment", "steady", f"lost={machine}", "--overwrite",
                                     "--request-timeout=5s").code == 0
-            ),
-            30,
-        )  # fmt: skip
+            ), "the API answers and takes writes")  # fmt: skip
         outage = time.monotonic() - lost_at
         assert outage <= 15, f"the API was away for {outage:.1f} s"
         pods = cluster.get("pods", "-l", "app=steady")["items"]
         assert {p["metadata"]["uid"] for p in pods} == before
         assert all(p["status"]["phase"] == "Running" for p in pods)
         if number == 2:  # once is enough: it takes the grace period
-            wait_for("the node is NotReady", lambda: "NotReady" in cluster.kubectl("get", "node", machine), 90)
+            eventually(
+                lambda: "NotReady" in cluster.kubectl("get", "node", machine), "the node is NotReady", timeout=90
+            )
     finally:
         started = cluster.provision("machines", "start", NAME, machine)
         assert started.code == 0, started.err
 
-    wait_for("everything is well again", lambda: cluster.provision("status", NAME).code == 0, 60)
+    eventually(lambda: cluster.provision("status", NAME).code == 0, "everything is well again", timeout=60)

@@ -24,9 +24,10 @@ from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.nspawn_process import inits
 from provisioner.machines.subnets import choose_subnet
 from provisioner.state import ClusterHome
-from tests.machines.conftest import BIN, Done, Operator, ansible_of, run, wait_for
+from tests.machines.conftest import BIN, Done, Operator, ansible_of, run
 from tests.machines.listeners import Listeners
 from tests.machines.roundabout import USER, Password, let_in, password_in, unpack_sudo
+from tests.waiting import eventually
 
 OTHER = "other"
 SNAPSHOT = r"""
@@ -94,8 +95,8 @@ class Hosts:
     def await_boot(self, number: int) -> None:
         argv = ["ssh", "-i", str(self.home.ssh_key), f"-oUserKnownHostsFile={self.home.known_hosts}"]
         argv += ["-oConnectTimeout=2", f"root@{self.spec.hosts[number].address}", "systemctl is-system-running --wait"]
-        wait_for("the machine answers", lambda: "ing" in run(argv).out + "|", 30)
-        wait_for("sshd answers", lambda: run([*argv[:-1], "true"]).code == 0, 30)
+        eventually(lambda: "ing" in run(argv).out + "|", "the machine answers")
+        eventually(lambda: run([*argv[:-1], "true"]).code == 0, "sshd answers")
 
 
 @pytest.fixture(scope="module")
@@ -300,7 +301,7 @@ def test_a_run_is_killed_while_the_bundle_is_sent(
         time.sleep(0.5)
         cut.kill()
 
-    left = wait_for("the stream has ended there", lambda: hosts.sh(0, "ls /opt/hanse/releases"), 10)
+    left = eventually(lambda: hosts.sh(0, "ls /opt/hanse/releases"), "the stream has ended there")
     assert left.endswith(".partial\n"), left
 
 
@@ -345,7 +346,7 @@ def test_hosts_of_ones_own_become_a_cluster_once(
     # Something that lives on the hosts when the cluster is taken away.
     run([*kubectl, "create", "deployment", "web", "--image=hanse.local/web:1", "--replicas=2"])
     ready = "jsonpath={.status.readyReplicas}"
-    wait_for("pods run", lambda: run([*kubectl, "get", "deployment", "web", "-o", ready]).out == "2", 30)
+    eventually(lambda: run([*kubectl, "get", "deployment", "web", "-o", ready]).out == "2", "pods run")
 
 
 def test_a_second_operator_is_told_while_the_first_changes_hosts(

@@ -24,7 +24,8 @@ import pytest
 from federation.trial import NODE_PORT, REGIONS, REPLICAS, Region, Trial, TrialError
 from tests.helm_programs import helm_program
 from tests.long_runs import LONG
-from tests.machines.conftest import KEEP, Operator, run, wait_for
+from tests.machines.conftest import KEEP, Operator, run
+from tests.waiting import eventually
 
 CHART = pathlib.Path(__file__).parents[1] / "charts" / "shop"
 EAST, WEST = REGIONS if LONG else (Region("east", 2), Region("west", 1))
@@ -144,10 +145,10 @@ def test_copies_that_are_not_ready_leave_the_answers_and_return_once(trial: Tria
     with Answers(trial, servers(trial)[0]) as answers:
         for name in names:
             trial.kubectl("exec", f"{EAST.name}:{name}", "--", "touch", "/tmp/unwell")
-        wait_for("east leaves the answers", lambda: answers.seen[-1] == {WEST.name}, 10)
+        eventually(lambda: answers.seen[-1] == {WEST.name}, "east leaves the answers")
         for name in names:
             trial.kubectl("exec", f"{EAST.name}:{name}", "--", "rm", "/tmp/unwell")
-        wait_for("east returns", lambda: answers.seen[-1] == {EAST.name, WEST.name}, 40)
+        eventually(lambda: answers.seen[-1] == {EAST.name, WEST.name}, "east returns")
     assert len(answers.seen) == 3, f"flapping: {answers.seen}"
 
 
@@ -174,11 +175,11 @@ def test_a_cluster_that_is_cut_off_leaves_its_replicas_move_and_it_returns_once(
     lost = sorted({*addresses(trial, WEST.name), served})
     with Answers(trial, servers(trial)[0]) as answers:
         with cut_off(lost):
-            wait_for("west leaves the answers", lambda: answers.seen[-1] == {EAST.name}, 20)
-            wait_for("its replicas run in east", lambda: trial.replicas()[EAST.name] == REPLICAS, 30)
-        wait_for("west returns", lambda: answers.seen[-1] == {EAST.name, WEST.name}, 60)
-        wait_for("replicas return", lambda: trial.replicas()[WEST.name] > 0, 30)
-        wait_for("no more than wanted", lambda: sum(trial.replicas().values()) == REPLICAS, 30)
+            eventually(lambda: answers.seen[-1] == {EAST.name}, "west leaves the answers")
+            eventually(lambda: trial.replicas()[EAST.name] == REPLICAS, "its replicas run in east")
+        eventually(lambda: answers.seen[-1] == {EAST.name, WEST.name}, "west returns", timeout=60)
+        eventually(lambda: trial.replicas()[WEST.name] > 0, "replicas return")
+        eventually(lambda: sum(trial.replicas().values()) == REPLICAS, "no more than wanted")
         time.sleep(3)  # so that what flaps is seen
     assert len(answers.seen) == 3, f"flapping: {answers.seen}"
 
@@ -191,14 +192,14 @@ def test_a_host_of_the_federation_dies_and_api_names_and_controllers_go_on(trial
     others = [host["address"] for host in hosts(trial) if host["name"] != leader]
     trial.provision("federation", "kill", trial.name, leader)
     try:
-        wait_for("the API takes writes", lambda: api_writes(trial), 30)
+        eventually(lambda: api_writes(trial), "the API takes writes")
         for server in others:
             assert Answers(trial, server).now() == {EAST.name, WEST.name}
         trial.kubectl("scale", "deployment/web", "--replicas=6")
-        wait_for("another controller manager acts", lambda: sum(trial.replicas().values()) == 6, 60)
+        eventually(lambda: sum(trial.replicas().values()) == 6, "another controller manager acts", timeout=60)
     finally:
         trial.provision("federation", "start", trial.name, leader)
-    wait_for("the host is back", lambda: not any(host["faults"] for host in hosts(trial)), 60)
+    eventually(lambda: not any(host["faults"] for host in hosts(trial)), "the host is back", timeout=60)
 
 
 def hosts(trial: Trial) -> list[dict[str, Any]]:
@@ -218,5 +219,5 @@ def test_a_cluster_whose_nodes_are_stopped_leaves_the_answers(trial: Trial) -> N
     with Answers(trial, servers(trial)[0]) as answers:
         for number in range(1, WEST.nodes + 1):
             trial.provision("machines", "kill", trial.cluster(WEST), f"{trial.cluster(WEST)}-{number}")
-        wait_for("west leaves the answers", lambda: answers.seen[-1] == {EAST.name}, 20)
-        wait_for("its replicas run in east", lambda: trial.replicas()[EAST.name] == 6, 30)
+        eventually(lambda: answers.seen[-1] == {EAST.name}, "west leaves the answers")
+        eventually(lambda: trial.replicas()[EAST.name] == 6, "its replicas run in east")

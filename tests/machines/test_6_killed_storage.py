@@ -9,8 +9,9 @@ import pytest
 
 from tests.csi_driver import NAME as DRIVER
 from tests.machines.attached_volumes import attached_volumes, state_of_driver
-from tests.machines.conftest import NAME, WEB, Operator, long_run, on_host, wait_for
+from tests.machines.conftest import NAME, WEB, Operator, long_run, on_host
 from tests.machines.killed_controllers import killed_after_writes, writes_of
+from tests.waiting import eventually
 
 pytestmark = long_run
 STATEFUL = f"""
@@ -49,7 +50,7 @@ def test_a_binder_that_is_killed_after_each_of_its_writes_binds_each_claim_once(
     with killed_after_writes(cluster, masters_of(cluster), "persistentvolumes", "persistentvolumeclaims") as master:
         cluster.kubectl("apply", "-f", "-", stdin=STATEFUL)
         ready = ("get", "statefulset", "kept", "-o", "jsonpath={.status.readyReplicas}")
-        wait_for("all run", lambda: cluster.kubectl(*ready) == "3", 300)
+        eventually(lambda: cluster.kubectl(*ready) == "3", "all run", timeout=300)
         claims = {one["metadata"]["name"]: one for one in cluster.get("pvc", "-l", "app=kept")["items"]}
         assert sorted(claims) == ["data-kept-0", "data-kept-1", "data-kept-2"]
         volumes = volumes_of(cluster, "data-kept-")
@@ -59,7 +60,7 @@ def test_a_binder_that_is_killed_after_each_of_its_writes_binds_each_claim_once(
 
         cluster.kubectl("delete", "statefulset/kept")
         cluster.kubectl("delete", "pvc", "-l", "app=kept", "--timeout=200s")
-        wait_for("their volumes are gone", lambda: not volumes_of(cluster, "data-kept-"), 200)
+        eventually(lambda: not volumes_of(cluster, "data-kept-"), "their volumes are gone", timeout=200)
         killed = writes_of(cluster, master)
     print(f"killed {len(killed)} times:", *sorted({one.split()[0] for one in killed}))
     assert len(killed) >= 12
@@ -125,7 +126,7 @@ def disks(cluster: Operator) -> Iterator[None]:
     """Bound, and grown since their claims heard of their size."""
     cluster.kubectl("apply", "-f", "-", stdin=DISKS)
     bound = ("get", "pvc", "killed-files", "killed-device", "-o", "jsonpath={.items[*].status.phase}")
-    wait_for("the claims are bound", lambda: cluster.kubectl(*bound) == "Bound Bound", 60)
+    eventually(lambda: cluster.kubectl(*bound) == "Bound Bound", "the claims are bound", timeout=60)
     grown = json.dumps({"spec": {"capacity": {"storage": "2Gi"}}})
     for name in ("killed-files", "killed-device"):
         cluster.kubectl("patch", "pv", name, "--patch", grown)
@@ -157,8 +158,8 @@ def test_a_kubelet_that_is_killed_at_each_call_mounts_nothing_twice_and_leaves_n
         cluster.kubectl("exec", "killed", "--", "sh", "-c", "echo kept > /files/word; test -b /dev/disk")
 
         cluster.kubectl("delete", "pod/killed", "--timeout=300s", timeout=310)
-        wait_for("nothing is mounted", lambda: mounts() == before, 200)
-        wait_for("nothing is attached", lambda: not attacher.nodes, 200)
+        eventually(lambda: mounts() == before, "nothing is mounted", timeout=200)
+        eventually(lambda: not attacher.nodes, "nothing is attached", timeout=200)
         state = state_of_driver(cluster, number)
     assert (state["staged"], state["published"], state["refusals"]) == ({}, {}, [])
     assert {f"{when} Node{step}Volume" for when in ("before", "after") for step in STEPS} <= state["met"].keys()

@@ -14,8 +14,9 @@ from typing import Any
 
 import pytest
 
-from tests.machines.conftest import BIN, Done, Operator, long_run, run, wait_for
+from tests.machines.conftest import BIN, Done, Operator, long_run, run
 from tests.machines.writes import writing
+from tests.waiting import eventually
 
 pytestmark = long_run
 NAME = "masters"
@@ -69,7 +70,7 @@ class Masters:
         assert self.provision("machines", "kill", NAME, name).code == 0
         # Not one call: the virtual address may be on its way from the machine that died.
         gone = ("wait", "--for=condition=Ready=Unknown", f"node/{name}", "--timeout=5s")
-        wait_for(f"node {name} is unknown", lambda: self.try_kubectl(*gone).code == 0, 120)
+        eventually(lambda: self.try_kubectl(*gone).code == 0, f"node {name} is unknown", timeout=120)
 
     def runbook(self, page: str, node: str) -> Done:
         env = {**self.person.env, "PATH": f"{BIN}{os.pathsep}{os.environ['PATH']}"}
@@ -84,7 +85,7 @@ class Masters:
     def is_as_described(self) -> None:
         again = self.provision("cluster", NAME)
         assert "Nothing to do" in again.out, again.out + again.err
-        wait_for("all is healthy", lambda: self.provision("status", NAME).code == 0, 60)
+        eventually(lambda: self.provision("status", NAME).code == 0, "all is healthy", timeout=60)
 
 
 @pytest.fixture(scope="module")
@@ -177,5 +178,5 @@ def test_a_removal_that_would_cost_the_quorum_is_refused(masters: Masters) -> No
         assert masters.provision("machines", "start", NAME, dead).code == 0
 
     assert f"etcd takes nobody in while {dead} is a member and does not answer" in done.err
-    wait_for("all is healthy", lambda: masters.provision("status", NAME).code == 0, 90)
+    eventually(lambda: masters.provision("status", NAME).code == 0, "all is healthy", timeout=90)
     masters.is_as_described()

@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests.machines.conftest import NAME, WEB, Operator, long_run, machine_address, on_host, wait_for
+from tests.machines.conftest import NAME, WEB, Operator, long_run, machine_address, on_host
 from tests.machines.packet_filters import dropping
+from tests.waiting import eventually
 
 pytestmark = long_run
 MASTERS = (1, 2, 3)
@@ -111,7 +112,7 @@ def test_a_kernel_that_refuses_the_rules_of_services_is_told(cluster: Operator) 
     on_host(cluster, VICTIM, f"systemctl stop kube-proxy; {nft} delete table ip hanse-proxy")
     on_host(cluster, VICTIM, f"systemd-run --unit=owner sh -c {shlex.quote(own)}")
     try:
-        wait_for("the table is taken", lambda: "hanse-proxy" in on_host(cluster, VICTIM, f"{nft} list tables"), 30)
+        eventually(lambda: "hanse-proxy" in on_host(cluster, VICTIM, f"{nft} list tables"), "the table is taken")
         for _ in ("it is started", "it runs already"):
             done = cluster.provision("cluster", NAME)
             assert done.code == 1
@@ -122,7 +123,7 @@ def test_a_kernel_that_refuses_the_rules_of_services_is_told(cluster: Operator) 
         assert "kube-proxy: nftables refused" in status.out
     finally:
         on_host(cluster, VICTIM, "systemctl stop owner")
-    wait_for("all is well", lambda: cluster.provision("status", NAME).code == 0, 60)
+    eventually(lambda: cluster.provision("status", NAME).code == 0, "all is well", timeout=60)
 
 
 def test_a_node_that_no_master_hears(cluster: Operator) -> None:
@@ -132,15 +133,16 @@ def test_a_node_that_no_master_hears(cluster: Operator) -> None:
 
     with dropping(cluster, [VICTIM], f"ip saddr {{ {masters} }}", f"ip daddr {{ {masters} }}"):
         began = time.monotonic()
-        wait_for("the node is given up", lambda: condition(cluster, NODE, "Ready") == "Unknown", GRACE + 30)
+        eventually(lambda: condition(cluster, NODE, "Ready") == "Unknown", "the node is given up", timeout=GRACE + 30)
         print(f"given up after {time.monotonic() - began:.1f} s")
         assert time.monotonic() - began > GRACE - 15, "a short silence is no reason"
-        wait_for(
+        eventually(
+            lambda: (
+                sum(p["spec"]["nodeName"] != NODE and p["status"]["phase"] == "Running" for p in pods(cluster, "moves"))
+                == 2
+            ),
             "its Pods are replaced on others",
-            lambda: sum(p["spec"]["nodeName"] != NODE and p["status"]["phase"] == "Running"
-                        for p in pods(cluster, "moves")) == 2,
-            PATIENCE + 40,
-        )  # fmt: skip
+        )
         print(f"replaced after {time.monotonic() - began:.1f} s")
         # Nobody knows whether it still runs there: a second one could write to the same data.
         for _ in range(10):
@@ -149,15 +151,11 @@ def test_a_node_that_no_master_hears(cluster: Operator) -> None:
             time.sleep(1)
         assert still["metadata"]["deletionTimestamp"]
 
-    wait_for("the node is back", lambda: condition(cluster, NODE, "Ready") == "True", 60)
-    wait_for(
-        "the one Pod has a successor",
-        lambda: [p["status"]["phase"] for p in pods(cluster, "once")
-                 if p["metadata"]["uid"] != only["metadata"]["uid"]] == ["Running"],
-        60,
-    )  # fmt: skip
-    wait_for("what was replaced is gone", lambda: len(pods(cluster, "moves")) == 2, 60)
-    wait_for("nothing is said against it", lambda: not taints(cluster, NODE), 30)
+    eventually(lambda: condition(cluster, NODE, "Ready") == "True", "the node is back", timeout=60)
+    eventually(lambda: [p["status"]["phase"] for p in pods(cluster, "once")
+                 if p["metadata"]["uid"] != only["metadata"]["uid"]] == ["Running"], "the one Pod has a successor", timeout=60)  # fmt: skip
+    eventually(lambda: len(pods(cluster, "moves")) == 2, "what was replaced is gone", timeout=60)
+    eventually(lambda: not taints(cluster, NODE), "nothing is said against it")
 
 
 def test_most_nodes_are_silent_and_nobody_is_evicted(cluster: Operator) -> None:
@@ -171,10 +169,10 @@ def test_most_nodes_are_silent_and_nobody_is_evicted(cluster: Operator) -> None:
             if number == VICTIM:
                 time.sleep(15)  # nodes report every ten seconds: it shall be the last to be missed
             on_host(cluster, number, "systemctl stop kubelet", address=address)
-        wait_for(
-            "all three are given up",
+        eventually(
             lambda: {condition(cluster, f"{NAME}-{number}", "Ready") for number in silent} == {"Unknown"},
-            GRACE + 30,
+            "all three are given up",
+            timeout=GRACE + 30,
         )
         time.sleep(PATIENCE + 15)
         after = pods(cluster, "moves") + pods(cluster, "once")
@@ -184,7 +182,7 @@ def test_most_nodes_are_silent_and_nobody_is_evicted(cluster: Operator) -> None:
     finally:
         for number, address in addresses.items():
             on_host(cluster, number, "systemctl start kubelet", address=address)
-    wait_for("all is well", lambda: cluster.provision("status", NAME).code == 0, 60)
+    eventually(lambda: cluster.provision("status", NAME).code == 0, "all is well", timeout=60)
 
 
 @pytest.fixture
@@ -207,7 +205,7 @@ def small_disk(cluster: Operator) -> Iterator[None]:
     cluster.kubectl("drain", NODE, "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=60s")
     on_host(cluster, VICTIM, "systemctl stop kubelet; umount -l /var/lib/kubelet; systemctl start kubelet")
     cluster.kubectl("uncordon", NODE)
-    wait_for("all is well", lambda: cluster.provision("status", NAME).code == 0, 60)
+    eventually(lambda: cluster.provision("status", NAME).code == 0, "all is well", timeout=60)
 
 
 @pytest.mark.usefixtures("small_disk")
@@ -216,17 +214,17 @@ def test_a_disk_runs_full(cluster: Operator) -> None:
     cluster.kubectl("apply", "-f", "-", stdin=DISKS)
     began = time.monotonic()
 
-    wait_for("the node says so", lambda: condition(cluster, NODE, "DiskPressure") == "True", 45)
+    eventually(lambda: condition(cluster, NODE, "DiskPressure") == "True", "the node says so")
     print(f"told after {time.monotonic() - began:.1f} s")
-    greedy = wait_for(
-        "who filled it is evicted",
+    greedy = eventually(
         lambda: (pod := cluster.get("pod", "greedy", "-n", "faults"))["status"].get("reason") == "Evicted" and pod,
-        60,
+        "who filled it is evicted",
+        timeout=60,
     )
 
     assert "low on resource: ephemeral-storage" in greedy["status"]["message"]
-    wait_for("there is room again", lambda: condition(cluster, NODE, "DiskPressure") == "False", 60)
-    wait_for("the node takes Pods again", lambda: not taints(cluster, NODE), 30)
+    eventually(lambda: condition(cluster, NODE, "DiskPressure") == "False", "there is room again", timeout=60)
+    eventually(lambda: not taints(cluster, NODE), "the node takes Pods again")
     print(f"usable after {time.monotonic() - began:.1f} s")
     modest = cluster.get("pod", "modest", "-n", "faults")
     assert modest["status"]["phase"] == "Running"

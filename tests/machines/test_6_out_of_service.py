@@ -5,8 +5,9 @@ from typing import Any
 
 from tests.csi_driver import NAME as DRIVER
 from tests.machines.attached_volumes import attached_volumes
-from tests.machines.conftest import NAME, WEB, Operator, long_run, machine_address, wait_for
+from tests.machines.conftest import NAME, WEB, Operator, long_run, machine_address
 from tests.machines.packet_filters import dropping
+from tests.waiting import eventually
 
 pytestmark = long_run
 GRACE = 50  # seconds without a word until a node is given up
@@ -64,22 +65,24 @@ def test_a_volume_leaves_a_node_that_is_out_of_service(cluster: Operator) -> Non
     masters = ", ".join(machine_address(cluster, number) for number in others)
     with attached_volumes(cluster, map(number_of, workers)) as attacher:
         cluster.kubectl("apply", "-f", "-", stdin=DATABASE)
-        lost = wait_for("the Pod runs", lambda: running_pod(cluster), 60)["spec"]["nodeName"]
+        lost = eventually(lambda: running_pod(cluster), "the Pod runs", timeout=60)["spec"]["nodeName"]
         assert attacher.nodes == {"disk": lost}
 
         with dropping(cluster, [number_of(lost)], f"ip saddr {{ {masters} }}", f"ip daddr {{ {masters} }}"):
-            wait_for("the node is given up", lambda: not is_ready(cluster.get("node", lost)), GRACE + 30)
+            eventually(lambda: not is_ready(cluster.get("node", lost)), "the node is given up", timeout=GRACE + 30)
             assert running_pod(cluster, elsewhere_than=lost) is None
             began = time.monotonic()
             cluster.kubectl("taint", "node", lost, f"{TAINT}=nodeshutdown:NoExecute")
-            pod = wait_for("it runs elsewhere", lambda: running_pod(cluster, elsewhere_than=lost), SOON)
+            pod = eventually(lambda: running_pod(cluster, elsewhere_than=lost), "it runs elsewhere")
             print(f"runs elsewhere {time.monotonic() - began:.1f} s after the taint")
             assert attacher.nodes == {"disk": pod["spec"]["nodeName"]}
 
-        wait_for("the node is back", lambda: is_ready(cluster.get("node", lost)), 60)
+        eventually(lambda: is_ready(cluster.get("node", lost)), "the node is back", timeout=60)
         cluster.kubectl("taint", "node", lost, f"{TAINT}-")
-        wait_for("nothing is left there", lambda: not cluster.get("node", lost)["status"].get("volumesInUse"), 60)
+        eventually(
+            lambda: not cluster.get("node", lost)["status"].get("volumesInUse"), "nothing is left there", timeout=60
+        )
         assert attacher.nodes == {"disk": pod["spec"]["nodeName"]}
         cluster.kubectl("delete", "statefulset/moved", "pvc/data-moved-0", "--timeout=90s")
-        wait_for("the volume is nowhere", lambda: not attacher.nodes, 60)
+        eventually(lambda: not attacher.nodes, "the volume is nowhere", timeout=60)
         cluster.kubectl("delete", "pv/disk", "--timeout=60s")

@@ -8,9 +8,10 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from tests.machines.conftest import ETCDCTL, NAME, Operator, long_run, machine_address, on_host, run, wait_for
+from tests.machines.conftest import ETCDCTL, NAME, Operator, long_run, machine_address, on_host, run
 from tests.machines.packet_filters import dropping
 from tests.machines.writes import Writes, writing
+from tests.waiting import eventually
 
 pytestmark = long_run
 MASTERS = (1, 2, 3)
@@ -29,7 +30,7 @@ def end_etcd(cluster: Operator, numbers: tuple[int, ...]) -> None:
 
 
 def until_well(cluster: Operator) -> None:
-    wait_for("all is healthy", lambda: cluster.provision("status", NAME).code == 0, 90)
+    eventually(lambda: cluster.provision("status", NAME).code == 0, "all is healthy", timeout=90)
 
 
 def peers_cut(cluster: Operator, numbers: tuple[int, ...]) -> AbstractContextManager[None]:
@@ -54,7 +55,7 @@ def test_members_are_killed(cluster: Operator, who: str) -> None:
     with writing(cluster.kubeconfig) as writes:
         time.sleep(2)
         end_etcd(cluster, victims)
-        wait_for("writes go on", lambda: writes.since(3), 60)
+        eventually(lambda: writes.since(3), "writes go on", timeout=60)
         time.sleep(3)
 
     told(f"{who} killed", writes)
@@ -92,12 +93,12 @@ def test_a_member_is_cut_off_from_the_others(cluster: Operator) -> None:
     with writing(cluster.kubeconfig) as writes:
         time.sleep(2)
         with peers_cut(cluster, (leads,)):
-            wait_for("its apiserver says that it is not ready", lambda: not ready(cluster, leads, where), 30)
-            wait_for("writes go on through the others", lambda: writes.since(3), 60)
-            wait_for(
-                "it is no endpoint any more",
+            eventually(lambda: not ready(cluster, leads, where), "its apiserver says that it is not ready")
+            eventually(lambda: writes.since(3), "writes go on through the others", timeout=60)
+            eventually(
                 lambda: where not in cluster.kubectl("get", "endpoints", "kubernetes", "-n", "default", "-o", "yaml"),
-                60,
+                "it is no endpoint any more",
+                timeout=60,
             )
             cluster.kubectl("create", "configmap", "after-the-cut", "--from-literal=a=b")
             seen = run(
@@ -125,7 +126,7 @@ def test_nobody_has_a_quorum(cluster: Operator) -> None:
                 )  # fmt: skip
                 assert done.code != 0, "a write without a quorum"
                 print(f"{one}: refused after {time.monotonic() - began:.1f} s: {done.err.strip()[-160:]}")
-        wait_for("writes go on by themselves", lambda: writes.since(3), 60)
+        eventually(lambda: writes.since(3), "writes go on by themselves", timeout=60)
 
     told("no quorum for a while", writes)
     cluster.kubectl("delete", "configmap", "nobody", "--ignore-not-found")

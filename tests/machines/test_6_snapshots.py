@@ -5,7 +5,8 @@ import subprocess
 import time
 from typing import Any
 
-from tests.machines.conftest import NAME, Operator, carry_out, wait_for
+from tests.machines.conftest import NAME, Operator, carry_out
+from tests.waiting import eventually
 
 OBJECTS = 200
 
@@ -74,7 +75,7 @@ def test_a_cluster_goes_back_to_a_snapshot_and_versions_do_not(cluster: Operator
 
 
 def test_controllers_and_nodes_go_on_after_it(cluster: Operator) -> None:
-    wait_for("all nodes are Ready", lambda: cluster.provision("status", NAME).code == 0, 60)
+    eventually(lambda: cluster.provision("status", NAME).code == 0, "all nodes are Ready", timeout=60)
     cluster.kubectl("-n", "kept", "create", "configmap", "after")
     cluster.kubectl("delete", "namespace", "kept", "--timeout=60s")
 

@@ -24,7 +24,8 @@ from tests.integration.federation.name_servers import SECRET, ZONE, missing, nam
 from tests.integration.federation.processes import Endpoint
 from tests.integration.federation.test_names import World, balance, serve, template
 from tests.integration.federation.test_zone_elsewhere import key_file
-from tests.machines.conftest import BIN, KEEP, NAME, Operator, long_run, run, wait_for
+from tests.machines.conftest import BIN, KEEP, NAME, Operator, long_run, run
+from tests.waiting import eventually
 
 FEDERATION = f"{NAME}-zones"
 WEB = f"web.shop.{FEDERATION}.svc.{ZONE}"
@@ -98,7 +99,7 @@ def _names_are_published(host: Host, port: int, folder: pathlib.Path) -> None:
         with process(folder / "agent.log", *argv):
             there = Endpoint(folder, f"https://{host.address}:6443", config)
             world = World(there, port, {"edge": Endpoint(folder, plane.url, plane.kubeconfig)})
-            wait_for("the member is ready", lambda: "Ready" in there.kubectl("get", "clusters").stdout, 60)
+            eventually(lambda: "Ready" in there.kubectl("get", "clusters").stdout, "the member is ready", timeout=60)
             template(world, "web", "LoadBalancer")
             balance(world, "edge", "web", "192.0.2.1")
             serve(world, "edge", "web")

@@ -6,9 +6,10 @@ import json
 import time
 from collections.abc import Iterator
 
-from tests.machines.conftest import NAME, Operator, address_of, long_run, on_host, wait_for
+from tests.machines.conftest import NAME, Operator, address_of, long_run, on_host
 from tests.machines.short_lived import put, renewed
 from tests.machines.writes import writing
+from tests.waiting import eventually
 
 LIFE = 240
 """Seconds that a certificate is good here."""
@@ -97,5 +98,5 @@ def test_certificates_of_minutes_are_renewed_under_requests_and_nothing_restarts
         assert "Nothing to do" in cluster.provision("cluster", NAME).out
 
     assert cluster.provision("certs", "rotate", NAME).code == 0
-    wait_for("they last again", lambda: min(shown(cluster).values()) > 80, 60)
+    eventually(lambda: min(shown(cluster).values()) > 80, "they last again", timeout=60)
     assert cluster.provision("status", NAME).code == 0

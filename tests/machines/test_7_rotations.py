@@ -13,8 +13,9 @@ from cryptography.hazmat.primitives import hashes
 
 from cluster.pki.authority import Authority, load_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
-from tests.machines.conftest import BIN, ETCDCTL, NAME, Done, Operator, carry_out, long_run, on_host, run, wait_for
+from tests.machines.conftest import BIN, ETCDCTL, NAME, Done, Operator, carry_out, long_run, on_host, run
 from tests.machines.short_lived import authority_of, put, renewed
+from tests.waiting import eventually
 
 HOSTS = 5
 
@@ -101,7 +102,7 @@ def test_every_certificate_has_expired(cluster: Operator) -> None:
     renewed(pki, pki, now, short)
     for number, script in scripts.items():
         _at(cluster, addresses[number], script)
-    wait_for("the API refuses", lambda: answers(cluster).code != 0, 90)
+    eventually(lambda: answers(cluster).code != 0, "the API refuses", timeout=90)
     told = cluster.provision("certs", "status", NAME)
     assert told.code == 1
     assert "certs rotate --due" in told.err
@@ -120,7 +121,7 @@ def test_a_ca_has_expired(cluster: Operator) -> None:
     (pki / "ca.crt").write_bytes(ending)
     for address in addresses.values():
         _at(cluster, address, put({"ca.crt": ending}))
-    wait_for("the API refuses", lambda: answers(cluster).code != 0, 90)
+    eventually(lambda: answers(cluster).code != 0, "the API refuses", timeout=90)
     assert "rotate-ca" in cluster.provision("certs", "status", NAME).err
     refused = cluster.provision("certs", "rotate", NAME)
     assert refused.code == 1

@@ -3,7 +3,8 @@
 import json
 import time
 
-from tests.machines.conftest import NAME, Operator, address_of, carry_out, long_run, on_host, wait_for
+from tests.machines.conftest import NAME, Operator, address_of, carry_out, long_run, on_host
+from tests.waiting import eventually
 
 
 def test_a_page_is_not_carried_out_where_its_fault_is_not(cluster: Operator) -> None:
@@ -101,7 +102,7 @@ def test_etcd_is_out_of_space(cluster: Operator) -> None:
     cluster.kubectl("delete", "configmap", "before-the-flood", "flood", "--ignore-not-found")
     for number in (1, 2, 3):
         on_host(cluster, number, f"{quota.format(4 << 30)}; {restart}")
-        wait_for("etcd is well", lambda: cluster.provision("etcd", "status", NAME).code == 0, 60)
+        eventually(lambda: cluster.provision("etcd", "status", NAME).code == 0, "etcd is well", timeout=60)
 
 
 @long_run
@@ -137,7 +138,7 @@ def test_writes_go_on_while_the_disk_of_one_member_is_full(cluster: Operator) ->
     for number in range(60):
         cluster.kubectl("create", "-f", "-", stdin=config_map(f"full-{number}", "x" * 500_000))
     on_host(cluster, 2, "rm /var/lib/etcd/filler")
-    wait_for("the member is back", lambda: cluster.provision("etcd", "status", NAME).code == 0, 60)
+    eventually(lambda: cluster.provision("etcd", "status", NAME).code == 0, "the member is back", timeout=60)
     assert cluster.kubectl("get", "configmaps", "-o", "name").count("full-") == 60
     cluster.kubectl("delete", "configmaps", *(f"full-{number}" for number in range(60)))
     on_host(

@@ -24,12 +24,13 @@ from provisioner.machines.subnets import choose_subnet
 from tests.hetzner_server import SCARCE as SCARCE_AT_HETZNER, Project, hetzner_server
 from tests.long_runs import long_run
 from tests.machines.balancers import balanced, of_hetzner
-from tests.machines.conftest import BIN, WEB, Done, Operator, address_of, run, wait_for
+from tests.machines.conftest import BIN, WEB, Done, Operator, address_of, run
 from tests.machines.instances import Instances, Look, at_aws, at_hetzner, booted
 from tests.machines.other_releases import other_release
 from tests.machines.test_8_os_update import ARCHIVE, ONLY_THAT_ARCHIVE
 from tests.machines.writes import writing
 from tests.moto_server import moto_server
+from tests.waiting import eventually
 
 pytestmark = pytest.mark.timeout(2700)
 NAME = "clouded"
@@ -176,7 +177,7 @@ def test_a_cluster_in_a_cloud_has_its_years_and_goes(
 
         must("etcd", "snapshot", NAME)
         cloud.lose_all()
-        wait_for("the instances have no power", hosts.are_off, 120)
+        eventually(hosts.are_off, "the instances have no power", timeout=120)
         must("etcd", "restore-on-new-hosts", NAME)
         assert identities() == {f"{NAME}-2", f"{NAME}-3"}
 
@@ -231,8 +232,8 @@ def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(perso
         kubectl("create", "deployment", "web", f"--image={WEB}", "--replicas=2")
         kubectl("expose", "deployment", "web", "--port=80", "--type=LoadBalancer")
         where = "jsonpath={.status.loadBalancer.ingress[0].hostname}"
-        wait_for("a load balancer", lambda: kubectl("get", "service", "web", "-o", where), 60)
-        wait_for("an answer through it", lambda: answers(f"http://{router}"), 60)
+        eventually(lambda: kubectl("get", "service", "web", "-o", where), "a load balancer", timeout=60)
+        eventually(lambda: answers(f"http://{router}"), "an answer through it", timeout=60)
         assert rules()
         kubectl("delete", "service", "web")
         assert not rules()
@@ -242,12 +243,12 @@ def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(perso
         assert dark == {f"{NAME}-1", f"{NAME}-4"}
         with writing(person.home / "clusters" / NAME / "kubeconfig", rate=5) as writes:
             hosts.cut(lost)
-            wait_for("the zone has no power", lambda: dark.isdisjoint(hosts.have_power()), 60)
+            eventually(lambda: dark.isdisjoint(hosts.have_power()), "the zone has no power", timeout=60)
             since = time.monotonic()
-            wait_for("writes go on", lambda: writes.since(5) and time.monotonic() - since > 15, 60)
+            eventually(lambda: writes.since(5) and time.monotonic() - since > 15, "writes go on", timeout=60)
 
             ec2.terminate_instances(InstanceIds=sorted(lost))
-            wait_for("their Nodes are gone", lambda: dark.isdisjoint(found()), 120)
+            eventually(lambda: dark.isdisjoint(found()), "their Nodes are gone", timeout=120)
             must("nodes", "replace", NAME, *sorted(dark), "--dead")
         print(writes)
         assert (writes.lost, writes.since(30)) == ([], True)
@@ -258,19 +259,19 @@ def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(perso
         # One worker is taken back, the other one stopped: the same command brings both.
         taken = instance(5)
         ec2.create_tags(Resources=[taken], Tags=[{"Key": "simulation/taken-back", "Value": "yes"}])
-        wait_for("no Pod stays there", lambda: f"{NAME}-5" not in web_runs_on(), 60)
+        eventually(lambda: f"{NAME}-5" not in web_runs_on(), "no Pod stays there", timeout=60)
         assert found()[f"{NAME}-5"]["spec"]["unschedulable"]
         ec2.terminate_instances(InstanceIds=[taken])
-        wait_for("its Node is gone", lambda: f"{NAME}-5" not in found(), 120)
+        eventually(lambda: f"{NAME}-5" not in found(), "its Node is gone", timeout=120)
 
         def is_marked() -> bool:
             return SHUTDOWN in {taint["key"] for taint in found()[f"{NAME}-7"]["spec"].get("taints", ())}
 
         ec2.stop_instances(InstanceIds=[instance(7)])
-        wait_for("its Node says that it is stopped", is_marked, 120)
+        eventually(is_marked, "its Node says that it is stopped", timeout=120)
         must("cluster", NAME)
         assert found().keys() == {f"{NAME}-{number}" for number in (2, 3, 5, 6, 7)}
-        wait_for("it is as before", lambda: not is_marked(), 120)
+        eventually(lambda: not is_marked(), "it is as before", timeout=120)
         kubectl("rollout", "status", "deployment/web", "--timeout=120s")
 
         owned = [{"Key": f"kubernetes.io/cluster/{NAME}", "Value": "owned"}]
@@ -278,7 +279,7 @@ def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(perso
             AvailabilityZone=f"{REGION}a", Size=1, TagSpecifications=[{"ResourceType": "volume", "Tags": owned}]
         )["VolumeId"]
         kubectl("expose", "deployment", "web", "--port=80", "--type=LoadBalancer")
-        wait_for("a load balancer", lambda: kubectl("get", "service", "web", "-o", where), 60)
+        eventually(lambda: kubectl("get", "service", "web", "-o", where), "a load balancer", timeout=60)
         secrets = [line for path in person.home.glob(f"clusters/{NAME}/**/*ed25519*") if path.suffix != ".pub"
                    for line in path.read_text().splitlines()[1:-1]]  # fmt: skip
         assert secrets
@@ -310,9 +311,9 @@ def test_a_cluster_over_three_locations_at_hetzner_outlives_one(person: Operator
         assert dark == {f"{NAME}-1", f"{NAME}-4"}
         with writing(person.home / "clusters" / NAME / "kubeconfig", rate=5) as writes:
             hosts.cut(lost)
-            wait_for("the location has no power", lambda: dark.isdisjoint(hosts.have_power()), 60)
+            eventually(lambda: dark.isdisjoint(hosts.have_power()), "the location has no power", timeout=60)
             since = time.monotonic()
-            wait_for("writes go on", lambda: writes.since(5) and time.monotonic() - since > 15, 60)
+            eventually(lambda: writes.since(5) and time.monotonic() - since > 15, "writes go on", timeout=60)
             must("nodes", "replace", NAME, *sorted(dark), "--dead")
         print(writes)
         assert (writes.lost, writes.since(30)) == ([], True)
@@ -364,7 +365,7 @@ def test_a_federation_in_a_cloud_has_members_in_two_regions(person: Operator) ->
             pods = json.loads(must(*kubectl, "get", "pods", "-l", "app=web", "-o", "json"))["items"]
             return {pod["metadata"]["labels"]["federation.hanse.io/cluster"] for pod in pods}
 
-        wait_for("Pods in both regions", lambda: places() == {"east", "west"}, 120)
+        eventually(lambda: places() == {"east", "west"}, "Pods in both regions", timeout=120)
 
         must(str(BIN / "federate"), "destroy", "fed")
         for name in ("east", "west"):

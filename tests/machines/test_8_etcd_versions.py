@@ -12,9 +12,10 @@ from collections.abc import Iterator
 import pytest
 
 from provisioner.bundle import debian
-from tests.machines.conftest import KEEP, NAME, Operator, long_run, wait_for
+from tests.machines.conftest import KEEP, NAME, Operator, long_run
 from tests.machines.other_releases import other_release
 from tests.machines.writes import writing
+from tests.waiting import eventually
 
 pytestmark = long_run
 
@@ -124,7 +125,7 @@ def test_members_get_the_new_version_last_and_a_watch_goes_on(three: Operator, o
             kubectl(three, "get", "configmaps", "-n", writes.namespace, "--watch", "-o", "name"),
             stdout=subprocess.PIPE, text=True,
         )  # fmt: skip
-        wait_for("writes", lambda: writes.since(1), 30)
+        eventually(lambda: writes.since(1), "writes")
         done = three.provision("upgrade", THREE, f"--to={installed}", "--pause-after", HOSTS[-1], timeout=900)
         time.sleep(2)
         went_on = watch.poll() is None

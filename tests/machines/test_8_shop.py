@@ -18,8 +18,9 @@ import aiohttp
 import pytest
 
 from tests.machines import conftest
-from tests.machines.conftest import KEEP, Done, Operator, long_run, run, wait_for
+from tests.machines.conftest import KEEP, Done, Operator, long_run, run
 from tests.machines.tls import certificate_for
+from tests.waiting import eventually
 
 pytestmark = long_run
 NAME = f"{conftest.NAME}-shop"
@@ -126,11 +127,11 @@ async def customers(addresses: Sequence[str], authority: pathlib.Path) -> AsyncI
 
 
 async def test_a_shop_of_three_tiers(nodes: Cluster) -> None:
-    wait_for("it is there", lambda: nodes.kubectl("apply", "-f", str(MANIFEST)).code == 0, 60)
+    eventually(lambda: nodes.kubectl("apply", "-f", str(MANIFEST)).code == 0, "it is there", timeout=60)
     for what in ("deployment/page", "deployment/api", "statefulset/database"):
         assert nodes.kubectl("rollout", "status", what, "--timeout=100s").code == 0
     assert nodes.kubectl("uncordon", DIES).code == 0
-    wait_for("both ways have an address", lambda: len(nodes.addresses()) == 2, 60)
+    eventually(lambda: len(nodes.addresses()) == 2, "both ways have an address", timeout=60)
     ask = ("curl", "-sf", "--max-time", "3", "http://database/stock.txt")
     assert nodes.kubectl("exec", "deployment/api", "--", *ask).out == "42 teapots"
     assert nodes.kubectl("exec", "deployment/page", "--", *ask).code != 0

@@ -15,7 +15,8 @@ from collections.abc import Iterable, Iterator
 import pytest
 
 from tests.fakes.oci_images import layer_archive
-from tests.machines.conftest import KEEP, NAME, Operator, operator as operator, shell_on, wait_for
+from tests.machines.conftest import KEEP, NAME, Operator, operator as operator, shell_on
+from tests.waiting import eventually
 
 pytestmark = [
     pytest.mark.timeout(3600),
@@ -97,7 +98,7 @@ class Database:
         followers = (
             "select count(*) from pg_stat_replication where state = 'streaming' and application_name like 'post%'"
         )
-        wait_for("both others follow the primary", lambda: self.ask(PODS[1], followers) == "2", 300)
+        eventually(lambda: self.ask(PODS[1], followers) == "2", "both others follow the primary", timeout=300)
 
     def promote(self, pods: Iterable[str]) -> None:
         """Whoever has received most takes writes from here on: all that was acknowledged is there."""
@@ -130,9 +131,9 @@ class Writer(threading.Thread):
     def check(self, when: str) -> None:
         """It still writes, and every row that was acknowledged is there."""
         before = len(self.acknowledged)
-        wait_for(f"rows are acknowledged {when}", lambda: len(self.acknowledged) >= before + 5, 300)
+        eventually(lambda: len(self.acknowledged) >= before + 5, f"rows are acknowledged {when}", timeout=300)
         acknowledged = set(self.acknowledged)
-        rows = wait_for("rows are read", lambda: self._database.ask(PODS[1], "select id from entries"), 120)
+        rows = eventually(lambda: self._database.ask(PODS[1], "select id from entries"), "rows are read", timeout=120)
         missing = acknowledged - set(map(int, rows.split()))
         assert not missing, f"{len(missing)} of {len(acknowledged)} acknowledged rows are missing {when}"
 
@@ -163,8 +164,8 @@ def test_no_acknowledged_row_is_ever_missing(cluster: Operator, database: Databa
         for command, number in itertools.product(("kill", "start"), MACHINES):
             done = cluster.provision("machines", command, NAME, f"{NAME}-{number}")
             assert done.code == 0, done.err
-        wait_for("the API answers", lambda: cluster.try_kubectl("get", "nodes").code == 0, 300)
-        wait_for("the first member runs again", lambda: database.ask(PODS[0], "select 1", ITSELF), 300)
+        eventually(lambda: cluster.try_kubectl("get", "nodes").code == 0, "the API answers", timeout=300)
+        eventually(lambda: database.ask(PODS[0], "select 1", ITSELF), "the first member runs again", timeout=300)
         database.wait_until_whole()
         writer.check("after all machines were without power")
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.integration.conftest import TOKEN
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -131,7 +131,7 @@ async def test_params_come_from_a_custom_resource(api: "Api", world: tuple[str, 
     }  # fmt: skip
     assert (await api.call("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition))[0] == 201
     limits = f"/apis/{group}/v1/namespaces/{namespace}/limits"
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while (await api.call("GET", limits))[0] != 200:  # noqa: ASYNC110 - only the server knows
             await asyncio.sleep(0.02)
     await install(
@@ -267,7 +267,7 @@ async def test_the_status_tells_which_expressions_do_not_fit_their_types(api: "A
         ),
     )
     body: Any = {}
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while not (body.get("status") or {}).get("observedGeneration"):
             _, body = await api.call("GET", f"{GROUP}/validatingadmissionpolicies/typed")
             await asyncio.sleep(0.02)

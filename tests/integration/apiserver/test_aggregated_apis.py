@@ -4,7 +4,7 @@ import asyncio
 import base64
 import json
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -16,7 +16,7 @@ from cluster.apiserver.aggregation import remote
 from tests.fakes.extension_server import Certificates, ExtensionServer, api_service, service_objects
 from tests.integration.apiserver.test_page_proxies import own_address
 from tests.integration.conftest import Api, serving
-from tests.patience import patience
+from tests.waiting import TIMEOUT, until
 
 SHIPS = {
     "name": "ships", "singularName": "ship", "namespaced": True, "kind": "Ship", "shortNames": ["sh"],
@@ -26,12 +26,6 @@ SHIP_STATUS = {"name": "ships/status", "singularName": "", "namespaced": True, "
 AGGREGATED = {"Accept": "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"}
 SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-
-
-async def eventually(probe: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(patience(15)):
-        while not await probe():  # noqa: ASYNC110  # the other side is a server, it sets no event of ours
-            await asyncio.sleep(0.05)
 
 
 @dataclass
@@ -68,7 +62,7 @@ class Extended:
             return condition.get("reason") == reason
 
         try:
-            await eventually(is_there)
+            await until(is_there)
         except TimeoutError:
             pytest.fail(f"no condition with reason {reason} but {condition}")
         return condition
@@ -169,9 +163,9 @@ async def test_a_watch_streams_and_an_upgrade_is_a_tunnel(ready: Extended) -> No
     assert [event["object"]["number"] for event in events] == [0, 1, 2]
 
     async with ready.api.session.ws_connect(f"{url}/namespaces/a/ships/b/chat") as chat:
-        assert await chat.receive_str(timeout=patience(5)) == "admin"
+        assert await chat.receive_str(timeout=TIMEOUT) == "admin"
         await chat.send_str("hello")
-        assert await chat.receive_str(timeout=patience(5)) == "HELLO"
+        assert await chat.receive_str(timeout=TIMEOUT) == "HELLO"
 
 
 async def test_redirects_are_not_passed_on(ready: Extended) -> None:
@@ -192,7 +186,7 @@ async def test_a_path_that_could_be_read_in_two_ways_is_refused(ready: Extended)
 
 
 async def test_discovery_has_what_the_other_server_serves(ready: Extended) -> None:
-    await eventually(ready.is_current)
+    await until(ready.is_current)
 
     version = await ready.version_in_discovery()
     assert version is not None
@@ -212,7 +206,7 @@ async def test_a_server_without_aggregated_discovery_is_asked_in_the_old_way(ext
     await extended.connect(own_address(), extended.server.port)
     await extended.register()
     await extended.until("Passed")
-    await eventually(extended.is_current)
+    await until(extended.is_current)
 
     version = await extended.version_in_discovery()
 
@@ -247,7 +241,7 @@ async def test_openapi_documents_are_merged(extended: Extended) -> None:
     async def is_merged() -> bool:
         return f"{root}/ships" in (await extended.api.call("GET", "/openapi/v2"))[1]["paths"]
 
-    await eventually(is_merged)
+    await until(is_merged)
     _, index = await extended.api.call("GET", "/openapi/v3")
     assert index["paths"][root[1:]] == {"serverRelativeURL": url}
     assert index["paths"]["api/v1"]["serverRelativeURL"] != "/"
@@ -301,7 +295,7 @@ async def test_a_certificate_of_nobody_we_know_is_not_good_enough(extended: Exte
 
 
 async def test_a_server_that_has_gone_is_unavailable_and_its_last_words_are_stale(ready: Extended) -> None:
-    await eventually(ready.is_current)
+    await until(ready.is_current)
     path = f"/apis/discovery.k8s.io/v1/namespaces/{ready.namespace}/endpointslices/extension-1"
     (_, _), (_, slice_) = service_objects(ready.namespace, own_address(), 1)
 
@@ -339,7 +333,7 @@ async def test_a_request_that_another_server_works_on_takes_nobodys_seat(ready: 
     async def has_arrived() -> bool:
         return any("ships/slow" in path for _, path, _ in ready.server.asked)
 
-    await eventually(has_arrived)
+    await until(has_arrived)
     _, told = await ready.api.call("GET", "/metrics")
     waiting.cancel()
     await asyncio.gather(waiting, return_exceptions=True)
@@ -392,18 +386,18 @@ async def test_definitions_get_an_api_service_unless_somebody_else_has_the_name(
         status, found = await api.call("GET", f"/apis/{group}/{version}/ships")
         return status == 200 and bool(found["kind"] == "ShipList")
 
-    await eventually(is_registered)
+    await until(is_registered)
     _, local = await api.call("GET", f"{SERVICES}/v2.{group}")
     assert local["metadata"]["labels"] == {"kube-aggregator.kubernetes.io/automanaged": "true"}
     assert (local["spec"]["groupPriorityMinimum"], local["spec"]["versionPriority"]) == (1000, 100)
     assert local["status"]["conditions"][0]["reason"] == "Local"
     assert (await api.call("GET", f"/apis/{group}/v1/ships"))[1]["kind"] == "Heard", "the other server comes first"
-    await eventually(lambda: is_ours("v2"))
+    await until(lambda: is_ours("v2"))
 
     assert (await api.call("DELETE", f"{SERVICES}/v1.{group}"))[0] == 200
-    await eventually(lambda: is_ours("v1"))
+    await until(lambda: is_ours("v1"))
     assert (await api.call("DELETE", f"{DEFINITIONS}/ships.{group}"))[0] == 200
-    await eventually(is_gone)
+    await until(is_gone)
 
 
 async def test_the_api_of_api_services_is_never_given_away(extended: Extended) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 from cluster.store.encoding import Entry
 from tests.integration.apiserver.kubeconfig_webhook import webhook
 from tests.integration.conftest import Api, serving
+from tests.waiting import until
 
 HEAD = "apiVersion: audit.k8s.io/v1\nkind: Policy\n"
 EVERYTHING = f"{HEAD}rules:\n- level: RequestResponse\n"
@@ -159,12 +160,12 @@ async def test_a_webhook_gets_events_in_lists_and_holds_nobody_up(etcd_url: str,
         async with serving(etcd_url, tmp_path, *flags(tmp_path, EVERYTHING, *more)) as api:
             for _ in range(3):
                 assert (await api.call("GET", "/version"))[0] == 200
-            await _until(lambda: len(hook.asked) == 1)
+            await until(lambda: len(hook.asked) == 1)
             assert (await api.call("GET", "/version"))[0] == 200  # the webhook has not answered yet
             answers = iter([503, 429, {}])
             hook.answer = lambda given: next(answers, {})
             hook.open.set()
-            await _until(lambda: len(hook.asked) >= 3)
+            await until(lambda: len(hook.asked) >= 3)
             assert hook.asked[0] == hook.asked[1] == hook.asked[2]  # sent again until it was taken
             first = hook.asked[0]
             assert (first["kind"], first["apiVersion"]) == ("EventList", "audit.k8s.io/v1")
@@ -191,11 +192,3 @@ async def test_without_a_policy_nothing_of_it_is_there(api: Api) -> None:
     async with api.session.get(f"{api.url}/version") as answer:
         assert "Audit-Id" not in answer.headers
     assert api.server.audit is None
-
-
-async def _until(true: Any) -> None:
-    for _ in range(2500):
-        if true():
-            return
-        await asyncio.sleep(0.02)
-    raise AssertionError("it did not come about")

@@ -10,7 +10,7 @@ from cluster.store import backend, compaction
 from cluster.store.backend import StoreError
 from cluster.store.etcd_client import EtcdClient
 from tests.integration.conftest import serving
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 
 async def test_servers_agree_who_compacts(etcd_url: str, caplog: pytest.LogCaptureFixture) -> None:
@@ -27,7 +27,7 @@ async def test_servers_agree_who_compacts(etcd_url: str, caplog: pytest.LogCaptu
         return False
 
     try:
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(TIMEOUT):
             while not await is_forgotten(first) or len(_compacted(caplog)) < 4:
                 await clients[0].txn([], [backend.put(b"/compaction-test", b"x")])
                 await asyncio.sleep(0.01)
@@ -52,7 +52,7 @@ async def test_a_token_ends_with_its_revision_and_says_how_to_go_on(store_url: s
             pod = {"containers": [{"name": "main", "image": "web:1"}]}
             assert (await api.call("POST", path, {"metadata": {"name": name}, "template": {"spec": pod}}))[0] == 201
         first = (await api.call("GET", f"{path}?limit=1"))[1]["metadata"]
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(TIMEOUT):
             while (answer := await api.call("GET", f"{path}?limit=1&continue={first['continue']}"))[0] == 200:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
         assert answer[0] == 410

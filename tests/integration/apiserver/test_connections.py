@@ -23,8 +23,8 @@ from cluster.apiserver.fast_path.plain_reads import PlainReads
 from cluster.pki.service_account_key import make_service_account_key
 from cluster.store.cacher import Cacher, Told
 from tests.integration.conftest import TOKEN, Api, server_options
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 PATH = "/api/v1/namespaces/{}/configmaps"
 
@@ -44,7 +44,7 @@ class Wire:
     writer: asyncio.StreamWriter
 
     async def answer(self, *, bodyless: bool = False) -> Answer:
-        head = await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), patience(20))
+        head = await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), TIMEOUT)
         found = re.search(rb"content-length: (\d+)", head, re.I)
         body = b"" if bodyless or found is None else await self.reader.readexactly(int(found[1]))
         return Answer(int(head.split(b" ", 2)[1]), head, body)
@@ -55,7 +55,7 @@ class Wire:
 
     async def ends(self) -> bytes:
         """What still comes until the server closes."""
-        return await asyncio.wait_for(self.reader.read(), patience(20))
+        return await asyncio.wait_for(self.reader.read(), TIMEOUT)
 
 
 def request(path: str, *headers: str, method: str = "GET", token: str = TOKEN, body: bytes = b"") -> bytes:
@@ -323,7 +323,7 @@ async def test_a_head_that_does_not_end_ends_the_connection(api: Api, monkeypatc
         assert (await idle.ask("/version")).status == 200
     context = ssl.create_default_context(cafile=api.server.serving[0])
     reader, writer = await asyncio.open_connection("127.0.0.1", api.server.port, ssl=context)
-    assert await asyncio.wait_for(reader.read(), patience(20)) == b""
+    assert await asyncio.wait_for(reader.read(), TIMEOUT) == b""
     await leave(writer)
 
 
@@ -390,7 +390,7 @@ async def test_a_stopping_server_finishes_requests_and_sends_clients_away(etcd_u
         assert not stopping.done()
         slow.writer.write(whole[-5:])
         assert (await slow.answer()).status == 201
-        await asyncio.wait_for(stopping, patience(10))
+        await asyncio.wait_for(stopping, TIMEOUT)
 
 
 def test_a_server_without_free_descriptors_serves_those_it_has_and_recovers(etcd_url: str, tmp_path: Path) -> None:

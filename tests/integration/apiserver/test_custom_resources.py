@@ -9,7 +9,7 @@ import pytest
 from cluster.apiserver.app import Apiserver
 from cluster.store.watch_cache import TooOldError
 from tests.integration.conftest import BOTH_STORES, server_options
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -115,7 +115,7 @@ async def test_instances_are_pruned_completed_and_judged(api: "Api") -> None:
     fields = [cause["field"] for cause in refused["details"]["causes"]]
     assert (status, sorted(fields)) == (422, ["spec.crew", "spec.flag"])
     # A pattern that sends a backtracking engine away for ever.
-    async with asyncio.timeout(patience(2)):
+    async with asyncio.timeout(TIMEOUT):
         status, _ = await api.call("POST", base, ship(group, "b", flag="red", title="a" * 40 + "!"))
     assert status == 422
     _, same = await api.call("PATCH", f"{base}/a", {"status": {"n": 1}}, MERGE)
@@ -217,7 +217,7 @@ async def test_a_watch_ends_when_what_it_shows_changes(api: "Api") -> None:
     async with api.session.get(f"{api.url}{base}?watch=1&timeoutSeconds=300") as answer:
         await api.call("POST", base, ship(group, "a", flag="red"))
         await api.call("DELETE", f"{CRDS}/ships.{group}")
-        async with asyncio.timeout(patience(60)):
+        async with asyncio.timeout(60):
             events = [json.loads(line) async for line in answer.content]
     assert events[0]["type"] == "ADDED"
 

@@ -19,7 +19,7 @@ from tests.integration.conftest import server_options
 from tests.integration.etcd.older import older_etcd
 from tests.integration.etcd.trio import CONFIG_MAPS, Etcd, Traffic, client, serving, three_members
 from tests.long_runs import long_run
-from tests.patience import patience
+from tests.waiting import TIMEOUT, until_equal
 
 
 @pytest.fixture
@@ -85,7 +85,7 @@ async def test_data_of_an_older_etcd_are_taken_over_member_by_member_under_load(
         etcd.members[0].argv[0] = older
         await etcd.members[0].start()
         assert etcd.members[0].process is not None
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(TIMEOUT):
             assert await etcd.members[0].process.wait() != 0
 
 
@@ -163,11 +163,6 @@ async def test_three_servers_may_start_at_once_and_a_dead_one_leaves_the_endpoin
             found = await answer.json()
         return [address["ip"] for subset in found.get("subsets") or [] for address in subset["addresses"]]
 
-    async def until(session: aiohttp.ClientSession, wanted: list[str], seconds: float) -> None:
-        async with asyncio.timeout(patience(seconds)):
-            while await addresses(session) != wanted:  # noqa: ASYNC110
-                await asyncio.sleep(0.1)
-
     async with contextlib.AsyncExitStack() as stack:
         third = await options(3)
         doomed = await asyncio.create_subprocess_exec(
@@ -187,13 +182,13 @@ async def test_three_servers_may_start_at_once_and_a_dead_one_leaves_the_endpoin
         servers = await asyncio.gather(*(stack.enter_async_context(each) for each in starting))
         session = await stack.enter_async_context(client(servers[0]))
         everybody = ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
-        await until(session, everybody, 30)
+        await until_equal(lambda: addresses(session), everybody)
         async with session.get("/apis/rbac.authorization.k8s.io/v1/clusterroles/cluster-admin") as answer:
             assert answer.status == 200
         # It dies without a word: nobody renews its key, and that the key is gone is noticed at once.
         doomed.kill()
         await doomed.wait()
-        await until(session, everybody[:2], 30)
+        await until_equal(lambda: addresses(session), everybody[:2])
 
 
 async def test_a_key_that_nobody_renews_goes_with_its_lease(etcd: Etcd, tmp_path: Path) -> None:
@@ -201,6 +196,6 @@ async def test_a_key_that_nobody_renews_goes_with_its_lease(etcd: Etcd, tmp_path
         store = ObjectStore(server.backend)
         await store.keep("trial", "192.0.2.9", 2)
         assert await store.names("trial") == ["192.0.2.9"]
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             while await store.names("trial"):  # noqa: ASYNC110
                 await asyncio.sleep(0.2)

@@ -20,7 +20,7 @@ import pytest
 from cluster.apiserver.app import Apiserver
 from cluster.pki.service_account_key import make_service_account_key
 from tests.integration.conftest import BOTH_STORES, TOKEN, server_options
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 GOLDEN = Path(os.environ.get("HANSE_SHARED", Path(__file__).parents[4] / "shared")) / "golden"
 QUESTION = ("id", "method", "path", "headers", "body", "watch_seconds")
@@ -72,7 +72,7 @@ async def flow_control_is_told(url: str, ca_file: str) -> None:
     """The recorded server had run for a while: its FlowSchemas had their conditions."""
     headers, tls = {"Authorization": f"Bearer {TOKEN}"}, ssl.create_default_context(cafile=ca_file)
     connector = aiohttp.TCPConnector(ssl=tls)
-    async with asyncio.timeout(patience(10)), aiohttp.ClientSession(connector=connector, headers=headers) as session:
+    async with asyncio.timeout(TIMEOUT), aiohttp.ClientSession(connector=connector, headers=headers) as session:
         while True:
             async with session.get(f"{url}/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas") as answer:
                 schemas = (await answer.json())["items"]

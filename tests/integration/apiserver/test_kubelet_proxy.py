@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -72,7 +72,7 @@ async def test_an_upgraded_connection_is_a_tunnel_of_bytes(api: "Api", pod: str)
         f"POST {pod}/exec?command=ls&command=-l&stdout=true HTTP/1.1\r\nHost: x\r\nAuthorization: {authorization}\r\n"
         "Connection: Upgrade\r\nUpgrade: SPDY/3.1\r\nContent-Length: 0\r\n\r\n".encode()
     )
-    async with asyncio.timeout(patience(5)):
+    async with asyncio.timeout(TIMEOUT):
         head = await reader.readuntil(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 101")
         namespace = pod.split("/")[4]

@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -170,7 +170,7 @@ async def test_the_slash_at_the_end_is_added_for_reads(api: "Api", pod: str, bac
 async def test_a_websocket_goes_through_and_its_connection_is_forgotten(api: "Api", pod: str, backend: Backend) -> None:
     async with api.session.ws_connect(f"{api.url}{pod}:web/proxy/chat") as chat:
         await chat.send_str("hello")
-        assert await chat.receive_str(timeout=patience(5)) == "HELLO"
+        assert await chat.receive_str(timeout=TIMEOUT) == "HELLO"
     async with api.session.get(f"{api.url}{pod}:web/proxy/still") as answer:
         assert answer.status == 200
 

@@ -66,7 +66,7 @@ async def test_openapi_follows_definitions_as_they_come_change_and_go(api: "Api"
     pods = index["paths"]["api/v1"]
     path = f"{DEFINITIONS}/ships.{GROUP}"
 
-    async def until(wanted: dict[str, str]) -> dict[str, str]:
+    async def wait_for_documents(wanted: dict[str, str]) -> dict[str, str]:
         for _ in range(200):
             found = {version: await described(api, version) for version in ("v1", "v2")}
             if {version: told for version, (_, told) in found.items()} == wanted:
@@ -74,15 +74,15 @@ async def test_openapi_follows_definitions_as_they_come_change_and_go(api: "Api"
         pytest.fail(f"documents say {found}, not {wanted}")
 
     assert (await api.call("POST", DEFINITIONS, definition("v1", "v2")))[0] == 201
-    first = await until({"v1": "first", "v2": "first"})
+    first = await wait_for_documents({"v1": "first", "v2": "first"})
     assert first["v1"] != first["v2"]
     _, present = await api.call("GET", path)
     changed = {**definition("v1", text="second"), "metadata": present["metadata"]}
     assert (await api.call("PUT", path, changed))[0] == 200
-    second = await until({"v1": "second", "v2": ""})
+    second = await wait_for_documents({"v1": "second", "v2": ""})
     assert second["v1"] != first["v1"]
     assert (await api.call("DELETE", path))[0] == 200
-    await until({"v1": "", "v2": ""})
+    await wait_for_documents({"v1": "", "v2": ""})
     assert (await api.call("GET", "/openapi/v3"))[1]["paths"]["api/v1"] == pods
 
 

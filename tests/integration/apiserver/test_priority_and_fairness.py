@@ -11,7 +11,7 @@ import pytest
 
 from cluster.apiserver.app import Apiserver
 from tests.integration.conftest import TOKEN, server_options
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 GREEDY, MODEST = "greedy-token", "modest-token"
 ROLE = {
@@ -53,7 +53,7 @@ class Server:
 
     async def until(self, name: str, least: float) -> None:
         """Wait for a metric. Raises TimeoutError."""
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT):
             while await self.metric(name) < least:  # noqa: ASYNC110 - only the server's own page tells
                 await asyncio.sleep(0.02)
 
@@ -133,7 +133,7 @@ async def test_a_new_schema_is_taken_up(small: Server) -> None:
     made = await small.call(TOKEN, "POST", path, schema)
     assert made.status == 201
     uid = (await made.json())["metadata"]["uid"]
-    async with asyncio.timeout(patience(5)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             answer = await small.call(GREEDY, "GET", "/version")
             if answer.headers.get("X-Kubernetes-PF-FlowSchema-UID") == uid:

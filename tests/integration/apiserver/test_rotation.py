@@ -16,7 +16,7 @@ from cluster.api.resources import CONFIG_MAPS
 from cluster.apiserver import serving_certificate
 from cluster.apiserver.app import Apiserver
 from tests.integration.conftest import TOKEN, Api, server_options
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
@@ -76,7 +76,7 @@ async def test_a_new_client_ca_replaces_the_former(etcd_url: str, tmp_path: Path
         server.files.look()
         assert (await who(server, tmp_path, "old"), await who(server, tmp_path, "new")) == (0, 200)
         published, wanted = "", (tmp_path / "ca.crt").read_text()
-        async with asyncio.timeout(patience(5)):  # extension apiservers trust whom we trust
+        async with asyncio.timeout(TIMEOUT):  # extension apiservers trust whom we trust
             while published != wanted:
                 await asyncio.sleep(0.02)
                 found = server.registry.get(CONFIG_MAPS, "kube-system", "extension-apiserver-authentication")

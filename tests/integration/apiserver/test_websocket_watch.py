@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 
 from tests.integration.conftest import TOKEN, Api, serving
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io." + base64.urlsafe_b64encode(TOKEN.encode()).decode().rstrip(
     "="
@@ -21,7 +21,7 @@ PROTOCOL = "base64.binary.k8s.io"
 async def event(socket: aiohttp.ClientWebSocketResponse) -> dict[str, Any]:
     """The next that is no bookmark."""
     while True:
-        found: dict[str, Any] = await socket.receive_json(timeout=patience(10))
+        found: dict[str, Any] = await socket.receive_json(timeout=TIMEOUT)
         if found["type"] != "BOOKMARK":
             return found
 
@@ -85,21 +85,21 @@ async def test_a_version_that_is_too_old_is_told_and_the_socket_closed(api: Api,
     ):
         told = await event(socket)
         assert (told["type"], told["object"]["code"]) == ("ERROR", 410)
-        assert (await socket.receive(timeout=patience(10))).type in (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSED)
+        assert (await socket.receive(timeout=TIMEOUT)).type in (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSED)
 
 
 async def test_the_end_of_its_time_and_a_client_that_leaves_end_a_watch(api: Api) -> None:
     path = await api.namespace("ending")
     async with api.session.ws_connect(f"{watched(api, f'{path}/configmaps')}&timeoutSeconds=1") as socket:
-        while (told := await socket.receive(timeout=patience(10))).type == aiohttp.WSMsgType.TEXT:
+        while (told := await socket.receive(timeout=TIMEOUT)).type == aiohttp.WSMsgType.TEXT:
             assert json.loads(told.data)["type"] == "BOOKMARK"
         assert told.type == aiohttp.WSMsgType.CLOSE
     watcher = api.server.watcher
     async with api.session.ws_connect(watched(api, f"{path}/configmaps")) as socket:
         await socket.send_str("nobody listens to this")
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             while not watcher.watching:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while watcher.watching:  # noqa: ASYNC110
             await asyncio.sleep(0.01)

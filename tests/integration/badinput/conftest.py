@@ -16,7 +16,7 @@ import pytest
 from cluster.apiserver.background.memory_release import INTERVAL
 from tests.integration.badinput.raw_http import Answer, Talk
 from tests.integration.control_plane_processes import TOKEN, ControlPlane, running
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 KEPT_LIMIT = 50 << 20
 """Bytes of memory that a part of the corpus may leave behind."""
@@ -52,7 +52,7 @@ class UnderFire:
 
     def _range(self, question: dict[str, Any]) -> Any:
         request = urllib.request.Request(f"{self.plane.etcd_url}/v3/kv/range", json.dumps(question).encode())
-        with urllib.request.urlopen(request, timeout=patience(10)) as answer:
+        with urllib.request.urlopen(request, timeout=TIMEOUT) as answer:
             return json.load(answer)
 
     @contextlib.contextmanager

@@ -9,7 +9,7 @@ import socket
 import ssl
 
 from tests.integration.control_plane_processes import TOKEN, ControlPlane
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 HEAD = f"Host: h\r\nAuthorization: Bearer {TOKEN}\r\n"
 _REPEATED = re.compile(r"\{([^{}]*?)\*(\d+)\}", re.DOTALL)
@@ -81,7 +81,7 @@ class Talk:
         context = ssl.create_default_context(cafile=plane.certificate)
         self._plane = plane
         self._login = {"Authorization": f"Bearer {token}"} if token else {}
-        self._connection = http.client.HTTPSConnection("127.0.0.1", plane.port, timeout=patience(10), context=context)
+        self._connection = http.client.HTTPSConnection("127.0.0.1", plane.port, timeout=TIMEOUT, context=context)
 
     def __enter__(self) -> "Talk":
         return self

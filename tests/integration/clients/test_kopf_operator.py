@@ -5,15 +5,14 @@ import os
 import pathlib
 import subprocess
 import sys
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from tests.integration.clients.conftest import Run
 from tests.integration.control_plane_processes import ControlPlane
-from tests.patience import patience
+from tests.waiting import eventually
 
 HERE = pathlib.Path(__file__).parent
 GREENHOUSE = """
@@ -22,15 +21,6 @@ kind: Greenhouse
 metadata: {{name: south}}
 spec: {{crop: {crop}}}
 """
-
-
-def eventually(probe: Callable[[], Any], what: str) -> Any:
-    deadline = time.monotonic() + patience(20)
-    while not (found := probe()):
-        if time.monotonic() > deadline:
-            pytest.fail(f"not within 20 s: {what}")
-        time.sleep(0.1)
-    return found
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import pytest
 from kr8s.asyncio import objects
 
 from tests.integration.control_plane_processes import ControlPlane
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 # It warns of servers newer than those it was tested with.
 pytestmark = pytest.mark.filterwarnings("ignore:Kubernetes version .* is not supported:UserWarning")
@@ -41,13 +41,13 @@ async def test_a_deployment_is_made_scaled_labelled_and_has_its_pods(api: Any, n
     async def pods() -> list[Any]:
         return [pod async for pod in api.get("pods", namespace=namespace, label_selector={"app": "d"})]
 
-    async with asyncio.timeout(patience(20)):
+    async with asyncio.timeout(TIMEOUT):
         while len(await pods()) != 2:  # noqa: ASYNC110  the controller is another process
             await asyncio.sleep(0.1)
     await made.refresh()
     assert (made.replicas, made.labels["tier"], made.annotations["note"]) == (2, "front", "hello")
     await made.delete(propagation_policy="Foreground")
-    async with asyncio.timeout(patience(20)):
+    async with asyncio.timeout(TIMEOUT):
         while await made.exists():
             for pod in await pods():  # no kubelet is here to end them
                 with contextlib.suppress(kr8s.NotFoundError):

@@ -20,8 +20,8 @@ from cluster.store.backend import compare_mod, get, put, range_end
 from cluster.store.cacher import Cacher
 from cluster.store.etcd_client import EtcdClient, EtcdError, EtcdTLS
 from tests.integration.conftest import etcd_program
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 
 @dataclass
@@ -80,7 +80,7 @@ async def server(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterato
 
 
 async def until_served(client: EtcdClient) -> None:
-    async with asyncio.timeout(patience(20)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             try:
                 await client.status()
@@ -157,7 +157,7 @@ async def test_a_restart_is_survived_by_calls_and_by_the_cache(server: Server) -
         await server.start()
         await until_served(client)
         await client.txn([], [put(b"/t/things/" + name, value % name)])
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             while things.get("", name.decode()) is None:  # noqa: ASYNC110
                 await asyncio.sleep(0.02)
     # Keys outside the cache's prefix move the store's revision; a consistent read waits for exactly that one.

@@ -20,7 +20,7 @@ import pytest
 from tests.integration.conftest import server_options
 from tests.integration.etcd.trio import CONFIG_MAPS, Etcd, Member, Traffic, client, serving, three_members
 from tests.long_runs import long_run
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("mkfs.ext4"), reason="filesystems need root and mkfs"),
@@ -106,7 +106,7 @@ async def test_when_no_disk_answers_requests_are_refused_in_time(etcd: Etcd, tmp
         assert told["kind"] == "Status"
         assert answer.status in (503, 504)
         assert took < 24, "it hung until the disks were back"
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             while True:  # it was refused, or it is known whether it happened
                 async with session.post(CONFIG_MAPS, json=body) as answer:
                     if answer.status in (201, 409):

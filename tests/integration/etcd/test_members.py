@@ -18,8 +18,8 @@ from provisioner.phases.revoke_certificates import is_revoked, revoke_host
 from tests.integration.apiserver.test_etcd_faults import etcd
 from tests.integration.conftest import etcd_program, server_options
 from tests.integration.etcd.trio import Etcd, Traffic, client, serving
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 __all__ = ["etcd"]
 
@@ -38,7 +38,7 @@ def write_list(file: Path, *members: str) -> None:
 async def etcdctl(url: str, *argv: str) -> str:
     """What it says once etcd does it: members have to have been connected for five seconds before one is removed."""
     program = str(Path(etcd_program()).with_name("etcdctl"))
-    async with asyncio.timeout(patience(15)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             process = await asyncio.create_subprocess_exec(
                 program, f"--endpoints={url}", *argv, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
@@ -134,7 +134,7 @@ async def test_a_revoked_host_is_let_in_no_longer_and_nobody_restarts(described:
     pki = tmp_path / "pki"
     issue_certificates(described, pki, dt.datetime.now(dt.UTC))
     async with guarded_etcd(pki, tmp_path / "etcd") as port:
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             while not await health(pki, "stays", port):  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
         assert await health(pki, "dead", port)

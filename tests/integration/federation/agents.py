@@ -8,7 +8,6 @@ import os
 import pathlib
 import subprocess
 import sys
-import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
@@ -23,8 +22,8 @@ from federation.api.resources import CLUSTERS
 from federation.host.home import Description, Home
 from federation.host.services import prepare, url
 from tests.integration.control_plane_processes import process
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import eventually
 
 T = TypeVar("T")
 
@@ -141,7 +140,7 @@ def _apiserver(made: Federation, at: str, argv: Sequence[str]) -> Iterator["subp
         return False
 
     with process(log, *argv) as running:
-        eventually(lambda: running.poll() is not None or ready(), "the apiserver is ready", 30)
+        eventually(lambda: running.poll() is not None or ready(), "the apiserver is ready")
         assert running.poll() is None, log.read_text()
         yield running
 
@@ -152,11 +151,3 @@ def agent(log: pathlib.Path, kubeconfig: pathlib.Path, arguments: list[str]) -> 
     argv = (sys.executable, "-m", "federation.agent", f"--kubeconfig={kubeconfig}", *arguments)
     with process(log, *argv) as running:
         yield running
-
-
-def eventually(condition: Callable[[], Any], what: str, seconds: float) -> None:
-    deadline = time.monotonic() + patience(seconds)
-    while not condition():
-        if time.monotonic() > deadline:
-            pytest.fail(f"not within {patience(seconds):g} s: {what}")
-        time.sleep(0.1)

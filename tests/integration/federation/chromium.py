@@ -16,7 +16,7 @@ import psutil
 import pytest
 
 from tests.integration.control_plane_processes import process
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 NEEDS_CHROMIUM = pytest.mark.skipif(CHROMIUM is None, reason="chromium is not installed: apt-get install chromium")
@@ -74,7 +74,7 @@ class Page:
         number = next(self._numbers)
         answer = self._waiting[number] = asyncio.get_running_loop().create_future()
         await self._socket.send_str(json.dumps({"id": number, "method": method, "params": params}))
-        told = await asyncio.wait_for(answer, patience(30))
+        told = await asyncio.wait_for(answer, TIMEOUT)
         assert "error" not in told, (method, told)
         found: dict[str, Any] = told["result"]
         return found
@@ -85,15 +85,15 @@ class Page:
         assert "exceptionDetails" not in told, (script, told["exceptionDetails"])
         return told["result"].get("value")
 
-    async def until(self, script: str, seconds: float = 20.0) -> None:
+    async def until(self, script: str, seconds: float = TIMEOUT) -> None:
         """Until the expression is truthy."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(patience(seconds)):
+            async with asyncio.timeout(seconds):
                 while not await self.run(f"Boolean({script})"):  # noqa: ASYNC110
                     await asyncio.sleep(0.03)
                 return
         shown = await self.run("document.body.innerText")
-        raise AssertionError(f"not within {patience(seconds)} s: {script}\n{self.complaints}\n{shown}")
+        raise AssertionError(f"not within {seconds} s: {script}\n{self.complaints}\n{shown}")
 
     async def open(self, url: str) -> None:
         """With all that belongs to it."""
@@ -188,7 +188,7 @@ async def page(address: str) -> AsyncIterator[Page]:
 async def _ask(control: aiohttp.ClientWebSocketResponse, number: int, method: str, **params: Any) -> dict[str, Any]:
     await control.send_str(json.dumps({"id": number, "method": method, "params": params}))
     while True:
-        told = await control.receive_json(timeout=patience(30))
+        told = await control.receive_json(timeout=TIMEOUT)
         if told.get("id") == number:
             assert "error" not in told, (method, told)
             found: dict[str, Any] = told["result"]

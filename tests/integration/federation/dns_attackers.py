@@ -25,7 +25,7 @@ from federation.dns_server.rate_limit import RateLimit
 from federation.dns_server.responder import FederationResponder
 from federation.dns_server.tsig import KeyRing, Signer, key_of
 from federation.dns_server.zone import FederationZone
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 ZONE = "example.com"
 SECRET = b"0123456789abcdef0123456789abcdef"
@@ -202,7 +202,7 @@ async def exchange(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, m
     for one in (message, end):
         writer.write(len(one).to_bytes(2, "big") + one)
     answers: list[bytes] = []
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             size = int.from_bytes(await reader.readexactly(2), "big")
             answer = await reader.readexactly(size)

@@ -20,8 +20,9 @@ from federation.controllers.member_sync.status_reporter import StatusReporter
 from federation.controllers.status.controller import StatusController
 from federation.controllers.templates import Templates
 from tests.fakes.fake_member import FakeMember
-from tests.integration.federation.members import PATIENCE, entries, eventually, placement_for
+from tests.integration.federation.members import entries, placement_for
 from tests.integration.federation.processes import Endpoint
+from tests.waiting import TIMEOUT, until_passes
 
 _NUMBERS = itertools.count()
 
@@ -105,7 +106,7 @@ class Links:
         )
 
     async def told(
-        self, template: Object, cluster: str, state: str, *, message: str = "", seconds: float = PATIENCE
+        self, template: Object, cluster: str, state: str, *, message: str = "", seconds: float = TIMEOUT
     ) -> Object:
         """The entry of Placement.status.clusters[], once it says so."""
 
@@ -115,7 +116,7 @@ class Links:
             assert message in entry.get("message", ""), entry
             return entry
 
-        found: Object = await eventually(f"{cluster} says {state} of {ref_of(template)}", look, seconds)
+        found: Object = await until_passes(look, f"{cluster} says {state} of {ref_of(template)}", timeout=seconds)
         return found
 
     async def there(self, cluster: str, resource: Resource, template: Object, **expected: Any) -> Object:
@@ -129,7 +130,7 @@ class Links:
                 assert _at(found, path) == value, found
             return found
 
-        copy: Object = await eventually(f"{ref} is in {cluster}", look)
+        copy: Object = await until_passes(look, f"{ref} is in {cluster}")
         return copy
 
     async def gone(self, cluster: str, resource: Resource, template: Object) -> None:
@@ -138,7 +139,7 @@ class Links:
         async def look() -> bool:
             return self.members[cluster].get(resource, ref.name, ref.namespace) is None
 
-        await eventually(f"{ref} is gone from {cluster}", look)
+        await until_passes(look, f"{ref} is gone from {cluster}")
 
 
 def _at(obj: Any, path: str) -> Any:

@@ -1,14 +1,10 @@
 """A federation with its controllers and members, all as processes, and what tests say to them."""
 
-import asyncio
 import contextlib
 import sys
-import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
-
-import pytest
 
 from cluster.api.resources import Resource
 from cluster.client.kubeconfig import load_kubeconfig
@@ -19,7 +15,6 @@ from federation.api.refs import placement_key, placement_resource, ref_of
 from federation.membership.join import join, wait_ready
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import Endpoint
-from tests.patience import patience
 
 PATIENCE = 20.0  # seconds
 
@@ -116,21 +111,6 @@ async def get(client: ApiClient, resource: Resource, name: str, namespace: str =
         return await client.get(resource, name, namespace=namespace if resource.namespaced else "")
     except NotFound:
         return None
-
-
-async def eventually(what: str, look: Callable[[], Any], seconds: float = PATIENCE) -> Any:
-    """What `look` answers, once it is something; it may raise AssertionError, KeyError and NotFound until then."""
-    deadline = time.monotonic() + patience(seconds)
-    while True:
-        why = ""
-        try:
-            if found := await look():
-                return found
-        except (AssertionError, KeyError, NotFound) as not_yet:
-            why = str(not_yet)[:2000]
-        if time.monotonic() > deadline:
-            pytest.fail(f"not within {patience(seconds):g} s: {what}. {why}")
-        await asyncio.sleep(0.05)
 
 
 async def entries(federation: ApiClient, template: Object) -> dict[str, Object]:

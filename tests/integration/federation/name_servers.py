@@ -12,8 +12,8 @@ import dns.exception
 import dns.message
 import dns.query
 
-from tests.patience import patience
 from tests.ports import free_port
+from tests.waiting import TIMEOUT
 
 ZONE = "example.com"
 SECRET = b"0123456789abcdef0123456789abcdef"
@@ -167,7 +167,7 @@ async def _running(where: Path, conf: str, argv: list[str]) -> AsyncIterator[Non
 
 
 def _wait_for(port: int, log: Path) -> None:
-    deadline = time.monotonic() + patience(20)
+    deadline = time.monotonic() + TIMEOUT
     query = dns.message.make_query(ZONE, "SOA")
     while time.monotonic() < deadline:
         try:

@@ -12,7 +12,8 @@ from cluster.machinery.objects import Object
 from cluster.testing import ControlPlane, control_plane
 from federation.agent.credentials import Credentials, load
 from federation.membership import agents
-from tests.integration.federation.agents import Federation, agent, call, eventually, federation
+from tests.integration.federation.agents import Federation, agent, call, federation
+from tests.waiting import eventually
 
 LIFE = 6
 """Seconds that a certificate is good here."""
@@ -46,14 +47,14 @@ def test_a_certificate_is_renewed_in_work_and_had_again_without_a_token_after_it
         return world.cluster("one").get("phase") == "Ready"
 
     with agent(tmp_path / "first.log", member.kubeconfig, invited["arguments"]):
-        eventually(is_ready, "the member is ready", 20)
+        eventually(is_ready, "the member is ready")
         Path(invited["tokenFile"]).unlink()
 
-        eventually(lambda: is_ready() and len(ends) > 1, "a renewal, and ready with it", 40)
-    eventually(lambda: dt.datetime.now(dt.UTC) > max(ends), "its time is over", 3 * LIFE)
+        eventually(lambda: is_ready() and len(ends) > 1, "a renewal, and ready with it")
+    eventually(lambda: dt.datetime.now(dt.UTC) > max(ends), "its time is over")
     last = max(ends)
     with agent(tmp_path / "second.log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: is_ready() and max(ends) > last, "the member is back, alone", 20)
+        eventually(lambda: is_ready() and max(ends) > last, "the member is back, alone")
     log = (tmp_path / "second.log").read_text()
     assert "has a login" in log
     assert "BEGIN" not in log
@@ -62,7 +63,7 @@ def test_a_certificate_is_renewed_in_work_and_had_again_without_a_token_after_it
 def test_one_cluster_is_one_member_whoever_has_been_invited(
     world: Federation, member: ControlPlane, tmp_path: Path
 ) -> None:
-    eventually(lambda: world.cluster("one"), "it is a member already", 5)
+    eventually(lambda: world.cluster("one"), "it is a member already")
     invited = world.federate("join", "twin", "--pull")
 
     def denied() -> list[Object]:
@@ -76,7 +77,7 @@ def test_one_cluster_is_one_member_whoever_has_been_invited(
         ]
 
     with agent(tmp_path / "log", member.kubeconfig, invited["arguments"]):
-        eventually(denied, "it is refused", 20)
+        eventually(denied, "it is refused")
     assert "is a member already, as one" in denied()[0]["message"]
     assert world.cluster("twin").get("phase", "Pending") == "Pending"
     said = world.federate("join", "twin", "--pull", f"--kubeconfig={member.kubeconfig}", code=1)
@@ -91,5 +92,5 @@ def test_an_agent_that_is_shown_another_ca_tells_nobody_its_token(
     wrong = f"--discovery-token-ca-cert-hash=sha256:{'0' * 64}"
     before = len(world.call(lambda client: client.list(REQUESTS))["items"])
     with agent(tmp_path / "log", member.kubeconfig, [*arguments, wrong]):
-        eventually(lambda: "none of the CAs" in (tmp_path / "log").read_text(), "it says so", 20)
+        eventually(lambda: "none of the CAs" in (tmp_path / "log").read_text(), "it says so")
     assert len(world.call(lambda client: client.list(REQUESTS))["items"]) == before

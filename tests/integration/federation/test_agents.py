@@ -22,7 +22,8 @@ from federation.api.kinds import VERSION
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.membership.health import UNREACHABLE_AFTER
-from tests.integration.federation.agents import Federation, agent, call, eventually, federation
+from tests.integration.federation.agents import Federation, agent, call, federation
+from tests.waiting import eventually
 
 
 @pytest.fixture(scope="module")
@@ -45,14 +46,14 @@ def test_an_agent_comes_by_its_invitation_and_the_member_is_ready_with_its_facts
     token = Path(invited["tokenFile"]).read_text().strip()
     assert token not in str(invited)
     with agent(tmp_path / "agent.log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready", 20)
-        eventually(lambda: world.cluster("one").get("nodes") == {"total": 2, "ready": 2}, "facts are told", 20)
+        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready")
+        eventually(lambda: world.cluster("one").get("nodes") == {"total": 2, "ready": 2}, "facts are told")
         cluster = world.call(lambda client: client.get(CLUSTERS, "one"))
         login = load_kubeconfig(member.kubeconfig)
         system = call(login, lambda client: client.get(resources.NAMESPACES, "kube-system"))
         assert cluster["spec"]["uid"] == system["metadata"]["uid"]
         assert token not in (tmp_path / "agent.log").read_text()
-    eventually(lambda: world.cluster("one").get("phase") == "Unreachable", "the member is given up", 30)
+    eventually(lambda: world.cluster("one").get("phase") == "Unreachable", "the member is given up")
 
 
 def test_what_is_placed_on_a_member_in_pull_mode_gets_there_and_goes_again(
@@ -72,22 +73,22 @@ def test_what_is_placed_on_a_member_in_pull_mode_gets_there_and_goes_again(
         world.call(lambda client: client.create(resource, obj))
 
     with agent(tmp_path / "agent.log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready", 20)
+        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready")
         make(maps, "settings", data={"color": "blue"})
         make(secrets, "password", stringData={"word": "one"})
-        eventually(lambda: there(maps, "settings").get("data") == {"color": "blue"}, "the ConfigMap is there", 20)
-        eventually(lambda: there(secrets, "password"), "the Secret is there", 20)
+        eventually(lambda: there(maps, "settings").get("data") == {"color": "blue"}, "the ConfigMap is there")
+        eventually(lambda: there(secrets, "password"), "the Secret is there")
         change = {"stringData": {"word": "two"}}
         world.call(lambda client: client.patch(secrets, "password", change, namespace="default"))
-        eventually(lambda: there(secrets, "password")["data"]["word"] == "dHdv", "the Secret follows", 20)
+        eventually(lambda: there(secrets, "password")["data"]["word"] == "dHdv", "the Secret follows")
 
         def placement() -> dict[str, Any]:
             return world.call(lambda client: client.get(PLACEMENTS, "secret-password", namespace="default"))
 
-        eventually(lambda: states(placement()) == {"one": "Applied"}, "the entry is reported", 20)
+        eventually(lambda: states(placement()) == {"one": "Applied"}, "the entry is reported")
         assert [one["status"] for one in placement()["status"]["conditions"] if one["type"] == "Applied"] == ["True"]
         world.call(lambda client: client.delete(secrets, "password", namespace="default"))
-        eventually(lambda: not there(secrets, "password"), "the Secret is gone", 20)
+        eventually(lambda: not there(secrets, "password"), "the Secret is gone")
         log = (tmp_path / "agent.log").read_text()
         assert "Traceback" not in log, log
 
@@ -101,7 +102,7 @@ def agents_login(world: Federation, member: ControlPlane, tmp_path_factory: pyte
     """What somebody can do who took an agent's certificate."""
     invited = world.federate("join", "one", "--pull")
     with agent(tmp_path_factory.mktemp("agent") / "log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready", 20)
+        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready")
     held = call(load_kubeconfig(member.kubeconfig), lambda client: load(client, "one"))
     assert held is not None
     return held.config(world.url)
@@ -120,7 +121,7 @@ def test_an_agent_reads_what_goes_to_members_and_of_secrets_its_own_alone(
             return world.call(lambda client: client.get(PLACEMENTS, "configmap-shared", namespace="default"))
         return {}
 
-    eventually(placement, "it is placed", 20)
+    eventually(placement, "it is placed")
 
     def status(method: str, path: str, body: bytes | None = None, headers: dict[str, str] | None = None) -> int:
         async def asked(client: ApiClient) -> int:
@@ -203,10 +204,10 @@ def test_a_member_in_pull_mode_leaves_and_comes_back_under_another_name(
     login = load_kubeconfig(member.kubeconfig)
     invited = world.federate("join", "one", "--pull")
     with agent(tmp_path / "one.log", member.kubeconfig, invited["arguments"]) as running:
-        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready", 20)
+        eventually(lambda: world.cluster("one").get("phase") == "Ready", "the member is ready")
         assert world.federate("leave", "one")["remains"] == []
         assert not Path(invited["tokenFile"]).exists()
-        eventually(lambda: running.poll() == 0, "the agent ends", 20)
+        eventually(lambda: running.poll() == 0, "the agent ends")
     assert world.cluster("one") == {}
     leases = world.call(lambda client: client.list(resources.LEASES, namespace="federation-system"))["items"]
     assert not [one for one in leases if one["metadata"]["name"].startswith("cluster-")]
@@ -216,7 +217,7 @@ def test_a_member_in_pull_mode_leaves_and_comes_back_under_another_name(
     def namespaces() -> list[str]:
         return [one["metadata"]["name"] for one in call(login, lambda it: it.list(resources.NAMESPACES))["items"]]
 
-    eventually(lambda: "federation-system" not in namespaces(), "nothing of ours is left in the cluster", 30)
+    eventually(lambda: "federation-system" not in namespaces(), "nothing of ours is left in the cluster")
     invited = world.federate(
         "join", "again", "--pull", f"--kubeconfig={member.kubeconfig}", "--image=agent.example/a:1"
     )
@@ -226,7 +227,7 @@ def test_a_member_in_pull_mode_leaves_and_comes_back_under_another_name(
     made = call(login, lambda it: it.get(deployments, "federation-agent", namespace="federation-system"))
     assert f"--federation-server={world.url}" in made["spec"]["template"]["spec"]["containers"][0]["args"]
     with agent(tmp_path / "again.log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: world.cluster("again").get("phase") == "Ready", "the member is ready", 20)
+        eventually(lambda: world.cluster("again").get("phase") == "Ready", "the member is ready")
     assert world.federate("leave", "again", "--force")["left"]
     assert world.cluster("again") == {}
 
@@ -237,10 +238,10 @@ def test_a_member_that_another_ones_agent_reaches_is_suspected_and_not_given_up(
     let_all_go(world)
     invited = world.federate("join", "near", "--pull")
     with agent(tmp_path / "near.log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: world.cluster("near").get("phase") == "Ready", "the observer is ready", 20)
+        eventually(lambda: world.cluster("near").get("phase") == "Ready", "the observer is ready")
         with control_plane() as far:
             world.federate("join", "far", f"--kubeconfig={far.kubeconfig}")
-            eventually(lambda: world.cluster("far").get("phase") == "Ready", "the other one, too", 20)
+            eventually(lambda: world.cluster("far").get("phase") == "Ready", "the other one, too")
             config = json.loads(base64.b64decode(secret(world)["data"]["kubeconfig"]))
             known = config["clusters"][0]["cluster"]
             known["server"] = "https://127.0.0.1:1"  # as if the way there were cut
@@ -248,10 +249,10 @@ def test_a_member_that_another_ones_agent_reaches_is_suspected_and_not_given_up(
             change = {"data": {"kubeconfig": base64.b64encode(json.dumps(config).encode()).decode()}}
             began = time.monotonic()
             world.call(lambda it: it.patch(resources.SECRETS, "cluster-far", change, namespace="federation-system"))
-            eventually(lambda: world.cluster("far").get("phase") == "Suspect", "it is missed", 20)
+            eventually(lambda: world.cluster("far").get("phase") == "Suspect", "it is missed")
             while time.monotonic() - began < UNREACHABLE_AFTER + 4:
                 assert world.cluster("far").get("phase") in ("Ready", "Suspect")
-        eventually(lambda: world.cluster("far").get("phase") == "Unreachable", "nobody reaches it now", 20)
+        eventually(lambda: world.cluster("far").get("phase") == "Unreachable", "nobody reaches it now")
     world.federate("leave", "far", "--force")
     world.federate("leave", "near", "--force")
 
@@ -299,10 +300,10 @@ def test_a_member_that_is_cut_off_again_and_again_catches_up_and_leaves_no_resid
     names = ["", *(f"round-{number}" for number in range(CUTS + 1))]
     for number in range(1, len(names)):
         with agent(tmp_path / "log", member.kubeconfig, invited["arguments"]) as running:
-            eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready", 30)
+            eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready")
             if before:
                 last = functools.partial(caught_up, names[number - 1], names[number - 2])
-                eventually(last, "what changed meanwhile has changed there", 30)
+                eventually(last, "what changed meanwhile has changed there")
             before = before or residue()
             running.kill()
             running.wait()

@@ -307,7 +307,7 @@ async def test_it_follows_changes_and_finds_back_to_a_server_that_was_gone(page:
     with federation_apiserver(tmp_path, port=port) as federation:
         async with ApiClient.from_kubeconfig(federation.kubeconfig) as api:
             await add_cluster(api, "north", "eu-north-1")
-            await page.until(LIVE, 40)
+            await page.until(LIVE)
             await page.until("document.querySelectorAll('.tile').length === 2")
             await set_status(api, "north", {"phase": "Suspect"})
             await page.until("document.querySelector('.tile[data-health=Suspect]')")

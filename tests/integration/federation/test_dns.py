@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import dataclasses
 import sys
-import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -34,8 +33,8 @@ from federation.dns.addresses import ServiceFacts
 from federation.dns.ways_in import record_key
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import federation_apiserver
-from tests.patience import patience
 from tests.ports import free_port
+from tests.waiting import until_equal
 
 WEB = "web.shop.fed.svc.example.com"
 KEY = Key("shop", "web")
@@ -79,11 +78,8 @@ async def ask(port: int, name: str) -> tuple[int, list[str]]:
     return answer.rcode(), sorted(one.to_text() for rrset in answer.answer if rrset.rdtype == 1 for one in rrset)
 
 
-async def until(port: int, name: str, wanted: list[str], rcode: int = dns.rcode.NOERROR) -> None:
-    deadline = time.monotonic() + patience(30)  # a member that comes back is answered again after 15 s
-    while (got := await ask(port, name)) != (rcode, wanted):
-        assert time.monotonic() < deadline, (name, got, wanted)
-        await asyncio.sleep(0.05)
+async def until_resolves(port: int, name: str, wanted: list[str], rcode: int = dns.rcode.NOERROR) -> None:
+    await until_equal(lambda: ask(port, name), (rcode, wanted))
 
 
 @contextlib.asynccontextmanager
@@ -151,30 +147,30 @@ async def test_a_service_is_answered_where_it_serves_until_it_is_deleted(tmp_pat
             await create_service(client, ["a", "b"])
             members.say("a", 1, "192.0.2.1")
             members.say("b", 2, "192.0.2.2")
-            await until(port, WEB, ["192.0.2.1", "192.0.2.2"])
-            await until(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.1"])
+            await until_resolves(port, WEB, ["192.0.2.1", "192.0.2.2"])
+            await until_resolves(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.1"])
             await create_ingress(client, ["a", "b"])
-            await until(port, "www.example.com", ["192.0.2.1", "192.0.2.2"])
+            await until_resolves(port, "www.example.com", ["192.0.2.1", "192.0.2.2"])
             members.say("a", 0, "192.0.2.1")
-            await until(port, WEB, ["192.0.2.2"])
+            await until_resolves(port, WEB, ["192.0.2.2"])
             # the zone without endpoints leads to where there are some
-            await until(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.2"])
+            await until_resolves(port, "web.shop.fed.svc.z0.r0.example.com", ["192.0.2.2"])
             members.say("a", 1, "192.0.2.1")
-            await until(port, WEB, ["192.0.2.1", "192.0.2.2"])
+            await until_resolves(port, WEB, ["192.0.2.1", "192.0.2.2"])
             # a remedy takes its traffic away
             remedy = {"name": "names", "since": "2026-01-02T03:04:05Z", "traffic": "Stop"}
             await client.patch(CLUSTERS, "a", {"status": {"remedies": [remedy]}}, subresource="status")
-            await until(port, WEB, ["192.0.2.2"])
+            await until_resolves(port, WEB, ["192.0.2.2"])
             await client.patch(CLUSTERS, "a", {"status": {"remedies": []}}, subresource="status")
             cluster = await client.get(CLUSTERS, "b")
             lost = {**cluster, "status": {**cluster["status"], "phase": "Unreachable"}}
             await client.update(CLUSTERS, lost, subresource="status")
-            await until(port, WEB, ["192.0.2.1"])
+            await until_resolves(port, WEB, ["192.0.2.1"])
             members.say("a", 0, "192.0.2.1")
             members.say("a", 1, "192.0.2.1")
-            await until(port, WEB, ["192.0.2.1"])
+            await until_resolves(port, WEB, ["192.0.2.1"])
             await client.delete(INGRESSES, "web", namespace="shop")
-            await until(port, "www.example.com", [], dns.rcode.NXDOMAIN)
+            await until_resolves(port, "www.example.com", [], dns.rcode.NXDOMAIN)
             await client.delete(resources.SERVICES, "web", namespace="shop")
-            await until(port, WEB, [], dns.rcode.NXDOMAIN)
+            await until_resolves(port, WEB, [], dns.rcode.NXDOMAIN)
             assert not (await client.list(DNS_RECORD_SETS))["items"]

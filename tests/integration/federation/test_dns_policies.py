@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.names import ZONE, Names, address, named_world
 from tests.federations.proxy import PASS, REFUSE, SWALLOW
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 A, B, C = (address(at) for at in range(3))
 GEO = [{"cluster": "m0", "networks": ["198.51.100.0/24"]}, {"cluster": "m1", "networks": ["203.0.113.0/24"]}]
@@ -32,11 +32,11 @@ async def test_each_strategy_answers_what_its_policy_says(tmp_path: Path) -> Non
         await eventually_ttl(names, 8)  # by weight, B may be answered as well
         assert await names.ask() == [B]
         names.endpoints("m1", ready=False)
-        await names.until([A], seconds=5)
+        await names.until([A])
         names.endpoints("m1", ready=True)
         await asyncio.sleep(1)
         assert await names.ask() == [A]
-        await names.until([B], seconds=5)
+        await names.until([B])
 
         await names.policy(strategy="Geo", geo=GEO)
         await names.until([A], client="198.51.100.0/24")
@@ -52,20 +52,20 @@ async def test_each_strategy_answers_what_its_policy_says(tmp_path: Path) -> Non
         await names.until([C], f"web.shop.fed.svc.us.{ZONE}")
         await names.until([A, B, C], f"www.{ZONE}")
         names.endpoints("m0", ready=False)  # the zone has nobody: its region answers
-        await names.until([B], near, seconds=5)
+        await names.until([B], near)
         names.endpoints("m1", ready=False)  # nor has the region
-        await names.until([C], near, seconds=5)
-        await names.until([C], f"www.{ZONE}", seconds=5)
+        await names.until([C], near)
+        await names.until([C], f"www.{ZONE}")
 
 
 async def eventually_ttl(names: Names, ttl: int) -> None:
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while (await names.reply())[1] != ttl:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
 
 
 async def eventually_one(names: Names) -> None:
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while len(await names.ask()) != 1:  # noqa: ASYNC110
             await asyncio.sleep(0.02)
 
@@ -103,24 +103,24 @@ async def test_lost_members_leave_the_answer_and_it_is_never_empty_while_one_liv
                     names.endpoints("m2", ready=ready)
                     await asyncio.sleep(0.7)
             assert seen == [[A, B, C], [A, B]]
-            await names.until([A, B, C], seconds=10)
+            await names.until([A, B, C])
             # One that is cut off.
             federation.to_members["m0"].turn(SWALLOW)
-            await names.until([B, C], seconds=25)
+            await names.until([B, C])
             assert (await federation.phases())["m0"] == "Unreachable"
             federation.to_members["m0"].turn(PASS)
-            await names.until([A, B, C], seconds=20)
+            await names.until([A, B, C])
             # The last ones alive are answered, however lately they were lost.
             names.endpoints("m0", ready=False)
             names.endpoints("m1", ready=False)
-            await names.until([C], seconds=5)
+            await names.until([C])
             names.endpoints("m0", ready=True)
             await asyncio.sleep(0.5)
             names.endpoints("m2", ready=False)
-            await names.until([A], seconds=5)
+            await names.until([A])
             for member in ("m1", "m2"):
                 names.endpoints(member, ready=True)
-            await names.until([A, B, C], seconds=15)
+            await names.until([A, B, C])
             # All at once, and a controller manager that starts anew meanwhile: it is the federation that is cut off.
             await asyncio.sleep(0.5)  # whoever watches has seen that, too
             changes = len(seen)

@@ -18,7 +18,7 @@ from federation.dns.recordsets import RecordSet, Target, to_spec
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.name_servers import SECRET, ZONE, missing, secondary_server
 from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.integration.federation.test_dns import ask, until
+from tests.integration.federation.test_dns import ask, until_resolves
 from tests.ports import free_port
 
 KEY = "fed-transfer"
@@ -100,15 +100,15 @@ async def test_a_secondary_answers_a_change_at_once_and_follows_a_new_start(
             await names.say("192.0.2.8", name=f"web{number}")
         async with secondary_server(server, tmp_path, port, KEY) as follower:
             with primary(api, tmp_path, port, follower):
-                await until(follower, names.name, ["192.0.2.1"])
+                await until_resolves(follower, names.name, ["192.0.2.1"])
                 for turn in range(2, 12):
                     await names.say(f"192.0.2.{turn}", f"198.51.100.{turn}")
-                    await until(follower, names.name, [f"192.0.2.{turn}", f"198.51.100.{turn}"])
+                    await until_resolves(follower, names.name, [f"192.0.2.{turn}", f"198.51.100.{turn}"])
                 before = await serial(follower)
                 assert before == await serial(port)
             await names.say("192.0.2.77")  # while no primary runs
             with primary(api, tmp_path, port, follower):
-                await until(follower, names.name, ["192.0.2.77"])
+                await until_resolves(follower, names.name, ["192.0.2.77"])
                 assert await serial(follower) == await serial(port) > before
                 assert (await ask(follower, names.name.replace("web", "web2")))[1] == ["192.0.2.8"]
         log = (tmp_path / "log").read_text()

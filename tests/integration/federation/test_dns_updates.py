@@ -23,7 +23,7 @@ from federation.dns.providers.rfc2136 import Rfc2136Provider, Rfc2136Settings, u
 from federation.dns.recordsets import Group, RecordSet, Target
 from tests.integration.federation.interleaved_zone import interleaved
 from tests.integration.federation.name_servers import SECRET, ZONE, missing, name_server
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 SERVERS = [
     pytest.param(name, marks=pytest.mark.skipif(bool(missing(name)), reason=missing(name) or "installed"))
@@ -201,7 +201,7 @@ async def test_hostnames_of_load_balancers_are_looked_up_and_again_when_their_tt
         for address in ("192.0.2.1", "192.0.2.2"):
             assert await put(provider, "a", {name: group(name, address)}) == {}
             hostnames.addresses(name)
-            async with asyncio.timeout(patience(10)):
+            async with asyncio.timeout(TIMEOUT):
                 await told.wait()
             told.clear()
             assert hostnames.addresses(name) == (address,)

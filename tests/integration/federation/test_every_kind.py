@@ -16,8 +16,9 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.testing import control_plane
-from tests.integration.federation.members import config_map, controllers, deployment, eventually, join_members
+from tests.integration.federation.members import config_map, controllers, deployment, join_members
 from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.waiting import until_passes
 
 SPACE = "shop"
 POD = {"containers": [{"name": "c", "image": "registry.test/web:1"}]}
@@ -140,9 +141,9 @@ async def test_each_kind_goes_everywhere_comes_back_where_it_is_lost_and_ends_wi
         return True
 
     for name, member in members.items():
-        await eventually(f"everything is in {name}", partial(everywhere, member))
+        await until_passes(partial(everywhere, member), f"everything is in {name}")
     for resource, name in wanted:
-        await eventually(f"the status of {name}", partial(_tells, federation, resource, name))
+        await until_passes(partial(_tells, federation, resource, name), f"the status of {name}")
 
     uids = {name: (await members["east"].get(one, name, namespace=SPACE))["metadata"]["uid"] for one, name in wanted}
     for resource, name in wanted:
@@ -154,11 +155,11 @@ async def test_each_kind_goes_everywhere_comes_back_where_it_is_lost_and_ends_wi
         return bool(found["metadata"]["uid"] != uids[name])
 
     for resource, name in wanted:
-        await eventually(f"{name} is back", partial(returned, resource, name))
+        await until_passes(partial(returned, resource, name), f"{name} is back")
 
     await federation.delete(NAMESPACES, SPACE)
     for name, client in {"the federation": federation, **members}.items():
-        await eventually(f"the namespace is gone from {name}", partial(_absent, client, NAMESPACES, SPACE), 40)
+        await until_passes(partial(_absent, client, NAMESPACES, SPACE), f"the namespace is gone from {name}")
 
 
 async def _tells(federation: ApiClient, resource: Resource, name: str) -> bool:
@@ -183,20 +184,20 @@ async def test_dependents_in_members_go_or_stay_as_who_deletes_says(clients: Cli
     name = f"orphan-{orphan}".lower()
     await clients.federation.create(DEPLOYMENTS, deployment(name))
     for one, member in clients.members.items():
-        await eventually(f"it is in {one}", partial(member.get, DEPLOYMENTS, name, namespace="default"))
+        await until_passes(partial(member.get, DEPLOYMENTS, name, namespace="default"), f"it is in {one}")
     options = {} if orphan is None else {"orphanDependents": orphan}
     await clients.federation.delete(DEPLOYMENTS, name, namespace="default", options=options)
-    await eventually("the template is gone", partial(_absent, clients.federation, DEPLOYMENTS, name, "default"))
+    await until_passes(partial(_absent, clients.federation, DEPLOYMENTS, name, "default"), "the template is gone")
     for one, member in clients.members.items():
         if not orphan:
-            await eventually(f"it is gone from {one}", partial(_absent, member, DEPLOYMENTS, name, "default"))
+            await until_passes(partial(_absent, member, DEPLOYMENTS, name, "default"), f"it is gone from {one}")
             continue
 
         async def let_go(member: ApiClient = member) -> bool:
             found: Object = await member.get(DEPLOYMENTS, name, namespace="default")
             return "federation.hanse.io/managed" not in (found["metadata"].get("labels") or {})
 
-        await eventually(f"it stays in {one} and is nobody's", let_go)
+        await until_passes(let_go, f"it stays in {one} and is nobody's")
 
 
 async def test_who_takes_our_label_from_a_copy_or_deletes_it_with_options_changes_nothing(clients: Clients) -> None:
@@ -207,12 +208,12 @@ async def test_who_takes_our_label_from_a_copy_or_deletes_it_with_options_change
         found = await east.get(CONFIG_MAPS, "marked", namespace="default")
         return (found["metadata"].get("labels") or {}).get("federation.hanse.io/managed") == "true"
 
-    await eventually("it is there", is_marked)
+    await until_passes(is_marked, "it is there")
     bare = {"metadata": {"labels": {"federation.hanse.io/managed": None}}}
     await east.patch(CONFIG_MAPS, "marked", bare, namespace="default", patch_type="merge")
-    await eventually("it is ours again", is_marked)
+    await until_passes(is_marked, "it is ours again")
     await east.delete(CONFIG_MAPS, "marked", namespace="default", options={"gracePeriodSeconds": 0})
-    await eventually("it is there again", is_marked)
+    await until_passes(is_marked, "it is there again")
 
 
 async def test_who_has_no_login_or_a_wrong_one_is_refused(world: World) -> None:

@@ -24,7 +24,7 @@ from tests.integration.federation.placement import (
     parts,
     policy,
 )
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 __all__ = ["endpoint", "federation"]
 
@@ -203,7 +203,7 @@ async def test_deletions_that_orphan_and_deletions_in_the_foreground(federation:
     assert names == ["settings"]
     await federation.tell("west", phase="Unreachable")
     await federation.report(SETTINGS, {"east": {"state": "Gone", "uid": uid}})
-    async with asyncio.timeout(patience(20)):
+    async with asyncio.timeout(TIMEOUT):
         while (await federation.client.list(resources.CONFIG_MAPS))["items"]:  # noqa: ASYNC110 - only the server knows
             await asyncio.sleep(0.05)
     placed = await federation.placed(SETTINGS)

@@ -18,7 +18,7 @@ from federation.membership import facts, tokens
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.certificates import MemberCertificates
 from tests.fakes.member.peculiarities import Peculiarities, old_cluster
-from tests.patience import patience
+from tests.waiting import until_equal
 
 
 @pytest.fixture
@@ -51,12 +51,6 @@ async def apply(client: ApiClient, obj: Object) -> Object:
     return await client.patch(
         resource, name, obj, namespace="default", patch_type="apply", field_manager="federation", force=True
     )
-
-
-async def eventually(told: list[str], wanted: list[str]) -> None:
-    async with asyncio.timeout(patience(10)):
-        while told != wanted:  # noqa: ASYNC110  (an informer's handlers have no event)
-            await asyncio.sleep(0.02)
 
 
 async def test_a_deployment_is_ready_and_its_service_has_endpoints(member: FakeMember, client: ApiClient) -> None:
@@ -183,15 +177,15 @@ async def test_informers_live_through_forgotten_history_and_versions_that_go_bac
     told.clear()
     version = informer.last_version
     await apply(client, config_map("one"))
-    await eventually(told, ["one"])
+    await until_equal(lambda: told, ["one"])
     member.forget_history()
     with pytest.raises(Gone):
         await anext(client.watch(CONFIG_MAPS, resource_version=version))
     await apply(client, config_map("two"))
-    await eventually(told, ["one", "two"])
+    await until_equal(lambda: told, ["one", "two"])
     member.go_back()
     await apply(client, config_map("three"))
-    await eventually(told, ["one", "two", "three"])
+    await until_equal(lambda: told, ["one", "two", "three"])
     running.cancel()
 
 

@@ -30,8 +30,8 @@ from cluster.grafana.render import FEDERATION_BOARDS
 from federation.dns.key_files import read_key_file
 from tests.integration.control_plane_processes import ROOT
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +81,7 @@ def metrics_of(operator: Operator, port: int, token: str) -> tuple[int, str]:
     """Status and text that the controllers answer."""
     context = ssl.create_default_context(cafile=operator.folder / "pki" / "ca.crt")
     request = urllib.request.Request(f"https://127.0.0.1:{port}/metrics", headers={"Authorization": f"Bearer {token}"})
-    deadline = time.monotonic() + patience(20)
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
             with urllib.request.urlopen(request, timeout=10, context=context) as answer:
@@ -222,7 +222,7 @@ def test_secondaries_get_a_key_that_is_made_for_them_and_kept_out_of_sight(opera
         dns.query.inbound_xfr("127.0.0.1", zone, query, port=dns_port, timeout=5)
         return zone
 
-    deadline = time.monotonic() + patience(15)
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
             zone = transfer()

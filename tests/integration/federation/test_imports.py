@@ -3,9 +3,8 @@
 import asyncio
 import contextlib
 import sys
-import time
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -25,7 +24,7 @@ from federation.membership.leave import leave
 from federation.multicluster.kinds import EXPORTS, IMPORTS, SERVICE_LABEL
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.patience import patience
+from tests.waiting import until_equal
 
 PORT = {"name": "http", "protocol": "TCP", "port": 80, "targetPort": 8080}
 
@@ -136,7 +135,7 @@ async def joined(started: Started) -> AsyncIterator[Lab]:
             body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}
             await client.create(resources.NAMESPACES, body)
             members[name] = Member(client, name, namespace)
-            await until(partial(answers, client, EXPORTS), True)
+            await until_equal(partial(answers, client, EXPORTS), True)
         yield Lab(federation, **members)
 
 
@@ -148,21 +147,14 @@ async def answers(client: ApiClient, resource: Resource) -> bool:
     return True
 
 
-async def until(ask: Callable[[], Awaitable[Any]], wanted: Any, seconds: float = 20.0) -> None:
-    deadline = time.monotonic() + patience(seconds)
-    while (got := await ask()) != wanted:
-        assert time.monotonic() < deadline, (got, wanted)
-        await asyncio.sleep(0.05)
-
-
 async def test_an_exported_service_is_imported_by_all_who_have_the_namespace(lab: Lab) -> None:
     await lab.a.export("web")
-    await until(lambda: lab.a.condition("web", "Valid"), ("False", "NoService"))
+    await until_equal(lambda: lab.a.condition("web", "Valid"), ("False", "NoService"))
     assert await lab.b.imported("web") is None
     await lab.a.serve("web", "10.1.0.1", export=False)
     for member in (lab.a, lab.b):
-        await until(partial(member.addresses, "web"), ["10.1.0.1"])
-        await until(partial(named, member, "web"), ["a"])
+        await until_equal(partial(member.addresses, "web"), ["10.1.0.1"])
+        await until_equal(partial(named, member, "web"), ["a"])
         found = await member.imported("web")
         assert found is not None
         service = (
@@ -172,16 +164,16 @@ async def test_an_exported_service_is_imported_by_all_who_have_the_namespace(lab
         )["items"]
         assert found["spec"]["ips"] == service[0]["spec"]["clusterIPs"]
         assert found["spec"]["ports"] == [{"name": "http", "protocol": "TCP", "port": 80}]
-    await until(lambda: lab.a.condition("web", "Ready"), ("True", "Exported"))
+    await until_equal(lambda: lab.a.condition("web", "Ready"), ("True", "Exported"))
     await lab.b.serve("web", "10.2.0.1")
-    await until(lambda: lab.a.addresses("web"), ["10.1.0.1", "10.2.0.1"])
-    await until(lambda: lab.a.condition("web", "Conflict"), ("False", "NoConflicts"))
+    await until_equal(lambda: lab.a.addresses("web"), ["10.1.0.1", "10.2.0.1"])
+    await until_equal(lambda: lab.a.condition("web", "Conflict"), ("False", "NoConflicts"))
     await lab.a.client.delete(EXPORTS, "web", namespace=lab.a.namespace)
-    await until(lambda: lab.b.addresses("web"), ["10.2.0.1"])
+    await until_equal(lambda: lab.b.addresses("web"), ["10.2.0.1"])
     await lab.b.client.delete(EXPORTS, "web", namespace=lab.b.namespace)
     for member in (lab.a, lab.b):
-        await until(partial(member.imported, "web"), None)
-        await until(partial(member.addresses, "web"), [])
+        await until_equal(partial(member.imported, "web"), None)
+        await until_equal(partial(member.addresses, "web"), [])
         assert await member.client.get(resources.SERVICES, "web", namespace=member.namespace)
 
 
@@ -196,13 +188,13 @@ async def test_contradictions_are_told_on_both_exports_and_the_older_prevails(la
     await asyncio.sleep(1.1)  # ages are told in seconds
     await lab.b.serve("db", "10.2.0.2")
     for member in (lab.a, lab.b):
-        await until(partial(member.condition, "db", "Conflict"), ("True", "TypeConflict"))
+        await until_equal(partial(member.condition, "db", "Conflict"), ("True", "TypeConflict"))
         found = await member.imported("db")
         assert found is not None
         assert (found["spec"]["type"], "ips" in found["spec"]) == ("Headless", False)
-        await until(partial(member.addresses, "db"), ["10.1.0.2"])
+        await until_equal(partial(member.addresses, "db"), ["10.1.0.2"])
     await lab.a.client.delete(EXPORTS, "db", namespace=lab.a.namespace)
-    await until(lambda: lab.a.addresses("db"), ["10.2.0.2"])
+    await until_equal(lambda: lab.a.addresses("db"), ["10.2.0.2"])
     found = await lab.a.imported("db")
     assert found is not None
     assert found["spec"]["type"] == "ClusterSetIP"
@@ -212,24 +204,24 @@ async def test_contradictions_are_told_on_both_exports_and_the_older_prevails(la
 async def test_endpoints_follow_and_a_cluster_that_left_answers_no_more(lab: Lab, started: Started) -> None:
     await lab.a.serve("api", "10.1.0.3")
     await lab.b.serve("api", "10.2.0.3")
-    await until(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.3"])
+    await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.3"])
     change = {"endpoints": [{"addresses": ["10.2.0.4"], "conditions": {"ready": True}}]}
     await lab.b.client.patch(resources.ENDPOINT_SLICES, "api-1", change, namespace=lab.b.namespace)
-    await until(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.4"])
+    await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.4"])
     slices = await lab.a.client.list(
         resources.ENDPOINT_SLICES, namespace=lab.a.namespace, label_selector=f"{SERVICE_LABEL}=api"
     )
     for each in slices["items"]:  # what somebody takes away comes back
         await lab.a.client.delete(resources.ENDPOINT_SLICES, each["metadata"]["name"], namespace=lab.a.namespace)
-    await until(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.4"])
+    await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3", "10.2.0.4"])
     left = await lab.b.imported("api")
     assert left is not None  # goes with what it belongs to, by the member's own garbage collector
     assert [owner["name"] for owner in left["metadata"]["ownerReferences"]] == ["federation-system"]
     await leave(lab.federation, "b")
-    await until(lambda: lab.a.addresses("api"), ["10.1.0.3"])
+    await until_equal(lambda: lab.a.addresses("api"), ["10.1.0.3"])
     await lab.b.client.delete(EXPORTS, "api", namespace=lab.b.namespace)
     await join(lab.federation, "b", load_kubeconfig(started.kubeconfigs["b"]))  # it gets what was exported before
-    await until(lambda: lab.b.addresses("api"), ["10.1.0.3"])
+    await until_equal(lambda: lab.b.addresses("api"), ["10.1.0.3"])
 
 
 async def test_who_is_lost_is_answered_no_more_and_who_has_no_namespace_imports_nothing(tmp_path: Path) -> None:
@@ -237,15 +229,15 @@ async def test_who_is_lost_is_answered_no_more_and_who_has_no_namespace_imports_
         async with joined(mortal) as lab:
             await lab.a.serve("cart", "10.1.0.9")
             await lab.b.serve("cart", "10.2.0.9")
-            await until(lambda: lab.b.addresses("cart"), ["10.1.0.9", "10.2.0.9"])
+            await until_equal(lambda: lab.b.addresses("cart"), ["10.1.0.9", "10.2.0.9"])
             body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "only-b"}}
             await lab.b.client.create(resources.NAMESPACES, body)
             alone = Member(lab.b.client, "b", "only-b")
             await alone.serve("cart", "10.2.0.10")
-            await until(partial(alone.condition, "cart", "Ready"), ("True", "Exported"))
-            await until(partial(alone.addresses, "cart"), ["10.2.0.10"])
+            await until_equal(partial(alone.condition, "cart", "Ready"), ("True", "Exported"))
+            await until_equal(partial(alone.addresses, "cart"), ["10.2.0.10"])
             assert await Member(lab.a.client, "a", "only-b").imported("cart") is None
             await lab.a.client.create(resources.NAMESPACES, body)
-            await until(partial(Member(lab.a.client, "a", "only-b").addresses, "cart"), ["10.2.0.10"])
+            await until_equal(partial(Member(lab.a.client, "a", "only-b").addresses, "cart"), ["10.2.0.10"])
             await asyncio.to_thread(mortal.lose_a)
-            await until(lambda: lab.b.addresses("cart"), ["10.2.0.9"], 40)
+            await until_equal(lambda: lab.b.addresses("cart"), ["10.2.0.9"])

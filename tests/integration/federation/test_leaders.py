@@ -14,9 +14,10 @@ from cluster.client.rest import ApiClient
 from federation.api.refs import placement_key
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from tests.integration.control_plane_processes import process
-from tests.integration.federation.members import eventually, get
+from tests.integration.federation.members import get
 from tests.integration.federation.placement import cluster, config_map, config_map_ref
 from tests.integration.federation.processes import federation_apiserver
+from tests.waiting import until_passes
 
 LEASES = resources.named("leases.coordination.k8s.io")
 LEASE = "federation-controller-manager"
@@ -46,14 +47,14 @@ async def test_another_one_goes_on_when_the_leader_is_killed(federation: ApiClie
     await federation.create(resources.CONFIG_MAPS, config_map("before"))
     with contextlib.ExitStack() as stack:
         first = stack.enter_context(_manager(tmp_path, "first"))
-        await eventually("the first one works", lambda: is_placed("before"), 60)
+        await until_passes(lambda: is_placed("before"), "the first one works", timeout=60)
         leader = await holder()
         stack.enter_context(_manager(tmp_path, "second"))
         await asyncio.sleep(2)
         assert await holder() == leader
         first.kill()
         await federation.create(resources.CONFIG_MAPS, config_map("after"))
-        await eventually("the second one works", lambda: is_placed("after"), 60)
+        await until_passes(lambda: is_placed("after"), "the second one works", timeout=60)
         assert await holder() != leader
 
 

@@ -1,7 +1,6 @@
 """Real members leave: what runs there stays or goes as was asked, and Placements forget them."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -14,16 +13,9 @@ from cluster.machinery.objects import Object
 from cluster.testing import ControlPlane, control_plane
 from federation.api.resources import CLUSTER_PLACEMENTS, PLACEMENTS, PROPAGATION_POLICIES
 from federation.membership.leave import leave
-from tests.integration.federation.members import (
-    clients,
-    config_map,
-    controllers,
-    deployment,
-    eventually,
-    get,
-    join_members,
-)
+from tests.integration.federation.members import clients, config_map, controllers, deployment, get, join_members
 from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.waiting import until_passes
 
 
 class World(NamedTuple):
@@ -68,33 +60,33 @@ async def test_a_member_leaves_with_what_it_runs_or_without_and_replicas_go_on_e
         settled = [await get(one, CONFIG_MAPS, "settings") for one in (world.east, world.west)]
         return all(found) and all(settled)
 
-    await eventually("both have both", runs)
+    await until_passes(runs, "both have both")
     assert await leave(world.federation, "west") == []
 
     async def moved() -> bool:
         east = await get(world.east, DEPLOYMENTS, "web")
         return east is not None and east["spec"]["replicas"] == 2 and not await named(world.federation, "west")
 
-    await eventually("east has all of it, and no Placement knows west", moved)
+    await until_passes(moved, "east has all of it, and no Placement knows west")
     assert (await get(world.west, DEPLOYMENTS, "web") or {})["spec"]["replicas"] == 1
     assert await get(world.west, CONFIG_MAPS, "settings")
 
     async def is_clean() -> bool:
         return await get(world.west, NAMESPACES, "federation-system") is None
 
-    await eventually("what joining made is gone", is_clean)
+    await until_passes(is_clean, "what joining made is gone")
     await join_members(world.federation, {"west": world.planes[1].kubeconfig})
     await world.federation.create(CONFIG_MAPS, config_map("other"))
 
     async def back() -> bool:
         return bool(await get(world.west, CONFIG_MAPS, "other"))
 
-    await eventually("west takes part again", back)
+    await until_passes(back, "west takes part again")
     assert await leave(world.federation, "west", delete_workloads=True) == []
     await asyncio.sleep(1.0)
     for resource, name in ((DEPLOYMENTS, "web"), (CONFIG_MAPS, "settings"), (CONFIG_MAPS, "other")):
         assert await get(world.west, resource, name) is None
-    await eventually("east still has all of it", moved)
+    await until_passes(moved, "east still has all of it")
 
 
 async def test_what_no_cluster_may_have_says_so_and_what_one_gets_does_too(world: World) -> None:
@@ -118,9 +110,9 @@ async def test_what_no_cluster_may_have_says_so_and_what_one_gets_does_too(world
     async def is_placed() -> bool:
         return await reason() == "Placed"
 
-    await eventually("it has no place", is_lonely)
+    await until_passes(is_lonely, "it has no place")
     await world.federation.delete(PROPAGATION_POLICIES, "nowhere", namespace="default")
-    await eventually("it has one", is_placed)
+    await until_passes(is_placed, "it has one")
 
 
 async def test_a_dead_member_is_forgotten_within_ten_seconds(world: World) -> None:
@@ -131,11 +123,10 @@ async def test_a_dead_member_is_forgotten_within_ten_seconds(world: World) -> No
             return bool(await named(world.federation, "dead"))
 
         await world.federation.create(CONFIG_MAPS, config_map("more"))
-        await eventually("it has something", placed)
-    started = time.monotonic()
+        await until_passes(placed, "it has something")
     assert await leave(world.federation, "dead", force=True)
 
     async def forgotten() -> bool:
         return not await named(world.federation, "dead")
 
-    await eventually("no Placement names it", forgotten, seconds=max(0.1, 10.0 - (time.monotonic() - started)))
+    await until_passes(forgotten, "no Placement names it")

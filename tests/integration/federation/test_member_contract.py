@@ -17,7 +17,7 @@ from yarl import URL
 
 from tests.fakes.fake_member import FakeMember
 from tests.integration.conftest import serving
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 Call = Callable[..., Awaitable[tuple[int, Any]]]
 APPLY, MERGE = "application/apply-patch+yaml", "application/merge-patch+json"
@@ -301,7 +301,7 @@ async def test_a_definition_brings_a_kind_of_its_own(call: Call) -> None:
     path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     assert (await call("POST", path, crd))[0] == 201
     baskets = "/apis/shop.example/v1/namespaces/shop/baskets"
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while (await call("GET", baskets))[0] != 200:  # noqa: ASYNC110  (the server has no event to wait for)
             await asyncio.sleep(0.05)
     basket = named("Basket", "b", "shop.example/v1", spec={"apples": 3})

@@ -24,8 +24,8 @@ from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
 from tests.integration.federation.test_views import Federated
 from tests.long_runs import long_run
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 pytestmark = NEEDS_KUBECTL
 MEMBERS = ("east", "north", "west")
@@ -105,7 +105,7 @@ async def test_members_are_on_one_board_and_a_cut_link_leaves_no_gap(tmp_path: p
             async def ask(page: str, query: str = "", **more: Any) -> Any:
                 return await asyncio.to_thread(asked, api, page, query, **more)
 
-            async with asyncio.timeout(patience(30)):
+            async with asyncio.timeout(TIMEOUT):
                 while clusters(await ask("query", "sum by (cluster) (up)")) != dict.fromkeys(MEMBERS, "1"):  # noqa: ASYNC110
                     await asyncio.sleep(0.2)
             assert clusters(await ask("query", 'sum(up{cluster="west",job="prometheus"})')) == {"west": "1"}

@@ -15,8 +15,9 @@ from federation.controllers.member_sync.copies import FIELD_MANAGER
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities, old_cluster
 from tests.integration.federation.member_syncs import fresh_name, linked
-from tests.integration.federation.members import config_map, deployment, eventually
+from tests.integration.federation.members import config_map, deployment
 from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.waiting import until_passes
 
 
 def kind(api_version: str, name: str) -> Resource:
@@ -63,7 +64,7 @@ async def test_a_deployment_arrives_divided_and_its_status_comes_back(
             assert status.get("readyReplicas") == 3, status
             return bool(status.get("observedGeneration") == found["metadata"]["generation"])
 
-        await eventually("the template says that all replicas run", rolled_out)
+        await until_passes(rolled_out, "the template says that all replicas run")
 
 
 async def test_changes_and_deletions_arrive_and_are_confirmed(endpoint: Endpoint, east: FakeMember) -> None:
@@ -329,7 +330,7 @@ async def served(federation: ApiClient, group: str) -> Resource:
         found, _ = await served_resources(federation)
         return next((one for one in found if one.group == group), None)
 
-    widgets: Resource = await eventually(f"{group} is served", look)
+    widgets: Resource = await until_passes(look, f"{group} is served")
     return widgets
 
 
@@ -403,7 +404,7 @@ async def test_deletions_that_nobody_asked_for_stop_at_a_tenth_until_somebody_co
         async def is_used_up() -> bool:
             return not (await links.federation.get(CLUSTERS, east.name))["metadata"].get("annotations")
 
-        await eventually("the confirmation is used up", is_used_up)
+        await until_passes(is_used_up, "the confirmation is used up")
         assert links.links[east.name].conditions == []
 
 
@@ -464,7 +465,7 @@ async def test_a_member_that_hangs_delays_nobody_else(
         east.hang()
         template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
         await links.place(template, east.name, west.name)
-        [oldest, *_] = await eventually("the other member is asked and does not answer", unanswered)
+        [oldest, *_] = await until_passes(unanswered, "the other member is asked and does not answer")
         for _ in range(40):  # more than a link has workers
             template = await links.federation.create(CONFIG_MAPS, config_map(fresh_name("settings")))
             await links.place(template, east.name, west.name)

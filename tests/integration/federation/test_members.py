@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,8 +14,8 @@ import pytest
 
 from cluster.testing import control_plane
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import eventually
 
 
 @pytest.fixture(scope="module")
@@ -44,14 +44,6 @@ def cluster(home: Path, name: str) -> dict[str, Any]:
     return next((one for one in found if one["name"] == name), {})
 
 
-def eventually(condition: Callable[[], bool], what: str, seconds: float) -> None:
-    deadline = time.monotonic() + patience(seconds)
-    while not condition():
-        if time.monotonic() > deadline:
-            pytest.fail(f"not within {patience(seconds):g} s: {what}")
-        time.sleep(0.3)
-
-
 @NEEDS_KUBECTL
 def test_a_member_joins_is_known_seen_through_lost_and_let_go(host: Endpoint) -> None:
     with contextlib.ExitStack() as running:
@@ -59,7 +51,7 @@ def test_a_member_joins_is_known_seen_through_lost_and_let_go(host: Endpoint) ->
         joined = federate(host.home, "join", "one", f"--kubeconfig={member.kubeconfig}")
         assert (joined["cluster"], joined["phase"]) == ("one", "Ready")
         assert cluster(host.home, "one")["phase"] == "Ready"
-        eventually(lambda: cluster(host.home, "one").get("nodes") == {"total": 2, "ready": 2}, "nodes are known", 20)
+        eventually(lambda: cluster(host.home, "one").get("nodes") == {"total": 2, "ready": 2}, "nodes are known")
         assert "one" in host.did("get", "clusters")
         assert cluster(host.home, "one")["version"].startswith("v1.")
         nodes = host.did("get", "nodes", "-o", "name").split()
@@ -68,7 +60,7 @@ def test_a_member_joins_is_known_seen_through_lost_and_let_go(host: Endpoint) ->
         version = host.did("get", "cluster", "one", "-o", "jsonpath={.metadata.resourceVersion}")
         time.sleep(5)
         assert host.did("get", "cluster", "one", "-o", "jsonpath={.metadata.resourceVersion}") == version
-    eventually(lambda: cluster(host.home, "one").get("phase") == "Unreachable", "the member is given up", 30)
+    eventually(lambda: cluster(host.home, "one").get("phase") == "Unreachable", "the member is given up")
     offline = '{.status.conditions[?(@.type=="Offline")].status}'
     assert host.did("get", "cluster", "one", "-o", f"jsonpath={offline}") == "True"
     assert federate(host.home, "leave", "one", code=4)["event"] == "error"

@@ -29,9 +29,8 @@ from federation.membership.probe import probe
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.proxy_server import ProxyServer
 from tests.federations.world import register
-from tests.integration.federation.members import eventually
 from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.patience import patience
+from tests.waiting import TIMEOUT, until_passes
 
 
 @pytest.fixture(scope="module")
@@ -191,7 +190,7 @@ async def test_who_joins_again_waits_until_what_it_left_behind_is_gone(
 
 
 async def _until_gone(user: ApiClient, resource: resources.Resource, name: str) -> None:
-    async with asyncio.timeout(patience(30)):
+    async with asyncio.timeout(TIMEOUT):
         with contextlib.suppress(NotFound):
             while await user.get(resource, name):  # noqa: ASYNC110 - a look at another process
                 await asyncio.sleep(0.1)
@@ -271,9 +270,9 @@ async def test_who_joins_waits_for_no_member_that_hangs(federation: ApiClient, m
         await register(federation, hung.name, hung.url, {})
         watching = asyncio.create_task(WatchMembers(federation).run())
         try:
-            [first, *_] = await eventually("the member that hangs is asked", probed)
+            [first, *_] = await until_passes(probed, "the member that hangs is asked")
             await register(federation, fresh.name, fresh.url, {})
-            await eventually("the one that joined is Ready", ready)
+            await until_passes(ready, "the one that joined is Ready")
             assert hung.held[0] is first
             assert await phase("hung") != "Ready"
         finally:

@@ -19,16 +19,9 @@ from federation.api.resources import PROPAGATION_POLICIES
 from federation.migration.move import Mover
 from federation.migration.promote import Promoter, Refused
 from federation.placement.rendering.render import MANAGED
-from tests.integration.federation.members import (
-    clients,
-    config_map,
-    controllers,
-    deployment,
-    eventually,
-    get,
-    join_members,
-)
+from tests.integration.federation.members import clients, config_map, controllers, deployment, get, join_members
 from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.waiting import until_passes
 
 WEB: list[tuple[Resource, str]] = [(resources.DEPLOYMENTS, "web")]
 WHOLE = [*WEB, (resources.SERVICES, "web"), (resources.CONFIG_MAPS, "settings")]
@@ -78,7 +71,7 @@ async def shop(world: World, namespace: str) -> Object:
     async def account() -> Any:
         return await get(world.east, resources.SERVICE_ACCOUNTS, "default", namespace)
 
-    await eventually("the namespace has its account", account)
+    await until_passes(account, "the namespace has its account")
     await world.east.create(resources.CONFIG_MAPS, config_map("settings", namespace))
     web = deployment("web", namespace)
     pod = web["spec"]["template"]["spec"]
@@ -96,7 +89,7 @@ async def ready(member: ApiClient, namespace: str) -> Object:
         status = (found or {}).get("status") or {}
         return found if found is not None and status.get("readyReplicas") == found["spec"]["replicas"] else None
 
-    found: Object = await eventually("the Deployment is ready", look)
+    found: Object = await until_passes(look, "the Deployment is ready")
     return found
 
 
@@ -203,7 +196,7 @@ async def test_a_move_that_does_not_get_ready_is_put_back(world: World) -> None:
         gone = await get(world.west, resources.DEPLOYMENTS, "web", "stuck") is None
         return gone and await get(world.west, resources.CONFIG_MAPS, "settings", "stuck") is None
 
-    await eventually("west has nothing of it", back)
+    await until_passes(back, "west has nothing of it")
     await cordon(world.west, unschedulable=False)
     assert await pods(world.east, "stuck") == running
 
@@ -272,7 +265,7 @@ async def test_what_is_killed_anywhere_goes_on_when_it_is_run_again(world: World
     async def left() -> bool:
         return not any([await get(world.east, resource, name, "killed") for resource, name in WHOLE])
 
-    await eventually("east has nothing of it", left)
+    await until_passes(left, "east has nothing of it")
 
 
 async def killed_after(seconds: float, work: Coroutine[Any, Any, None]) -> None:

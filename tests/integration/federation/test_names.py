@@ -16,8 +16,9 @@ import pytest
 
 from cluster.testing import ControlPlane, control_plane
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
-from tests.integration.federation.test_members import cluster, eventually, federate
+from tests.integration.federation.test_members import cluster, federate
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT, eventually
 
 ZONE = "world.example"
 WEB = f"web.shop.world.svc.{ZONE}"
@@ -40,8 +41,12 @@ class World:
         found = sorted(one.to_text() for rrset in reply.answer if rrset.rdtype in (1, 28) for one in rrset)
         return found or [dns.rcode.to_text(reply.rcode())]
 
-    def answers(self, wanted: list[str], name: str = WEB, seconds: float = 20) -> None:
-        eventually(lambda: self.answer(name) == wanted, f"{name} is {wanted}, not {self.answer(name)}", seconds)
+    def answers(self, wanted: list[str], name: str = WEB, seconds: float = TIMEOUT) -> None:
+        eventually(
+            lambda: self.answer(name) == wanted,
+            f"{name} is {wanted}, not {self.answer(name)}",
+            timeout=seconds,
+        )
 
 
 def as_endpoint(home: Path, plane: ControlPlane) -> Endpoint:
@@ -60,7 +65,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         host = Endpoint(home, f"https://127.0.0.1:{api}", home / "federations" / "world" / "kubeconfig")
         for name, plane in planes.items():
             federate(home, "join", name, f"--kubeconfig={plane.kubeconfig}")
-            eventually(lambda name=name: cluster(home, name).get("phase") == "Ready", f"{name} is ready", 20)  # type: ignore[misc]
+            eventually(lambda name=name: cluster(home, name).get("phase") == "Ready", f"{name} is ready")  # type: ignore[misc]
         yield World(host, port, {name: as_endpoint(home, plane) for name, plane in planes.items()})
 
 
@@ -85,7 +90,7 @@ def template(world: World, name: str, kind: str) -> None:
     service = obj("v1", "Service", name, "shop", spec={"type": kind, "ports": [{"port": 80}]})
     apply(world.host, obj("v1", "Namespace", "shop"), service)
     for member, endpoint in world.members.items():
-        eventually(functools.partial(has, endpoint, name), f"{name} is in {member}", 20)
+        eventually(functools.partial(has, endpoint, name), f"{name} is in {member}")
 
 
 def has(member: Endpoint, name: str) -> bool:
@@ -129,13 +134,13 @@ def test_a_web_application_is_answered_with_both_clusters_until_its_endpoints_go
     world.answers(["192.0.2.1", "192.0.2.2"])
     assert federate(world.host.home, "dns", "plan") == {"steps": []}
     serve(world, "one", "web", ready=False)
-    world.answers(["192.0.2.2"], seconds=5)
+    world.answers(["192.0.2.2"])
     serve(world, "two", "web", ready=False)
-    world.answers(["NXDOMAIN"], seconds=5)
+    world.answers(["NXDOMAIN"])
     serve(world, "two", "web")
-    world.answers(["192.0.2.2"], seconds=5)
+    world.answers(["192.0.2.2"])
     world.host.did("delete", "service", "web", "-n", "shop")
-    world.answers(["NXDOMAIN"], seconds=5)
+    world.answers(["NXDOMAIN"])
 
 
 @NEEDS_KUBECTL

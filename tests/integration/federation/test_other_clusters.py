@@ -6,7 +6,7 @@ whose webhook changes what arrives, one whose clock is wrong; they get everythin
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +21,7 @@ from federation.placement.rendering.render import MANAGED
 from tests.fakes.fake_member import FakeMember
 from tests.fakes.member.peculiarities import Peculiarities, old_cluster
 from tests.federations.world import World, world
-from tests.patience import patience
+from tests.waiting import until
 
 BUDGETS = named("poddisruptionbudgets.policy")
 SIDECAR = {"name": "mesh", "image": "mesh:1"}
@@ -63,18 +63,6 @@ def there(member: FakeMember, resource: Resource, name: str = "web") -> Object:
     return found
 
 
-async def eventually(what: str, holds: Callable[[], bool | Awaitable[bool]], seconds: float = 20) -> None:
-    try:
-        async with asyncio.timeout(patience(seconds)):
-            while True:
-                found = holds()
-                if found if isinstance(found, bool) else await found:
-                    return
-                await asyncio.sleep(0.05)
-    except TimeoutError:
-        pytest.fail(f"not within {patience(seconds):g} s: {what}")
-
-
 def everywhere(federation: World, resource: Resource, name: str, holds: Callable[[Object], bool]) -> bool:
     copies = [member.get(resource, name, "default") for member in federation.members.values()]
     return all(copy is not None and holds(copy) for copy in copies)
@@ -100,41 +88,41 @@ async def test_everything_arrives_changes_and_goes_in_old_and_odd_members(federa
     api = federation.api
     await api.create(DEPLOYMENTS, deployment())
     await api.create(CONFIG_MAPS, obj("ConfigMap", "web", data={"a": "1"}))
-    await eventually(
-        "two replicas run everywhere",
+    await until(
         lambda: everywhere(federation, DEPLOYMENTS, "web", lambda copy: copy["status"].get("readyReplicas") == 2),
+        "two replicas run everywhere",
     )
 
     async def ready() -> bool:
         return ((await api.get(DEPLOYMENTS, "web", namespace="default")).get("status") or {}).get("readyReplicas") == 6
 
-    await eventually("the template knows six that are ready", ready)
+    await until(ready, "the template knows six that are ready")
     change = {"spec": {"template": {"spec": {"containers": [{"name": "main", "image": "web:2"}]}}}}
     await api.patch(DEPLOYMENTS, "web", change, namespace="default", patch_type="strategic")
-    await eventually(
-        "the new image is everywhere",
+    await until(
         lambda: everywhere(
             federation,
             DEPLOYMENTS,
             "web",
             lambda copy: copy["spec"]["template"]["spec"]["containers"][0]["image"] == "web:2",
         ),
+        "the new image is everywhere",
     )
     mesh = [
         one["name"] for one in there(federation.members["odd"], DEPLOYMENTS)["spec"]["template"]["spec"]["containers"]
     ]
     assert mesh == ["main", "mesh"]
     await api.patch(CONFIG_MAPS, "web", {"data": {"a": None, "b": "2"}}, namespace="default")
-    await eventually(
-        "a key is gone and one has come",
+    await until(
         lambda: everywhere(federation, CONFIG_MAPS, "web", lambda copy: copy["data"] == {"b": "2"}),
+        "a key is gone and one has come",
     )
     assert not federation.members["old"].writes["apply", "configmaps"]
     for resource in (DEPLOYMENTS, CONFIG_MAPS):
         await api.delete(resource, "web", namespace="default")
-    await eventually(
-        "both are gone everywhere",
+    await until(
         lambda: nowhere(federation, DEPLOYMENTS, "web") and nowhere(federation, CONFIG_MAPS, "web"),
+        "both are gone everywhere",
     )
 
 
@@ -144,9 +132,9 @@ async def test_who_does_not_serve_a_kind_gets_none_and_the_others_do(federation:
     )
     await federation.api.create(BUDGETS, budget)
     for name in ("new", "odd"):
-        await eventually(
-            f"the budget is in {name}",
+        await until(
             lambda name=name: federation.members[name].get(BUDGETS, "web", "default") is not None,
+            f"the budget is in {name}",
         )  # type: ignore[misc]
     name = placement_name("policy", "PodDisruptionBudget", "web")
 
@@ -156,7 +144,7 @@ async def test_who_does_not_serve_a_kind_gets_none_and_the_others_do(federation:
         assert states.get("old") != "Applied"
         return "old" in str(found["spec"].get("passedOver")) or "old" in states
 
-    await eventually("the Placement names the old one", is_told_of_the_old)
+    await until(is_told_of_the_old, "the Placement names the old one")
     assert federation.members["old"].get(BUDGETS, "web", "default") is None
 
 
@@ -168,12 +156,12 @@ async def test_an_equal_object_is_adopted_and_another_is_left_alone(federation: 
     uids = {name: there(member, CONFIG_MAPS, "equal")["metadata"]["uid"] for name, member in federation.members.items()}
     for name in ("equal", "other"):
         await federation.api.create(CONFIG_MAPS, obj("ConfigMap", name, data={"a": "1"}))
-    await eventually("the equal one is ours", lambda: everywhere(federation, CONFIG_MAPS, "equal", is_managed))
+    await until(lambda: everywhere(federation, CONFIG_MAPS, "equal", is_managed), "the equal one is ours")
 
     async def conflict() -> bool:
         return await placed(federation.api, "", "ConfigMap", "other") == dict.fromkeys(federation.members, "Conflict")
 
-    await eventually("the other is a conflict", conflict)
+    await until(conflict, "the other is a conflict")
     for name, member in federation.members.items():
         assert there(member, CONFIG_MAPS, "equal")["metadata"]["uid"] == uids[name]
         assert there(member, CONFIG_MAPS, "other") == before[name]
@@ -185,12 +173,12 @@ async def test_an_equal_object_is_adopted_and_another_is_left_alone(federation: 
 async def test_drift_is_undone_and_then_nobody_writes_any_more(federation: World) -> None:
     await federation.api.create(DEPLOYMENTS, deployment())
     await federation.api.create(SERVICES, service())
-    await eventually(
-        "all of it is everywhere",
+    await until(
         lambda: (
             everywhere(federation, DEPLOYMENTS, "web", lambda copy: copy["status"].get("readyReplicas") == 2)
             and everywhere(federation, SERVICES, "web", lambda copy: bool(copy["spec"].get("clusterIP")))
         ),
+        "all of it is everywhere",
     )
     addresses = {name: there(member, SERVICES)["spec"]["clusterIP"] for name, member in federation.members.items()}
     for member in federation.members.values():
@@ -200,14 +188,14 @@ async def test_drift_is_undone_and_then_nobody_writes_any_more(federation: World
         theirs = there(member, SERVICES)
         theirs["metadata"]["annotations"]["cloud.example/id"] = "lb-7"
         member.put(SERVICES, theirs)
-    await eventually(
-        "the image is ours again",
+    await until(
         lambda: everywhere(
             federation,
             DEPLOYMENTS,
             "web",
             lambda copy: copy["spec"]["template"]["spec"]["containers"][0]["image"] == "web:1",
         ),
+        "the image is ours again",
     )
     await asyncio.sleep(2)
     before = {name: Counter(member.writes) for name, member in federation.members.items()}
@@ -231,7 +219,7 @@ async def test_names_point_at_old_clusters_too(federation: World) -> None:
             return all((one in text) is (one in addresses) for one in ("192.0.2.1", "192.0.2.2"))
         return not addresses
 
-    await eventually("both addresses are published", lambda: answered("192.0.2.1", "192.0.2.2"))
+    await until(lambda: answered("192.0.2.1", "192.0.2.2"), "both addresses are published")
     old = federation.members["old"]
     old.behaves.ready_share = 0.0
     old.put(
@@ -244,22 +232,22 @@ async def test_names_point_at_old_clusters_too(federation: World) -> None:
             },
         },
     )
-    await eventually("the old cluster without ready Pods is left out", lambda: answered("192.0.2.1"))
+    await until(lambda: answered("192.0.2.1"), "the old cluster without ready Pods is left out")
 
 
 async def test_what_was_deleted_while_an_old_cluster_was_away_is_gone_when_it_is_back(federation: World) -> None:
     for name in ("gone", "kept"):
         await federation.api.create(CONFIG_MAPS, obj("ConfigMap", name, data={"a": "1"}))
-        await eventually(
-            f"{name} is everywhere", lambda name=name: everywhere(federation, CONFIG_MAPS, name, lambda _: True)
+        await until(
+            lambda name=name: everywhere(federation, CONFIG_MAPS, name, lambda _: True), f"{name} is everywhere"
         )  # type: ignore[misc]
     old = federation.members["old"]
     await old.crash()
     await federation.api.delete(CONFIG_MAPS, "gone", namespace="default")
     await federation.api.patch(CONFIG_MAPS, "kept", {"data": {"a": "2"}}, namespace="default")
-    await eventually(
-        "it is gone from another", lambda: federation.members["new"].get(CONFIG_MAPS, "gone", "default") is None
+    await until(
+        lambda: federation.members["new"].get(CONFIG_MAPS, "gone", "default") is None, "it is gone from another"
     )
     await old.come_back()
-    await eventually("it is gone from the old one", lambda: old.get(CONFIG_MAPS, "gone", "default") is None)
-    await eventually("what was changed is there", lambda: there(old, CONFIG_MAPS, "kept")["data"] == {"a": "2"})
+    await until(lambda: old.get(CONFIG_MAPS, "gone", "default") is None, "it is gone from the old one")
+    await until(lambda: there(old, CONFIG_MAPS, "kept")["data"] == {"a": "2"}, "what was changed is there")

@@ -36,7 +36,7 @@ from tests.integration.federation.placement import (
     policy,
 )
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 __all__ = ["endpoint", "federation"]
 
@@ -314,7 +314,7 @@ async def test_custom_resources_follow_their_definition_before_members_serve_the
     }
     await federation.create(DEFINITIONS, definition)
     widget = {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "one", "namespace": "default"}}
-    async with asyncio.timeout(patience(20)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             try:
                 await federation.create(WIDGETS, widget)
@@ -482,7 +482,7 @@ async def test_replicas_and_autoscalers_follow_the_clock(federation: Federation)
     placed = await federation.placed(deployment_ref("web"), lambda found: sum(parts(found).values()) == 6)
     assert parts(placed) == {"east": 3, "west": 3}
     absent: dict[str, str] = {}
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while "failure" not in absent:
             await asyncio.sleep(0.1)
             absent = (await federation.client.get(SCALING_SCHEDULES, "absent", namespace="default")).get("status") or {}

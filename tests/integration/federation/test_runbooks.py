@@ -21,6 +21,7 @@ from provisioner.runbooks.carry_out import carry_out
 from provisioner.runbooks.library import runbook
 from tests.integration.control_plane_processes import ROOT, process
 from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL, Endpoint
+from tests.waiting import eventually
 
 pytestmark = [NEEDS_KUBECTL, pytest.mark.timeout(240)]
 FEDERATION = {"FEDERATION": "prod"}
@@ -84,12 +85,9 @@ async def carried_out(name: str, **variables: str) -> str:
     return out.getvalue()
 
 
-def eventually(endpoint: Endpoint, expected: str, *arguments: str, seconds: float = 40.0) -> None:
-    """Until kubectl prints this."""
-    deadline = time.monotonic() + seconds
-    while (said := endpoint.kubectl(*arguments)).stdout.strip() != expected:
-        assert time.monotonic() < deadline, (arguments, said.stdout, said.stderr)
-        time.sleep(0.2)
+def wait_for_output(endpoint: Endpoint, expected: str, *arguments: str) -> None:
+    """Run kubectl until it prints `expected`."""
+    eventually(lambda: endpoint.kubectl(*arguments).stdout.strip() == expected, f"{arguments} prints {expected!r}")
 
 
 def run(*arguments: str, code: int = 0) -> str:
@@ -121,7 +119,7 @@ async def test_a_federation_from_its_first_day_to_the_leaving_of_a_member(
         operator.did("apply", "--validate=strict", "-f", str(ROOT / "federation" / "examples" / "everywhere.yaml"))
         for endpoint in (east.endpoint, west.endpoint):
             ready = ("get", "deployment", "web", "-n", "shop", "-o", "jsonpath={.status.readyReplicas}")
-            eventually(endpoint, "2", *ready)
+            wait_for_output(endpoint, "2", *ready)
         for example in sorted((ROOT / "federation" / "examples").glob("*.yaml")):
             operator.did("apply", "--validate=strict", "--dry-run=server", "-f", str(example))
 
@@ -137,14 +135,14 @@ async def test_a_federation_from_its_first_day_to_the_leaving_of_a_member(
             "federation_cluster_joins", CLUSTER="north", CLUSTER_KUBECONFIG=str(north.endpoint.kubeconfig)
         )
         assert "federate join" in joined
-        eventually(north.endpoint, "other", "get", "configmap", "federation-begins", "-o", "jsonpath={.data.said}")
+        wait_for_output(north.endpoint, "other", "get", "configmap", "federation-begins", "-o", "jsonpath={.data.said}")
 
         # What runs in one cluster alone moves to another.
         east.endpoint.did("create", "-f", "-", stdin=deployment("solo", 2))
-        eventually(east.endpoint, "2", "get", "deployment", "solo", "-o", "jsonpath={.status.readyReplicas}")
+        wait_for_output(east.endpoint, "2", "get", "deployment", "solo", "-o", "jsonpath={.status.readyReplicas}")
         solo = {"NAMESPACE": "default", "OBJECT": "deployment/solo"}
         await carried_out("federation_application_moves", **solo, SOURCE="east", TARGET="west")
-        eventually(west.endpoint, "2", "get", "deployment", "solo", "-o", "jsonpath={.status.readyReplicas}")
+        wait_for_output(west.endpoint, "2", "get", "deployment", "solo", "-o", "jsonpath={.status.readyReplicas}")
         assert "NotFound" in east.endpoint.kubectl("get", "deployment", "solo").stderr
 
         # One of three is lost; what it had starts in the others.
@@ -153,7 +151,7 @@ async def test_a_federation_from_its_first_day_to_the_leaving_of_a_member(
         with pytest.raises(InventoryError, match="east is Ready"):
             await carried_out("federation_region_lost", CLUSTER="east")
         east.running.send_signal(signal.SIGSTOP)
-        eventually(operator, "Unreachable", "get", "clusters.federation", "east", "-o", "jsonpath={.status.phase}")
+        wait_for_output(operator, "Unreachable", "get", "clusters.federation", "east", "-o", "jsonpath={.status.phase}")
         part = json.loads(run("get", "deployments", "-A", "--json"))
         found = {one["metadata"]["labels"]["federation.hanse.io/cluster"] for one in part["items"]}
         assert "west" in found
@@ -161,9 +159,9 @@ async def test_a_federation_from_its_first_day_to_the_leaving_of_a_member(
         assert "cluster east is left out: it does not answer in time" in part["warnings"]
         await carried_out("federation_region_lost", CLUSTER="east")
         others = ("get", "placement", "deployment.apps-web", "-n", "shop", "-o", "jsonpath={.spec.clusters[*].name}")
-        eventually(operator, "north west", *others)
+        wait_for_output(operator, "north west", *others)
         east.running.send_signal(signal.SIGCONT)
-        eventually(operator, "Ready", "get", "clusters.federation", "east", "-o", "jsonpath={.status.phase}")
+        wait_for_output(operator, "Ready", "get", "clusters.federation", "east", "-o", "jsonpath={.status.phase}")
 
         # A member leaves; its workloads are handed over before, and what a policy allows nowhere else is moved.
         await carried_out("federation_application_moves", **solo, SOURCE="west", TARGET="north")

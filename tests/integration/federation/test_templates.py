@@ -1,7 +1,7 @@
 """Templates are known as soon as they are stored, custom ones from the moment that their definition is."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
@@ -13,7 +13,7 @@ from federation.api.refs import Ref
 from federation.controllers.templates import Change, Templates
 from tests.integration.federation.placement import TLS_FAREWELL
 from tests.integration.federation.processes import Endpoint, federation_apiserver
-from tests.patience import patience
+from tests.waiting import TIMEOUT, until
 
 DEFINITIONS = Resource("apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition", False)
 WIDGETS = Resource("example.com", "v1", "widgets", "Widget", True)
@@ -37,16 +37,10 @@ async def client(endpoint: Endpoint) -> AsyncIterator[ApiClient]:
 async def templates(client: ApiClient) -> AsyncIterator[Templates]:
     made = Templates(client)
     task = asyncio.create_task(made.run())
-    await asyncio.wait_for(made.wait_synced(), patience(20))
+    await asyncio.wait_for(made.wait_synced(), TIMEOUT)
     yield made
     task.cancel()
     await asyncio.wait({task})
-
-
-async def until(true: Callable[[], bool]) -> None:
-    async with asyncio.timeout(50):
-        while not true():  # noqa: ASYNC110 - the other side is a server, it sets no event of ours
-            await asyncio.sleep(0.02)
 
 
 def definition(*versions: str) -> Object:

@@ -12,9 +12,10 @@ from cluster.api import resources
 from cluster.testing import ControlPlane
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.membership import agents
-from tests.integration.federation.agents import Federation, Server, agent, eventually, federation_of_servers
+from tests.integration.federation.agents import Federation, Server, agent, federation_of_servers
 from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL
 from tests.integration.federation.working_member import LINES, working_member
+from tests.waiting import eventually
 
 pytestmark = NEEDS_KUBECTL
 
@@ -51,19 +52,19 @@ def test_every_server_reaches_the_member_and_goes_on_without_those_that_are_kill
     with federation_of_servers(tmp_path, etcd_url, 3) as (world, servers):
         invited = world.federate("join", "edge", "--pull")
         with agent(tmp_path / "agent.log", member.kubeconfig, invited["arguments"]):
-            eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready", 30)
+            eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready")
             for server in servers:
-                eventually(functools.partial(shows, world, server), f"its Pods are seen at {server.url}", 20)
+                eventually(functools.partial(shows, world, server), f"its Pods are seen at {server.url}")
                 assert kubectl(world, server, "logs", "web").stdout.encode() == LINES
                 whole = kubectl(world, server, "get", "--raw", f"{PROXY}/version")
                 assert json.loads(whole.stdout)["major"] == "1", whole.stderr
             for lost, left in ((servers[0], servers[1:]), (servers[1], servers[2:])):  # the first is where it came to
                 lost.process.kill()
                 for server in left:
-                    eventually(functools.partial(shows, world, server), f"they are still seen at {server.url}", 20)
+                    eventually(functools.partial(shows, world, server), f"they are still seen at {server.url}")
             # Its heartbeats go on, too: who was in doubt about it while they changed servers is not for long.
             before = heard(world)
-            eventually(lambda: heard(world) != before, "it is heard", 20)
-            eventually(lambda: world.cluster("edge")["phase"] == "Ready", "nobody is in doubt about it", 20)
+            eventually(lambda: heard(world) != before, "it is heard")
+            eventually(lambda: world.cluster("edge")["phase"] == "Ready", "nobody is in doubt about it")
         log = (tmp_path / "agent.log").read_text()
         assert "Traceback" not in log, log

@@ -22,9 +22,10 @@ from cluster.testing import ControlPlane, control_plane
 from federation.agent.credentials import load
 from federation.api.resources import DNS_RECORD_SETS
 from federation.multicluster.kinds import EXPORTS
-from tests.integration.federation.agents import Federation, agent, call, eventually, federation
+from tests.integration.federation.agents import Federation, agent, call, federation
 from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL
 from tests.integration.federation.working_member import LINES, working_member
+from tests.waiting import eventually
 
 pytestmark = NEEDS_KUBECTL
 
@@ -50,8 +51,8 @@ def edge(world: Federation, member: ControlPlane, tmp_path_factory: pytest.TempP
     invited = world.federate("join", "edge", "--pull")
     said = tmp_path_factory.mktemp("agent") / "log"
     with agent(said, member.kubeconfig, invited["arguments"]):
-        eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready", 20)
-        eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "its Pods are seen", 20)
+        eventually(lambda: world.cluster("edge").get("phase") == "Ready", "the member is ready")
+        eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "its Pods are seen")
         yield world
     log = said.read_text()
     assert "Traceback" not in log, log
@@ -81,13 +82,13 @@ def test_without_its_tunnel_a_member_is_left_out_with_a_warning_and_comes_back(
     """The first test: the others share an agent that is there all the time."""
     invited = world.federate("join", "edge", "--pull")
     with agent(tmp_path / "first.log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "its Pods are seen", 20)
+        eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "its Pods are seen")
     left = kubectl(world, "get", "pods")
     assert "web" not in left.stdout
     assert "cluster edge is left out" in left.stderr
     assert refused(load_kubeconfig(world.kubeconfig), f"{PROXY}/version") == 503
     with agent(tmp_path / "second.log", member.kubeconfig, invited["arguments"]):
-        eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "they are seen again", 20)
+        eventually(lambda: "web" in kubectl(world, "get", "pods").stdout, "they are seen again")
         assert json.loads(kubectl(world, "get", "--raw", f"{PROXY}/version").stdout)["major"] == "1"
         world.federate("leave", "edge")
     assert refused(load_kubeconfig(world.kubeconfig), f"{PROXY}/version") == 404
@@ -222,7 +223,7 @@ def test_tokens_are_shown_with_their_use_and_let_nobody_in_once_revoked(edge: Fe
     review = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
     assert refused(visitor, review, "POST") != 401
     assert edge.federate("token", "revoke", new["id"])["revoked"] == [new["id"]]
-    eventually(lambda: refused(visitor, review, "POST") == 401, "the token is worth nothing", 20)
+    eventually(lambda: refused(visitor, review, "POST") == 401, "the token is worth nothing")
     assert new not in tokens()
     edge.federate("token", "revoke", "nobody", code=2)
     edge.federate("token", "create", "nobody", code=2)
@@ -249,16 +250,15 @@ def test_names_and_imports_follow_a_member_in_pull_mode(edge: Federation, member
             if one["metadata"]["name"] == "shop"
         ],
         "it is placed",
-        20,
     )
     status = {"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.77"}]}}}
     call(local, lambda it: it.patch(resources.SERVICES, "shop", status, namespace="mall", subresource="status"))
     call(local, lambda it: it.create(resources.ENDPOINT_SLICES, slices, namespace="mall"))
-    eventually(lambda: "192.0.2.77" in json.dumps(edge.call(lambda it: it.list(DNS_RECORD_SETS))), "it is named", 20)
+    eventually(lambda: "192.0.2.77" in json.dumps(edge.call(lambda it: it.list(DNS_RECORD_SETS))), "it is named")
     with control_plane() as other:
         edge.federate("join", "hub", f"--kubeconfig={other.kubeconfig}")
         hub = load_kubeconfig(other.kubeconfig)
-        eventually(lambda: edge.cluster("hub").get("phase") == "Ready", "the other member is ready", 20)
+        eventually(lambda: edge.cluster("hub").get("phase") == "Ready", "the other member is ready")
         made = {"metadata": {"name": "shop"}, "apiVersion": EXPORTS.api_version, "kind": EXPORTS.kind}
         call(local, lambda it: it.create(EXPORTS, made, namespace="mall"))
 
@@ -267,5 +267,5 @@ def test_names_and_imports_follow_a_member_in_pull_mode(edge: Federation, member
                 return json.dumps(call(hub, lambda it: it.list(resources.ENDPOINT_SLICES, namespace="mall")))
             return ""
 
-        eventually(lambda: "192.0.2.77" in imported(), "what leads into it is imported", 20)
+        eventually(lambda: "192.0.2.77" in imported(), "what leads into it is imported")
         edge.federate("leave", "hub")

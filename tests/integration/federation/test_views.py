@@ -17,7 +17,7 @@ import pytest
 from cluster.single_process.identity import ensure_identity
 from cluster.testing import ControlPlane, control_plane
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint, federation_apiserver
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 pytestmark = NEEDS_KUBECTL
 
@@ -87,7 +87,7 @@ def federated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Federated]:
 
 
 def wait_for_account(member: Endpoint) -> None:
-    deadline = time.monotonic() + patience(20)
+    deadline = time.monotonic() + TIMEOUT
     while member.kubectl("get", "serviceaccount", "default").returncode and time.monotonic() < deadline:
         time.sleep(0.2)
 

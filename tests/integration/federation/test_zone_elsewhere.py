@@ -18,9 +18,10 @@ from cluster.testing import control_plane
 from federation.controllers.dns.record_sets import FINALIZER
 from tests.integration.federation.name_servers import SECRET, ZONE, missing, name_server
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
-from tests.integration.federation.test_members import eventually, federate
+from tests.integration.federation.test_members import federate
 from tests.integration.federation.test_names import World, apply, balance, obj, serve, template
 from tests.ports import free_ports
+from tests.waiting import eventually
 
 KEY = 'key "{name}" {{ algorithm hmac-sha256; secret "{secret}"; }};'
 SERVERS = [
@@ -89,7 +90,7 @@ async def test_names_are_in_the_zone_from_init_until_their_service_ends(port: in
         with control_plane() as plane:
             member = Endpoint(home, plane.url, plane.kubeconfig)
             federate(home, "join", "one", f"--kubeconfig={plane.kubeconfig}")
-            eventually(lambda: federate(home, "status")["clusters"][0]["phase"] == "Ready", "the member is ready", 20)
+            eventually(lambda: federate(home, "status")["clusters"][0]["phase"] == "Ready", "the member is ready")
             world = World(host, port, {"one": member})
             template(world, "web", "LoadBalancer")
             balance(world, "one", "web", "192.0.2.1")
@@ -119,4 +120,4 @@ async def test_names_are_in_the_zone_from_init_until_their_service_ends(port: in
             world.answers(["NXDOMAIN"], f"shop.{ZONE}")
             assert await answer(port, f"_fedowner.{name}", "TXT") == ["NXDOMAIN"]
             kept = ("get", "dnsrecordsets", "-n", "shop", "-o", "name")
-            eventually(lambda: not host.did(*kept), "the DNSRecordSet is let go", 10)
+            eventually(lambda: not host.did(*kept), "the DNSRecordSet is let go")

@@ -10,12 +10,13 @@ import pytest
 
 from cluster.testing import control_plane
 from federation.dns.ownership import EPOCH_SIZE, owner_name, read_owner
-from tests.integration.federation.agents import eventually, federation_with_managers
+from tests.integration.federation.agents import federation_with_managers
 from tests.integration.federation.name_servers import ZONE, missing, name_server
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
 from tests.integration.federation.test_leaders import LEASE, LEASES
 from tests.integration.federation.test_names import World, balance, serve, template
 from tests.integration.federation.test_zone_elsewhere import key_file
+from tests.waiting import eventually
 
 LEADING = ("--leader-elect-lease-duration=20s", "--leader-elect-renew-deadline=15s", "--leader-elect-retry-period=1s")
 """Who leads keeps on leading on a busy machine: one that lost its lease would end, and nobody starts it again here."""
@@ -51,7 +52,7 @@ def _goes_on(port: int, tmp_path: Path) -> None:
     with federation_with_managers(tmp_path, 3, *flags) as (made, managers), control_plane() as plane:
         host = Endpoint(tmp_path, made.url, made.kubeconfig)
         made.federate("join", "one", f"--kubeconfig={plane.kubeconfig}")
-        eventually(lambda: made.cluster("one").get("phase") == "Ready", "the member is ready", 30)
+        eventually(lambda: made.cluster("one").get("phase") == "Ready", "the member is ready")
         world = World(host, port, {"one": Endpoint(tmp_path, plane.url, plane.kubeconfig)})
         template(world, "web", "LoadBalancer")
         balance(world, "one", "web", "192.0.2.1")

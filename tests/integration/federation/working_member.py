@@ -16,8 +16,8 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from cluster.single_process.identity import ensure_identity
 from cluster.testing import ControlPlane, control_plane
-from tests.integration.federation.agents import call, eventually
-from tests.patience import patience
+from tests.integration.federation.agents import call
+from tests.waiting import TIMEOUT, eventually
 
 LINES = b"a line of the member\n" * 200_000
 POD: dict[str, Any] = {
@@ -68,7 +68,7 @@ def working_member(folder: Path) -> Iterator[ControlPlane]:
         call(login, lambda it: it.create(resources.NODES, {"metadata": {"name": "real"}}))
         call(login, lambda it: it.patch(resources.NODES, "real", {"status": status}, subresource="status"))
         account = resources.SERVICE_ACCOUNTS
-        eventually(lambda: call(login, lambda it: it.list(account, namespace="default"))["items"], "an account", 20)
+        eventually(lambda: call(login, lambda it: it.list(account, namespace="default"))["items"], "an account")
         call(login, lambda it: it.create(resources.PODS, POD, namespace="default"))
         call(login, _measure)
         try:
@@ -99,7 +99,7 @@ async def _measure(member: ApiClient) -> None:
 async def _create_once_served(
     member: ApiClient, resource: resources.Resource, obj: dict[str, Any], namespace: str
 ) -> None:
-    async with asyncio.timeout(patience(20)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             with contextlib.suppress(NotFound):
                 await member.create(resource, obj, namespace=namespace)

@@ -16,7 +16,6 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from cluster.testing import control_plane
 from tests.gateway_api import definitions, undescribed
-from tests.patience import patience
 
 POOL: Object = {
     "metadata": {"name": "pool", "namespace": "kube-system", "labels": {"hanse.io/address-pool": ""}},
@@ -31,9 +30,9 @@ async def client() -> AsyncIterator[ApiClient]:
             yield connected
 
 
-async def eventually(client: ApiClient, resource: Resource, name: str, holds: Callable[[Any], bool]) -> Any:
+async def watch_until(client: ApiClient, resource: Resource, name: str, holds: Callable[[Any], bool]) -> Any:
     """The object, once it is as it should be."""
-    async with asyncio.timeout(patience(60)):
+    async with asyncio.timeout(60):
         version = ""
         while True:
             async for event in client.watch(
@@ -66,7 +65,7 @@ async def test_a_gateway_gets_an_address_and_says_what_it_serves(client: ApiClie
         rule = {"backendRefs": [{"name": "page", "port": 8080}]}
         await _created(client, kinds.HTTP_ROUTES, "page", {"parentRefs": [{"name": "web"}], "rules": [rule]})
 
-        gateway = await eventually(client, kinds.GATEWAYS, "web", _is_programmed)
+        gateway = await watch_until(client, kinds.GATEWAYS, "web", _is_programmed)
         assert gateway["status"]["addresses"] == [{"type": "IPAddress", "value": "192.0.2.200"}]
         (status,) = gateway["status"]["listeners"]
         assert status["attachedRoutes"] == 1
@@ -76,7 +75,7 @@ async def test_a_gateway_gets_an_address_and_says_what_it_serves(client: ApiClie
             for one in (await client.list(resources.ENDPOINT_SLICES, namespace="default"))["items"]
             if one["metadata"]["name"] == "web-hanse-node-1"
         )
-        async with asyncio.timeout(patience(60)):
+        async with asyncio.timeout(60):
             while not (traffic := source.traffic()) or not traffic.listeners:
                 changed.clear()
                 await changed.wait()
@@ -91,7 +90,7 @@ async def _created(client: ApiClient, resource: Resource, name: str, spec: Objec
     obj = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": {"name": name}, "spec": spec}
     if resource.namespaced:
         obj["metadata"]["namespace"] = "default"
-    async with asyncio.timeout(patience(60)):
+    async with asyncio.timeout(60):
         while True:
             try:
                 await client.create(resource, obj)

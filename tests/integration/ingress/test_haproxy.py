@@ -5,7 +5,6 @@ import os
 import re
 import signal
 import ssl
-from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
@@ -39,8 +38,8 @@ from cluster.pki.authority import Authority, make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from cluster.settings import INGRESS_METRICS_PORT
 from tests.integration.ingress.conftest import Front, pods
-from tests.patience import patience
 from tests.ports import free_port
+from tests.waiting import TIMEOUT, until
 
 NOW = dt.datetime.now(dt.UTC)
 ADA = b"ada:$6$ab$2lDVylRMp48hlYZZFOCx/xnhJEsGPynJ17rt2um9Gb8wX6ygI4uDxg3Bg43pp/Hv397hwWfT8mciHws9eE4sR/\n"
@@ -90,14 +89,6 @@ async def reloaded(front: Front, traffic: Traffic) -> None:
         assert not (await front.keeper.apply(traffic)).again_after
 
 
-async def until(holds: Callable[[], bool]) -> None:
-    async with asyncio.timeout(patience(5)):
-        while True:
-            if holds():
-                return
-            await asyncio.sleep(0.01)
-
-
 async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) -> None:
     async with pods("old", "new") as (old, new):
         await reloaded(front, leading_to_api(front, 10, old.endpoint))
@@ -132,7 +123,7 @@ async def test_commands_for_one_worker_reach_no_other(front: Front, tmp_path: Pa
 
         with pytest.raises(RuntimeRefused, match="no worker of"):
             await servers(number + 1, 0)
-        waiting = asyncio.create_task(servers(number + 1, patience(10)))
+        waiting = asyncio.create_task(servers(number + 1, TIMEOUT))
         await reloaded(front, leading_to_api(front, 20, Endpoint(one.address, 1)))
         assert f"{one.address}:1 " in await waiting
 
@@ -272,7 +263,7 @@ async def test_copies_of_requests_go_to_another_service(front: Front) -> None:
         url = f"http://127.0.0.1:{front.port}/a?b=c"
         async with front.session.post(url, headers={"Host": "shop.example.com"}, data="42 teapots") as response:
             assert (await response.text()).startswith("page")
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             await copied.wait()
         over.set()
         assert bodies == ["POST shop.example.com /a?b=c 42 teapots"]

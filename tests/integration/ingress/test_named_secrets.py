@@ -13,7 +13,7 @@ from cluster.ingress import secrets
 from cluster.ingress.secrets import NamedSecrets
 from cluster.machinery.objects import Key
 from tests.integration.conftest import TOKEN, serving
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 INGRESS_TOKEN = "token-of-the-ingress"
 
@@ -39,8 +39,8 @@ async def test_a_secret_is_known_while_an_ingress_names_it(
             reading = asyncio.create_task(named.run())
             wanted, other = Key(shop, "web-tls"), Key(shop, "database")
 
-            async def until(condition: Any) -> None:
-                async with asyncio.timeout(patience(20)):
+            async def wait_for_change(condition: Any) -> None:
+                async with asyncio.timeout(TIMEOUT):
                     while not condition():
                         changed.clear()
                         await changed.wait()
@@ -48,7 +48,7 @@ async def test_a_secret_is_known_while_an_ingress_names_it(
             # Nobody names them yet: that is an answer, too.
             assert named.get(wanted) is named.get(other) is None
             assert not named.settled
-            await until(lambda: named.settled)
+            await wait_for_change(lambda: named.settled)
             assert named.get(wanted) is named.get(other) is None
 
             backend = {"service": {"name": "web", "port": {"number": 80}}}
@@ -56,7 +56,7 @@ async def test_a_secret_is_known_while_an_ingress_names_it(
             spec = {"ingressClassName": "hanse", "tls": tls, "defaultBackend": backend}
             ingresses = f"/apis/networking.k8s.io/v1/namespaces/{shop}/ingresses"
             assert (await api.call("POST", ingresses, {"metadata": {"name": "web"}, "spec": spec}))[0] == 201
-            await until(lambda: named.get(wanted) is not None)
+            await wait_for_change(lambda: named.get(wanted) is not None)
             assert named.get(other) is None
 
             if followed:
@@ -64,9 +64,9 @@ async def test_a_secret_is_known_while_an_ingress_names_it(
             renewed = {"data": {"key": base64.b64encode(b"renewed").decode()}}
             merge = "application/merge-patch+json"
             assert (await api.call("PATCH", f"/api/v1/namespaces/{shop}/secrets/web-tls", renewed, merge))[0] == 200
-            await until(lambda: (named.get(wanted) or {}).get("data") == renewed["data"])
+            await wait_for_change(lambda: (named.get(wanted) or {}).get("data") == renewed["data"])
 
             assert (await api.call("DELETE", f"{ingresses}/web"))[0] == 200
-            await until(lambda: named.get(wanted) is None)
+            await wait_for_change(lambda: named.get(wanted) is None)
             reading.cancel()
             await asyncio.gather(reading, return_exceptions=True)

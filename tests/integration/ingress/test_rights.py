@@ -18,7 +18,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden, NotFound
 from tests.gateway_api import FILE, definitions, undescribed
 from tests.integration.conftest import TOKEN, serving
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 INGRESS_TOKEN = "token-of-the-ingress"
 NODE: Object = {"metadata": {"name": "node-1"}, "spec": {}}
@@ -51,7 +51,7 @@ async def test_the_ingress_does_its_work_and_no_more(store_url: str, tmp_path: p
                 ingress, Node("node-1", ("192.0.2.1",)), Surroundings(services, slices, lambda _: None)
             )
             running = [asyncio.create_task(one) for one in (services.run(), slices.run(), source.run())]
-            async with asyncio.timeout(patience(30)):
+            async with asyncio.timeout(TIMEOUT):
                 while True:
                     gateway = await admin.get(kinds.GATEWAYS, "web", namespace="default")
                     (listener,) = (gateway.get("status") or {}).get("listeners") or [{"conditions": ()}]
@@ -91,7 +91,7 @@ async def _prepare(admin: ApiClient) -> None:
     await admin.create(resources.NODES, NODE)
     await admin.patch(resources.NODES, "node-1", ADDRESSES, subresource="status")
     await admin.create(resources.SERVICES, WEB)
-    async with asyncio.timeout(patience(30)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             try:
                 await admin.create(kinds.GATEWAYS, GATEWAY)

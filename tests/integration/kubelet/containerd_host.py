@@ -18,7 +18,7 @@ from pathlib import Path
 
 from cluster.kubelet.volumes.mounts import mounts_below
 from tests.fakes.oci_images import busybox_image, pause_image
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 NEEDED = ("containerd", "runc", "ctr", "busybox", "catatonit")
 SHELL_IMAGE = "hanse.local/busybox:1"
@@ -151,7 +151,7 @@ state = "{directory}/state"
 
 def _import(directory: Path, archive: Path) -> None:
     command = ["ctr", "--address", f"{directory}/c.sock", "--namespace", "k8s.io", "images", "import", str(archive)]
-    deadline = time.monotonic() + patience(20)
+    deadline = time.monotonic() + TIMEOUT
     while True:
         done = subprocess.run(command, capture_output=True, check=False)
         if done.returncode == 0:

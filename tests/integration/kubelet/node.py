@@ -24,8 +24,8 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from tests.integration.conftest import TOKEN
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE, ContainerdHost
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -70,11 +70,11 @@ class NodeUnderTest:
     async def delete(self, name: str, **options: Any) -> None:
         await self.client.delete(resources.PODS, name, namespace=self.namespace, options=options)
 
-    async def until(self, name: str, holds: Predicate, seconds: float = 20) -> Object:
+    async def until(self, name: str, holds: Predicate, seconds: float = TIMEOUT) -> Object:
         """Waits until the pod in the API is so; the failure shows how it was instead."""
         pod: Object = {}
         try:
-            async with asyncio.timeout(patience(seconds)):
+            async with asyncio.timeout(seconds):
                 while True:
                     pod = await self.get(name)
                     if holds(pod):
@@ -82,13 +82,11 @@ class NodeUnderTest:
                     await asyncio.sleep(0.05)
         except TimeoutError:
             events = [f"{e['reason']}: {e['message']}" for e in await self.events(name)]
-            raise AssertionError(
-                f"pod {name} is {pod.get('status')} after {patience(seconds)} s; events {events}"
-            ) from None
+            raise AssertionError(f"pod {name} is {pod.get('status')} after {seconds} s; events {events}") from None
 
-    async def until_new(self, name: str, old_uid: str, seconds: float = 20) -> Object:
+    async def until_new(self, name: str, old_uid: str, seconds: float = TIMEOUT) -> Object:
         """Another pod of the same name."""
-        async with asyncio.timeout(patience(seconds)):
+        async with asyncio.timeout(seconds):
             while True:
                 with contextlib.suppress(NotFound):
                     pod = await self.get(name)
@@ -96,7 +94,7 @@ class NodeUnderTest:
                         return pod
                 await asyncio.sleep(0.05)
 
-    async def until_gone(self, name: str, seconds: float = 20) -> None:
+    async def until_gone(self, name: str, seconds: float = TIMEOUT) -> None:
         with contextlib.suppress(NotFound):
             await self.until(name, lambda _: False, seconds)
 
@@ -104,9 +102,9 @@ class NodeUnderTest:
         found = await self.client.list(resources.named("events"), namespace=self.namespace)
         return [e for e in found["items"] if e["involvedObject"]["name"] == name]
 
-    async def until_event(self, name: str, reason: str, text: str = "", seconds: float = 15) -> Object:
+    async def until_event(self, name: str, reason: str, text: str = "", seconds: float = TIMEOUT) -> Object:
         """The first event with that reason whose message contains `text`."""
-        async with asyncio.timeout(patience(seconds)):
+        async with asyncio.timeout(seconds):
             while True:
                 for event in await self.events(name):
                     if event["reason"] == reason and text in event["message"]:

@@ -63,9 +63,9 @@ async def test_a_pod_waits_for_its_claim_and_says_why(node: NodeUnderTest) -> No
     missing = node.host.directory / "not-there"
     volume = await bound_claim(node.client, node.namespace, "data", local(missing, node.namespace))
     text = f'MountVolume.NewMounter initialization failed for volume "{volume}" : path "{missing}" does not exist'
-    await node.until_event("early", "FailedMount", text, seconds=30)
+    await node.until_event("early", "FailedMount", text)
     await asyncio.to_thread(missing.mkdir)
-    await node.until("early", is_running, seconds=30)
+    await node.until("early", is_running)
 
 
 async def test_how_full_a_claim_is(node: NodeUnderTest) -> None:

@@ -17,7 +17,7 @@ from cluster.machinery.status_errors import NotFound
 from tests.csi_driver import NAME, DirectoryDriver
 from tests.integration.kubelet.claims import CLAIMS, VOLUMES, bound_claim
 from tests.integration.kubelet.node import NodeUnderTest, is_running
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 POD = """
 securityContext: {runAsUser: 1001, fsGroup: 2002}
@@ -38,7 +38,7 @@ def _volume(handle: str) -> Object:
 
 
 async def _registered(node: NodeUnderTest) -> list[Object]:
-    async with asyncio.timeout(patience(30)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             with contextlib.suppress(NotFound):
                 found = await node.client.get(CSI_NODES, node.namespace)
@@ -78,7 +78,7 @@ async def test_files_devices_and_growth(node: NodeUnderTest, driver: DirectoryDr
     names = [name_on_node(NAME, handle) for handle in (disk, files)]
     attached = {"status": {"volumesAttached": [{"name": name, "devicePath": ""} for name in names]}}
     await node.client.patch(resources.NODES, node.namespace, attached, subresource="status")
-    pod = await node.until("db", is_running, seconds=40)
+    pod = await node.until("db", is_running)
     assert (await node.client.get(resources.NODES, node.namespace))["status"]["volumesInUse"] == names
     command = "echo row > /files/table && echo x > /own/file && test -b /dev/disk && id -G"
     assert await node.run("db", ["sh", "-c", command]) == (0, "0 2002\n")

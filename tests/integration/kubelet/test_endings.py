@@ -22,14 +22,14 @@ from tests.integration.kubelet.node import (
     statuses,
     waits_for,
 )
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
 
 
 async def nothing_left(node: NodeUnderTest, uid: str) -> None:
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             directories = await asyncio.to_thread(_directories, node, uid)
             if not directories and not await node.kubelet.runtime.list_sandboxes(uid):
@@ -93,7 +93,7 @@ async def test_a_pod_can_go_while_it_pulls_and_while_it_crashes(api: "Api", host
         container = {"name": "main", "image": f"127.0.0.1:{port}/never:1"}
         pulling = await node.create("pulls", {"containers": [container], "terminationGracePeriodSeconds": 30})
         crashing = await node.create("crashes", {"containers": [{"name": "main", "command": ["false"]}]})
-        await asyncio.wait_for(connected.wait(), patience(10))
+        await asyncio.wait_for(connected.wait(), TIMEOUT)
         await node.until("crashes", waits_for("CrashLoopBackOff"))
         began = time.monotonic()
         await node.delete("pulls")
@@ -141,7 +141,7 @@ async def test_a_static_pod_has_a_mirror_that_follows_its_file(
         assert statuses(changed)[0]["containerID"] != first
         await asyncio.to_thread(manifest.unlink)
         await node.until_gone(name)
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             while node.kubelet.workers:  # noqa: ASYNC110  # the workers tell nobody
                 await asyncio.sleep(0.1)
         assert not await node.kubelet.runtime.list_sandboxes()
@@ -198,7 +198,7 @@ async def test_a_killed_containerd_costs_no_container(api: "Api", host: Containe
 async def test_a_pod_stays_ready_while_its_container_gets_another_image(
     node: NodeUnderTest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(replacements, "MOMENT", patience(2))
+    monkeypatch.setattr(replacements, "MOMENT", TIMEOUT)
     await node.create("changing", "containers: [{name: main, command: [sleep, '1000']}]")
     by_digest = (await node.until("changing", is_ready))["status"]["containerStatuses"][0]["imageID"]
     other = {"spec": {"containers": [{"name": "main", "image": by_digest}]}}
@@ -207,7 +207,7 @@ async def test_a_pod_stays_ready_while_its_container_gets_another_image(
     )
     since = changed["metadata"]["resourceVersion"]
     watch = node.client.watch(resources.PODS, namespace=node.namespace, resource_version=since)
-    async with asyncio.timeout(patience(20)), contextlib.aclosing(watch):
+    async with asyncio.timeout(TIMEOUT), contextlib.aclosing(watch):
         async for event in watch:
             if event.object["metadata"].get("name") == "changing":
                 [main] = event.object["status"]["containerStatuses"]

@@ -8,7 +8,7 @@ from typing import Any
 from cluster.api import resources
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE
 from tests.integration.kubelet.node import NodeUnderTest, is_running, state, statuses, waits_for
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 
 async def config_map(node: NodeUnderTest, name: str, **data: str) -> None:
@@ -81,7 +81,7 @@ async def test_a_missing_reference_is_waited_for(node: NodeUnderTest) -> None:
         assert state(pod)["waiting"]["message"] == text
         await node.until_event(name, "Failed", f"Error: {text}")
     await config_map(node, "late", k="v")
-    await node.until("no-map", is_running, 25)
+    await node.until("no-map", is_running)
 
 
 async def test_a_missing_volume_source_is_waited_for(node: NodeUnderTest) -> None:
@@ -99,7 +99,7 @@ async def test_a_missing_volume_source_is_waited_for(node: NodeUnderTest) -> Non
     assert event["message"] == 'MountVolume.SetUp failed for volume "v" : configmap "later" not found'
     assert (await node.get("mounts"))["status"]["phase"] == "Pending"
     await config_map(node, "later", k="here")
-    await node.until("mounts", is_running, 25)
+    await node.until("mounts", is_running)
     await asyncio.sleep(0.3)
     assert await node.log("mounts") == "here\n"
 
@@ -118,7 +118,7 @@ async def test_a_changed_label_is_soon_in_the_file(node: NodeUnderTest) -> None:
     assert await node.run("told", ["cat", "/v/labels"]) == (0, 'app="one"')
     patch = {"metadata": {"labels": {"app": "two"}}}
     await node.client.patch(resources.PODS, "told", patch, namespace=node.namespace)
-    async with asyncio.timeout(patience(5)):
+    async with asyncio.timeout(TIMEOUT):
         while await node.run("told", ["cat", "/v/labels"]) != (0, 'app="two"'):  # noqa: ASYNC110
             await asyncio.sleep(0.1)
 
@@ -162,7 +162,7 @@ async def test_restarts_wait_longer_each_time(node: NodeUnderTest) -> None:
     assert (pod["status"]["phase"], statuses(pod)[0]["lastState"]["terminated"]["exitCode"]) == ("Running", 5)
     await node.until_event("crash", "BackOff", "Back-off restarting failed container main in pod")
     began = time.monotonic()
-    pod = await node.until("crash", lambda p: "back-off 20s" in state(p).get("waiting", {}).get("message", ""), 25)
+    pod = await node.until("crash", lambda p: "back-off 20s" in state(p).get("waiting", {}).get("message", ""))
     assert time.monotonic() - began > 8
     assert statuses(pod)[0]["restartCount"] == 2
     assert await node.log("crash", query="previous=true") == "run\n"
@@ -192,4 +192,4 @@ async def test_images_are_taken_as_the_policy_says(node: NodeUnderTest) -> None:
     )
     await node.until("bad-name", waits_for("InvalidImageName"))
     await node.delete("always")
-    await node.until_gone("always", 5)
+    await node.until_gone("always")

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import json
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import aiohttp
@@ -14,7 +14,7 @@ from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.runtime.cri import CriRuntime
 from cluster.kubelet.server.app import serving
 from tests.integration.kubelet.containerd_host import ContainerdHost
-from tests.patience import patience
+from tests.waiting import until
 
 PORT = 31787
 POD = """
@@ -65,15 +65,6 @@ async def running_kubelet(host: ContainerdHost) -> AsyncIterator[Kubelet]:
                 await asyncio.gather(task, return_exceptions=True)
 
 
-async def eventually(what: Callable[[], Awaitable[bool]] | Callable[[], bool]) -> None:
-    async with asyncio.timeout(patience(20)):
-        while True:
-            answer = what()
-            if answer if isinstance(answer, bool) else await answer:
-                return
-            await asyncio.sleep(0.1)
-
-
 def is_ready(kubelet: Kubelet) -> bool:
     return any(
         c["type"] == "Ready" and c["status"] == "True"
@@ -100,16 +91,16 @@ async def test_a_static_pod_runs_answers_survives_and_goes(host: ContainerdHost)
     await asyncio.to_thread(manifest.parent.mkdir)
     await asyncio.to_thread(manifest.write_text, POD)
     async with running_kubelet(host) as kubelet:
-        await eventually(lambda: is_ready(kubelet))
+        await until(lambda: is_ready(kubelet))
         await _ask(kubelet)
         (worker,) = kubelet.workers.values()
         before = worker.observed.latest("main")
     async with running_kubelet(host) as kubelet:
-        await eventually(lambda: is_ready(kubelet))
+        await until(lambda: is_ready(kubelet))
         (worker,) = kubelet.workers.values()
         assert worker.observed.latest("main") == before
         await asyncio.to_thread(manifest.unlink)
-        await eventually(lambda: not kubelet.workers)
+        await until(lambda: not kubelet.workers)
         assert not await kubelet.runtime.list_sandboxes()
         assert not await asyncio.to_thread(_left, host.directory / "kubelet" / "pods")
 

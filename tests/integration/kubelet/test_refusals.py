@@ -36,7 +36,7 @@ async def test_a_pod_that_outgrows_its_part_of_the_disk_is_evicted(node: NodeUnd
         volumes: [{name: d, emptyDir: {sizeLimit: 2Mi}}]
         """,
     )
-    pod = await node.until("cache-full", lambda p: p["status"].get("phase") == "Failed", 40)
+    pod = await node.until("cache-full", lambda p: p["status"].get("phase") == "Failed")
     assert pod["status"]["reason"] == "Evicted"
     assert pod["status"]["message"] == 'Usage of EmptyDir volume "d" exceeds the limit "2Mi". '
 

@@ -12,7 +12,7 @@ import pytest
 from cluster.api import resources
 from cluster.machinery.objects import Object
 from tests.integration.kubelet.node import NodeUnderTest, condition, is_ready, is_running, running_node, statuses
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -102,6 +102,6 @@ async def test_others_leave_the_cpu_that_a_container_has_for_itself(api: "Api", 
         assert mine.isdecimal()
         assert int(mine) > 0
 
-        async with asyncio.timeout(patience(20)):
+        async with asyncio.timeout(TIMEOUT):
             while mine in (await node.run("sharing", SEEN))[1]:  # noqa: ASYNC110
                 await asyncio.sleep(0.2)

@@ -23,8 +23,8 @@ from cluster.process import serving_tls
 from tests.integration.conftest import TOKEN
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE, ContainerdHost
 from tests.integration.kubelet.node import condition, is_running, running_node, trusting
-from tests.patience import patience
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -61,7 +61,7 @@ async def test_the_greediest_pod_is_evicted_and_no_other(
         )
         await node.until("modest", is_running)
         await node.until("greedy", is_running)
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             while (await node.run("greedy", ["test", "-e", "/done"]))[0]:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
         await asyncio.sleep(0 if resource == "memory" else 10.5)  # the runtime measures disk every ten seconds
@@ -70,7 +70,7 @@ async def test_the_greediest_pod_is_evicted_and_no_other(
         chosen = await node.kubelet.eviction.look()
         assert chosen is not None
         left[resource] = GIB
-        pod = await node.until("greedy", lambda p: p["status"].get("phase") == "Failed", 5)
+        pod = await node.until("greedy", lambda p: p["status"].get("phase") == "Failed")
         assert pod["status"]["reason"] == "Evicted"
         assert pod["status"]["message"].startswith(f"The node was low on resource: {eaten}. Threshold quantity: 100Mi")
         assert condition(pod, "DisruptionTarget") == "True"
@@ -135,7 +135,7 @@ async def test_a_renewed_serving_certificate_is_taken_up(
         port = node.kubelet.settings.port
         first = await asyncio.to_thread(ssl.get_server_certificate, ("127.0.0.1", port))
         await asyncio.to_thread(install, 1)
-        async with asyncio.timeout(patience(5)):
+        async with asyncio.timeout(TIMEOUT):
             while await asyncio.to_thread(ssl.get_server_certificate, ("127.0.0.1", port)) == first:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
 
@@ -181,7 +181,7 @@ async def test_the_service_starts_soon_stays_small_and_ends_at_once(host: Contai
                 assert await following.content.readline() == b"up\n"
                 told = time.monotonic()
                 process.send_signal(signal.SIGTERM)
-                assert await asyncio.wait_for(process.wait(), patience(5)) == 0
+                assert await asyncio.wait_for(process.wait(), TIMEOUT) == 0
                 ended = time.monotonic() - told
     finally:
         with contextlib.suppress(ProcessLookupError):
@@ -198,7 +198,7 @@ async def test_the_service_starts_soon_stays_small_and_ends_at_once(host: Contai
 
 
 async def _answers(session: aiohttp.ClientSession, url: str, text: str) -> None:
-    async with asyncio.timeout(patience(20)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             with contextlib.suppress(aiohttp.ClientError):
                 async with session.get(url) as answer:

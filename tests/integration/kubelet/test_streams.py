@@ -17,7 +17,7 @@ from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.garbage_collection import old_logs, rotate_logs
 from tests.integration.kubelet.containerd_host import SHELL_IMAGE
 from tests.integration.kubelet.node import NodeUnderTest, is_running
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 STDIN, STDOUT, ERROR, RESIZE = b"\x00", 1, 3, b"\x04"
 
@@ -35,7 +35,7 @@ class Terminal:
         await self.socket.send_bytes(RESIZE + json.dumps({"Width": columns, "Height": rows}).encode())
 
     async def until(self, text: str) -> None:
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             while text not in self.shown:
                 message = await self.socket.receive()
                 assert message.type is aiohttp.WSMsgType.BINARY, (text, self.shown, self.verdict)
@@ -45,7 +45,7 @@ class Terminal:
                     self.verdict += message.data[1:].decode()
 
     async def end(self) -> str:
-        async with asyncio.timeout(patience(10)):
+        async with asyncio.timeout(TIMEOUT):
             async for message in self.socket:
                 if message.data[0] == ERROR:
                     self.verdict += message.data[1:].decode()
@@ -172,7 +172,7 @@ async def test_a_followed_log_goes_on_over_rotations(node: NodeUnderTest) -> Non
 
 async def _is_read(path: str) -> None:
     """Returns once this process, in which the kubelet runs, has the file open."""
-    async with asyncio.timeout(patience(10)):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             if path in await asyncio.to_thread(_open_files):
                 return
@@ -234,7 +234,7 @@ async def test_a_port_is_forwarded_as_channels_of_a_websocket(node: NodeUnderTes
     await node.create("echo", "containers: [{name: main, command: [nc, -ll, -p, '7777', -e, cat]}]")
     await node.until("echo", is_running)
     url = f"{node.url}/portForward/{node.namespace}/echo?port=7777"
-    async with node.session.ws_connect(url, protocols=["v4.channel.k8s.io"]) as socket, asyncio.timeout(patience(20)):
+    async with node.session.ws_connect(url, protocols=["v4.channel.k8s.io"]) as socket, asyncio.timeout(TIMEOUT):
         assert [await socket.receive_bytes() for _ in range(2)] == [b"\x00\x61\x1e", b"\x01\x61\x1e"]
         await socket.send_bytes(b"\x00hello")
         assert await socket.receive_bytes() == b"\x00hello"

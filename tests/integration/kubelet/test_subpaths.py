@@ -7,7 +7,7 @@ import pytest
 
 from cluster.kubelet.pods.accessors import crash_key
 from tests.integration.kubelet.node import NodeUnderTest, is_running, state, waits_for
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 
 async def test_directories_files_and_expressions_are_mounted(node: NodeUnderTest) -> None:
@@ -44,7 +44,7 @@ async def test_directories_files_and_expressions_are_mounted(node: NodeUnderTest
 def _wait_gone(path: Path) -> None:
     import time
 
-    deadline = time.monotonic() + patience(15)
+    deadline = time.monotonic() + TIMEOUT
     while path.exists():
         assert time.monotonic() < deadline, f"{path} is still there"
         time.sleep(0.1)

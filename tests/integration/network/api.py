@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from tests.integration.conftest import TOKEN, etcd_program
-from tests.integration.network.namespaces import eventually, program
+from tests.integration.network.namespaces import program
 from tests.ports import free_ports
+from tests.waiting import eventually
 
 KUBECONFIG = """
 apiVersion: v1
@@ -145,5 +146,5 @@ def cluster_api(directory: Path, *flags: str) -> Iterator[ClusterApi]:
                     return True
                 return False
 
-            eventually(ready, "the apiserver is ready", 20)
+            eventually(ready, "the apiserver is ready")
             yield api

@@ -21,7 +21,7 @@ from typing import TypeVar
 
 import pytest
 
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 ROOT = Path(__file__).parents[3]
 NETNS = Path("/run/netns")
@@ -132,16 +132,6 @@ def add_pod(host: Namespace, pod: Namespace, address: str, gateway: str) -> None
     pod.ip(f"route add default via {gateway}")
 
 
-def eventually(condition: Callable[[], bool], what: str, timeout: float = 8.0) -> float:
-    """Seconds until the condition held."""
-    started = time.monotonic()
-    while time.monotonic() - started < patience(timeout):
-        if condition():
-            return time.monotonic() - started
-        time.sleep(0.05)
-    pytest.fail(f"not within {patience(timeout):g} s: {what}")
-
-
 # --- programs inside -----------------------------------------------------------------------------------------
 
 
@@ -175,7 +165,7 @@ def service(where: Namespace, module: str, *flags: str, directory: Path) -> Iter
         channel.settimeout(0.1)
         argv = ["ip", "netns", "exec", where.name, sys.executable, "-m", module, *flags]
         with program(argv, log, {"NOTIFY_SOCKET": str(address)}) as process:
-            deadline = time.monotonic() + patience(20)
+            deadline = time.monotonic() + TIMEOUT
             while True:
                 with contextlib.suppress(TimeoutError):
                     if b"READY=1" in channel.recv(1000).splitlines():

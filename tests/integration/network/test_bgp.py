@@ -18,17 +18,9 @@ import playbooks
 from cluster.kube_proxy.pod_network.cni_configuration import FILE_NAME
 from tests.integration.conftest import release_program
 from tests.integration.network.api import ClusterApi, cluster_api
-from tests.integration.network.namespaces import (
-    Echo,
-    Namespace,
-    Relay,
-    ask_tcp,
-    attach,
-    eventually,
-    namespaces,
-    program,
-)
+from tests.integration.network.namespaces import Echo, Namespace, Relay, ask_tcp, attach, namespaces, program
 from tests.integration.network.nodes import Node, lacking_plugins
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking_plugins()), reason=lacking_plugins())]
 
@@ -128,7 +120,7 @@ BOTH = {"192.0.2.1", "192.0.2.2"}
 
 
 def test_a_router_spreads_connections_over_all_nodes(lab: Lab) -> None:
-    eventually(lambda: lab.next_hops() == BOTH, "both nodes are next hops", 20)
+    eventually(lambda: lab.next_hops() == BOTH, "both nodes are next hops")
     eventually(lambda: lab.answer()[0] == "pod2", "the address answers")
 
 

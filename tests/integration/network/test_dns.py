@@ -30,12 +30,12 @@ from tests.integration.network.namespaces import (
     Threaded,
     add_pod,
     connect,
-    eventually,
     lacking,
     namespaces,
     service,
 )
 from tests.scenario_files import read_yaml
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
@@ -215,9 +215,9 @@ def test_changes_are_answered_at_once(lab: Lab) -> None:
     name = "later.default.svc.cluster.local."
     assert lab.ask(name).rcode() == dns.rcode.NXDOMAIN
     lab.api.service("later", clusterIP="10.96.8.8")
-    eventually(lambda: lab.texts(name) == ["10.96.8.8"], "the new Service has its name", 3)
+    eventually(lambda: lab.texts(name) == ["10.96.8.8"], "the new Service has its name")
     lab.api.call("DELETE", "/api/v1/namespaces/default/services/later")
-    eventually(lambda: lab.ask(name).rcode() == dns.rcode.NXDOMAIN, "the name is gone", 3)
+    eventually(lambda: lab.ask(name).rcode() == dns.rcode.NXDOMAIN, "the name is gone")
 
 
 def test_a_long_answer_is_cut_for_datagrams_and_whole_over_tcp(lab: Lab) -> None:
@@ -261,7 +261,7 @@ def test_other_names_are_forwarded_and_kept(lab: Lab) -> None:
 
 def test_a_forwarded_ttl_grows_less_while_it_is_kept(lab: Lab) -> None:
     assert lab.ask("www.example.test.").answer[0].ttl <= 20
-    eventually(lambda: lab.ask("www.example.test.").answer[0].ttl < 20, "a second has passed", 3)
+    eventually(lambda: lab.ask("www.example.test.").answer[0].ttl < 20, "a second has passed")
 
 
 def test_a_truncated_reply_is_fetched_over_tcp(lab: Lab) -> None:
@@ -298,13 +298,13 @@ def test_names_of_a_federation_are_answered_here_or_there_as_the_config_map_says
         data = {"federations": "fed=fed.test", "stubDomains": '{"fed.test": ["127.0.0.55", "127.0.0.54"]}'}
         lab.api.call("POST", path, {**body, "data": data})
         elsewhere = ["198.51.100.7", there]
-        eventually(lambda: lab.texts(name) == elsewhere, "it is looked for elsewhere", 5)
+        eventually(lambda: lab.texts(name) == elsewhere, "it is looked for elsewhere")
         assert lab.texts(name, tcp=True) == elsewhere
         lab.api.endpoints("web", "10.244.3.9")
         here = ["10.96.7.7", "web.default.svc.cluster.local."]
-        eventually(lambda: lab.texts(name) == here, "it is answered from here", 5)
+        eventually(lambda: lab.texts(name) == here, "it is answered from here")
         lab.api.endpoints("web", {"addresses": ["10.244.3.9"], "conditions": {"ready": False}})
-        eventually(lambda: lab.texts(name) == elsewhere, "nothing is ready here", 5)
+        eventually(lambda: lab.texts(name) == elsewhere, "nothing is ready here")
         assert lab.ask("gone.fed.test.").rcode() == dns.rcode.NXDOMAIN
         before = len(server.questions)
         assert lab.ask("gone.fed.test.").rcode() == dns.rcode.NXDOMAIN
@@ -312,7 +312,7 @@ def test_names_of_a_federation_are_answered_here_or_there_as_the_config_map_says
         lab.api.call("PUT", f"{path}/kube-dns", {**body, "data": {"federations": "what?"}})
         lab.api.call("PUT", f"{path}/kube-dns", {**body, "data": {**data, "federations": "fed=fed.test,other=x.test"}})
         lab.api.call("DELETE", f"{path}/kube-dns")
-        eventually(lambda: lab.ask(name).rcode() == dns.rcode.NXDOMAIN, "the federation is forgotten", 5)
+        eventually(lambda: lab.ask(name).rcode() == dns.rcode.NXDOMAIN, "the federation is forgotten")
     finally:
         server.close()
 
@@ -324,7 +324,7 @@ def test_imported_services_are_answered_while_the_cluster_knows_the_kind(lab: La
     definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
     for file in files:
         lab.api.call("POST", definitions, read_yaml(file))
-    eventually(lambda: lab.texts("dns-version.clusterset.local.", "TXT") == ['"1.0.0"'], "the zone is answered", 5)
+    eventually(lambda: lab.texts("dns-version.clusterset.local.", "TXT") == ['"1.0.0"'], "the zone is answered")
     group = {"apiVersion": "multicluster.x-k8s.io/v1alpha1", "kind": "ServiceImport", "metadata": {"name": "shared"}}
     spec = {"type": "ClusterSetIP", "ports": [{"name": "http", "port": 80, "protocol": "TCP"}]}
     imports = "/apis/multicluster.x-k8s.io/v1alpha1/namespaces/default/serviceimports"
@@ -337,14 +337,14 @@ def test_imported_services_are_answered_while_the_cluster_knows_the_kind(lab: La
     }  # fmt: skip
     slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
     lab.api.call("POST", slices, each)
-    eventually(lambda: lab.texts(name, "AAAA") == ["2001:db8::7"], "the import is answered", 5)
+    eventually(lambda: lab.texts(name, "AAAA") == ["2001:db8::7"], "the import is answered")
     assert lab.texts(f"_http._tcp.{name}", "SRV") == [f"0 100 80 {name}"]
     assert lab.ask("shared.default.svc.cluster.local.").rcode() == dns.rcode.NXDOMAIN
     lab.api.call("DELETE", f"{imports}/shared")
-    eventually(lambda: lab.ask(name, "AAAA").rcode() == dns.rcode.NXDOMAIN, "the import is gone", 5)
+    eventually(lambda: lab.ask(name, "AAAA").rcode() == dns.rcode.NXDOMAIN, "the import is gone")
     for file in files:
         lab.api.call("DELETE", f"{definitions}/{read_yaml(file)['metadata']['name']}")
-    eventually(lambda: not lab.texts("dns-version.clusterset.local.", "TXT"), "the zone is the world's again", 5)
+    eventually(lambda: not lab.texts("dns-version.clusterset.local.", "TXT"), "the zone is the world's again")
 
 
 def test_hostile_packets_change_nothing(lab: Lab) -> None:

@@ -20,8 +20,8 @@ from cluster.kube_proxy.services import NodeContext, read_service
 from cluster.kube_proxy.table import Table
 from cluster.machinery.objects import Key
 from tests.integration.network.namespaces import Namespace, add_pod, lacking, namespaces
-from tests.patience import patience
 from tests.reachability import PODS, PORTS, SCENARIOS, Reached, Step, put_step, steps
+from tests.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
@@ -124,7 +124,7 @@ class Lab:
 
     def expect(self, wanted: Reached) -> None:
         found: Reached = frozenset()
-        deadline = time.monotonic() + patience(30)
+        deadline = time.monotonic() + TIMEOUT
         while found != wanted:
             if time.monotonic() > deadline:
                 wrong = [f"{' > '.join(way[:2])} {way[2]}" for way in sorted(found ^ wanted)]

@@ -19,17 +19,9 @@ import pytest
 from cluster.kube_proxy.pod_network.cni_configuration import FILE_NAME
 from cluster.kubelet.network.pod_starts import announce
 from tests.integration.network.api import ClusterApi, cluster_api
-from tests.integration.network.namespaces import (
-    Echo,
-    Namespace,
-    Relay,
-    ask_tcp,
-    ask_udp,
-    attach,
-    eventually,
-    namespaces,
-)
+from tests.integration.network.namespaces import Echo, Namespace, Relay, ask_tcp, ask_udp, attach, namespaces
 from tests.integration.network.nodes import Node, lacking_plugins
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking_plugins()), reason=lacking_plugins())]
 
@@ -291,8 +283,8 @@ def test_a_node_that_loses_the_api_serves_a_services_address_until_another_one_d
     with _callers(balanced) as faults:
         where.ip("link set lo down")  # by which it reaches the API
         try:
-            eventually(lambda: other in _holders(balanced), "the other node takes the address", timeout=10)
-            eventually(lambda: _holders(balanced) == [other], "it is the only one", timeout=1)
+            eventually(lambda: other in _holders(balanced), "the other node takes the address")
+            eventually(lambda: _holders(balanced) == [other], "it is the only one")
             time.sleep(1.5)  # until neighbours ask again where the address is
         finally:
             where.ip("link set lo up")

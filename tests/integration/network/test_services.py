@@ -30,13 +30,12 @@ from tests.integration.network.namespaces import (
     ask_tcp,
     ask_udp,
     attach,
-    eventually,
     lacking,
     namespaces,
     program,
     service,
 )
-from tests.patience import patience
+from tests.waiting import TIMEOUT, eventually
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
@@ -462,7 +461,7 @@ def test_systemd_is_told_while_the_kernel_refuses_the_table(lab: Lab) -> None:
     address = str(lab.directory / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
         channel.bind(address)
-        channel.settimeout(patience(20))
+        channel.settimeout(TIMEOUT)
         with program(argv, lab.directory / "refusals.log", {"NOTIFY_SOCKET": address}):
             assert fault_in(channel.recv(1000).decode().removeprefix("STATUS=")).startswith("nftables refused")
             assert channel.recv(1000) == b"READY=1"

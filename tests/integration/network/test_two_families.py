@@ -15,17 +15,9 @@ import pytest
 
 from cluster.kube_proxy.pod_network.cni_configuration import FILE_NAME
 from tests.integration.network.api import ClusterApi, cluster_api
-from tests.integration.network.namespaces import (
-    Echo,
-    Namespace,
-    Relay,
-    ask_tcp,
-    ask_udp,
-    attach,
-    eventually,
-    namespaces,
-)
+from tests.integration.network.namespaces import Echo, Namespace, Relay, ask_tcp, ask_udp, attach, namespaces
 from tests.integration.network.nodes import Node, lacking_plugins
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking_plugins()), reason=lacking_plugins())]
 

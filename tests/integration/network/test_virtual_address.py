@@ -21,16 +21,8 @@ import pytest
 
 from tests.integration.conftest import TOKEN
 from tests.integration.network.api import KUBECONFIG, apiserver_argv, etcd
-from tests.integration.network.namespaces import (
-    Namespace,
-    Relay,
-    attach,
-    eventually,
-    lacking,
-    namespaces,
-    program,
-    service,
-)
+from tests.integration.network.namespaces import Namespace, Relay, attach, lacking, namespaces, program, service
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.needs_root, pytest.mark.skipif(bool(lacking()), reason=lacking())]
 
@@ -53,7 +45,7 @@ class Master:
         argv += apiserver_argv(self.directory / "certs", 2379, 6443, "0.0.0.0")
         argv.append("--shutdown-delay-duration=6s")
         self.process = self.apiserver.enter_context(program(argv, self.directory / "apiserver.log"))
-        eventually(lambda: self.is_ready("127.0.0.1"), "the apiserver is ready", 15)
+        eventually(lambda: self.is_ready("127.0.0.1"), "the apiserver is ready")
 
     def kill_apiserver(self) -> None:
         if self.process is not None:
@@ -116,7 +108,7 @@ class Lab:
 
     def settle(self) -> tuple[Master, Master]:
         """(holder, the other) once the address is served."""
-        eventually(lambda: answers(self.client, ADDRESS), "the address is served", 15)
+        eventually(lambda: answers(self.client, ADDRESS), "the address is served")
         holder = self.holder()
         assert holder is not None
         return holder, next(each for each in self.masters if each is not holder)
@@ -149,7 +141,7 @@ def failover(lab: Lab, away: Master) -> float:
     """Seconds from now until a client that knows the old MAC address is served again by the other master."""
     started = time.monotonic()
     other = next(each for each in lab.masters if each is not away)
-    eventually(lambda: other.has_address() and answers(lab.client, ADDRESS), "the other master serves", 20)
+    eventually(lambda: other.has_address() and answers(lab.client, ADDRESS), "the other master serves")
     return time.monotonic() - started
 
 
@@ -193,7 +185,7 @@ def test_an_apiserver_that_stops_serves_until_another_master_has_the_address(lab
     holder, other = lab.settle()
     with watched(lab) as seen:
         holder.apiserver.close()
-        eventually(lambda: not holder.has_address(), "the address has passed on", 20)
+        eventually(lambda: not holder.has_address(), "the address has passed on")
     has_passed = other.has_address()
     holder.start_apiserver()  # before anything is judged: the next tests need it
     assert all(seen)
@@ -218,7 +210,7 @@ def test_a_master_whose_apiserver_hangs_hands_over_in_time(lab: Lab) -> None:
         assert not holder.has_address()
     finally:
         os.kill(holder.process.pid, signal.SIGCONT)
-    eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver goes on", 10)
+    eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver goes on")
 
 
 def test_a_master_whose_etcd_is_away_hands_over_in_time(lab: Lab) -> None:
@@ -229,7 +221,7 @@ def test_a_master_whose_etcd_is_away_hands_over_in_time(lab: Lab) -> None:
         assert not holder.has_address()
     finally:
         holder.join_etcd()
-    eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver finds its etcd again", 15)
+    eventually(lambda: holder.is_ready("127.0.0.1"), "the apiserver finds its etcd again")
 
 
 def test_a_master_that_vanishes_is_followed_in_time(lab: Lab) -> None:

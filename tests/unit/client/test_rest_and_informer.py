@@ -17,6 +17,7 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import Conflict, NotFound, ServiceUnavailable
+from tests.waiting import until
 
 Handler = Callable[[web.BaseRequest], Any]
 
@@ -163,12 +164,6 @@ async def informing(api: Api) -> AsyncIterator[tuple[Informer, list[str]]]:
                 await task
 
 
-async def eventually(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(5):
-        while not condition():  # noqa: ASYNC110  (the cache has no event for every change)
-            await asyncio.sleep(0.01)
-
-
 async def test_pages_of_a_list_become_one_cache_and_the_watch_goes_on_from_there() -> None:
     api = Api()
     api.lists = [
@@ -186,7 +181,7 @@ async def test_pages_of_a_list_become_one_cache_and_the_watch_goes_on_from_there
 
     async with informing(api) as (informer, told):
         await informer.wait_synced()
-        await eventually(lambda: len(api.watched_from) == 2)
+        await until(lambda: len(api.watched_from) == 2)
 
         assert told == ["+a", "+b", "+c", "~a", "-b"]
         assert {key.name for key in map(Key._make, [("ns", "a"), ("ns", "c")]) if informer.get(key)} == {"a", "c"}
@@ -202,7 +197,7 @@ async def test_a_compacted_version_is_listed_again_and_the_difference_is_told() 
     api.watches = [[{"type": "ERROR", "object": status(410, "Expired", "too old resource version")}]]
 
     async with informing(api) as (informer, told):
-        await eventually(lambda: len(api.watched_from) == 2)
+        await until(lambda: len(api.watched_from) == 2)
 
         assert told == ["+a", "+b", "+c", "-a", "~b", "-c", "+c"]
         assert informer.last_version == "9"
@@ -218,7 +213,7 @@ async def test_a_watch_that_goes_back_in_time_is_not_believed() -> None:
     api.watches = [[{"type": "ADDED", "object": pod("ghost", 4)}]]
 
     async with informing(api) as (_, told):
-        await eventually(lambda: len(api.watched_from) == 2)
+        await until(lambda: len(api.watched_from) == 2)
 
         assert told == ["+old"]
 
@@ -253,18 +248,18 @@ async def test_a_watch_that_held_for_a_while_is_taken_up_again_at_once(monkeypat
     api = Flaky(0.05)
     async with informing(api):
         # With a pause that doubles, the ninth try would come after 13 seconds.
-        await eventually(lambda: len(api.watched_from) > 8)
+        await until(lambda: len(api.watched_from) > 8)
 
 
 async def test_an_informer_says_whether_it_hears_of_changes() -> None:
     api = Flaky(0.3)
     async with informing(api) as (informer, _):
         assert not informer.is_watching
-        await eventually(lambda: informer.is_watching)
+        await until(lambda: informer.is_watching)
         api.away = True
-        await eventually(lambda: not informer.is_watching)
+        await until(lambda: not informer.is_watching)
         api.away = False
-        await eventually(lambda: informer.is_watching)
+        await until(lambda: informer.is_watching)
 
 
 async def test_whoever_waits_for_a_server_goes_on_when_somebody_else_has_reached_it(
@@ -291,7 +286,7 @@ async def test_an_index_follows_adds_changes_and_deletes() -> None:
 
     async with informing(api) as (informer, _):
         informer.add_index("by-node", lambda obj: [obj["spec"]["nodeName"]])
-        await eventually(lambda: len(api.watched_from) == 2)
+        await until(lambda: len(api.watched_from) == 2)
 
         assert informer.by_index("by-node", "n1") == []
         assert [obj["metadata"]["name"] for obj in informer.by_index("by-node", "n2")] == ["a"]

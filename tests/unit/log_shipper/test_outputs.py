@@ -23,7 +23,6 @@ from cluster.log_shipper.record import Record, Source, gelf, nanoseconds
 from cluster.log_shipper.sender import Batch, Sender
 from cluster.machinery.log_receiver import read_receiver
 from tests.fakes.kafka_cluster import NOT_LEADER, TIMED_OUT, TOO_FEW_REPLICAS, KafkaCluster
-from tests.patience import patience
 
 POD = Source(
     cluster="prod", node="n1", namespace="shop", pod="web", uid="u1", container="main", image="web:1",
@@ -143,10 +142,10 @@ def test_a_dead_receiver_gets_all_in_order_later_and_a_refused_line_holds_up_nob
     sender.put(Batch(records, list("abcd")))
     arrived: list[Batch] = []
     while not arrived:
-        assert wake.wait(patience(60))
+        assert wake.wait(60)
         wake.clear()
         arrived = sender.arrived()
-    sender.close(patience(60))
+    sender.close(60)
     assert arrived[0].marks == list("abcd")
     assert told == ["LogLineRefused"]
     taken = [
@@ -175,9 +174,9 @@ def test_nothing_ends_the_sender(monkeypatch: pytest.MonkeyPatch) -> None:
     sender = Sender(odd, wake, lambda *_: None)
     sender.put(Batch([record("a")], ["a"]))
     while not sender.arrived():
-        assert wake.wait(patience(60))
+        assert wake.wait(60)
         wake.clear()
-    sender.close(patience(60))
+    sender.close(60)
     assert odd.calls == 2
 
 
@@ -220,7 +219,7 @@ def test_gelf_by_tcp_notices_a_server_that_has_gone() -> None:
 
 
 def test_kafka_keeps_the_order_of_each_pod_over_errors(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kafka, "TIMEOUT", patience(60))
+    monkeypatch.setattr(kafka, "TIMEOUT", 60)
     brokers = KafkaCluster()
     to = KafkaOutput(read_receiver(f"kafka://{brokers.servers}/logs"), {"retry.backoff.ms": 10})
     pods = [Source(cluster="c", node="n", namespace="a", pod=f"p{n}", uid=f"u{n}") for n in range(3)]
@@ -229,7 +228,7 @@ def test_kafka_keeps_the_order_of_each_pod_over_errors(monkeypatch: pytest.Monke
         brokers.fail_next([NOT_LEADER, TIMED_OUT, TOO_FEW_REPLICAS])
         to.send(records[first : first + 100])
     to.close()
-    read = brokers.read("logs", 600, patience(60))
+    read = brokers.read("logs", 600, 60)
     brokers.close()
     for pod in pods:
         lines: list[Any] = [int(orjson.loads(value)["short_message"]) for key, value in read if key == pod.uid.encode()]

@@ -5,7 +5,6 @@ import asyncio
 import contextlib
 import sqlite3
 import stat
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
@@ -18,14 +17,7 @@ from cluster.store.embedded.address import Address, parse_address
 from cluster.store.embedded.file import Reserve, StoreFileError
 from cluster.store.embedded.store import EmbeddedStore
 from cluster.store.opening import open_backend
-
-
-async def until(met: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(10):
-        while True:
-            if await met():
-                return
-            await asyncio.sleep(0.02)
+from tests.waiting import until
 
 
 async def put(store: EmbeddedStore, key: bytes, value: bytes = b"v", lease: int = 0) -> int:

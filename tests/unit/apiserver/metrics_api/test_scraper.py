@@ -10,7 +10,7 @@ import pytest
 from cluster.apiserver.metrics_api import scraper
 from cluster.apiserver.metrics_api.scraper import Scraper, has_kubelet
 from tests.fakes.kubelet_metrics import Addresses, FakeKubelet, where
-from tests.patience import patience
+from tests.waiting import TIMEOUT
 
 
 async def test_silent_nodes_hide_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -35,7 +35,7 @@ async def test_silent_nodes_hide_nobody(tmp_path: Path, monkeypatch: pytest.Monk
         found = Scraper(Addresses(ports), lambda: nodes)
         running = asyncio.ensure_future(found.run())
         try:
-            async with asyncio.timeout(patience(30)):
+            async with asyncio.timeout(TIMEOUT):
                 await hung.wait()
                 while "well" not in found.points or found.points["well"].node is None:
                     await found.fresh()

@@ -11,6 +11,7 @@ from cluster.kubelet.pods.accessors import app_containers
 from cluster.kubelet.resources.device_allocation import DevicesUnavailable, choose, device_hints
 from cluster.kubelet.resources.device_plugins import DevicePlugins
 from cluster.kubelet.runtime.interface import Device
+from tests.waiting import until
 
 GPU = "example.com/gpu"
 
@@ -108,14 +109,6 @@ def pod(uid):
 async def allocate(plugins, wanted, nodes=None):
     for item in app_containers(wanted):
         await plugins.allocate(wanted, item, nodes)
-
-
-async def until(holds):
-    for _ in range(2000):
-        if holds():
-            return
-        await asyncio.sleep(0.01)
-    pytest.fail("20 s were not enough")
 
 
 @contextlib.asynccontextmanager
