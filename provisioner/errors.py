@@ -1,44 +1,43 @@
 """
-Errors that `provision` raises on purpose, split by remedy.
+Expected errors of `provision`, classified by how the user fixes them.
 
-The command line prints one without a traceback and ends with its exit code. Each says what failed, why, and what to
-do next; a host's name stands in front where there is one.
+The command line prints them without a traceback and exits with their exit code. Each states what failed, why, and what
+to do next, prefixed with the host name if there is one.
 """
 
+from cluster.cli_support.errors import CommandError
 
-class ProvisionError(Exception):
-    """Base of all. `exit_code` 1: neither the description, a host nor the network is named as the cause."""
 
-    exit_code = 1
+class ProvisionError(CommandError):
+    """Base class. Exit code 1 means that the cause is not the inventory, a host or the network."""
 
     def __init__(self, what: str, *, why: str, next_step: str, host: str = "") -> None:
-        super().__init__(what)
-        self.what, self.why, self.next_step, self.host = what, why, next_step, host
+        super().__init__(what, why=why, next_step=next_step)
+        self.host = host
 
     def __str__(self) -> str:
-        where = f"{self.host}: " if self.host else ""
-        return f"{where}{self.what}: {self.why.rstrip('.')}. {self.next_step}"
+        return f"{self.host}: {super().__str__()}" if self.host else super().__str__()
 
 
 class InventoryError(ProvisionError):
-    """The description is wrong. Remedy: edit the inventory; running again changes nothing."""
+    """The inventory is invalid. Retrying does not help; the user must edit it."""
 
     exit_code = 2
 
 
 class HostUnfitError(ProvisionError):
-    """The host is reachable but lacks something. Remedy: change the host, then run again."""
+    """A reachable host does not meet a requirement. The user must fix the host and retry."""
 
     exit_code = 3
 
 
 class HostUnreachableError(ProvisionError):
-    """No answer. Remedy: wait or open the network; the same command resumes where it stopped."""
+    """A host does not respond. The same command resumes once the host is reachable."""
 
     exit_code = 4
     was_asked = True
-    """False when a key or bastion kept us from asking the host itself: then its silence means nothing."""
+    """False if a key or bastion problem prevented contacting the host, in which case the host may still be up."""
 
 
 class ConnectionLostError(HostUnreachableError):
-    """The connection ended while something ran there; what became of it has to be looked at."""
+    """The connection was lost while a command was running, so its outcome is unknown."""

@@ -1,4 +1,4 @@
-"""`provision certs …`."""
+"""The `provision certs` commands."""
 
 import dataclasses
 import datetime as dt
@@ -27,7 +27,7 @@ NAME = click.argument("name", default="dev")
 
 @click.group()
 def certs() -> None:
-    """Certificates: how long they last, and new ones."""
+    """Show certificate expiry and rotate certificates."""
 
 
 @certs.command()
@@ -36,15 +36,17 @@ def certs() -> None:
 @ASK_BECOME_PASS
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """
-    Show every certificate in use and how many days it has left. Reads only.
+    Show every certificate in use and the days until it expires. Read-only.
 
-    For a host that does not answer, it shows what was known last. Exits with 1 when a certificate has expired, with 5
-    when one expires within 14 days.
+    For an unreachable host, shows the last known certificates. Exits with 1 if a certificate has expired, and with 5 if
+    one expires within 14 days.
     """
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
         run, pki = work.run(), work.home.pki
         for failure in work.finish(run, ask_hosts(run)):
-            click.echo(f"What is known of {failure.host} is older: {failure.what}: {failure.why}", err=True)
+            click.echo(
+                f"Showing the last known certificates of {failure.host}: {failure.what}: {failure.why}", err=True
+            )
         found = read_certificates(run.spec, pki, dt.datetime.now(dt.UTC))
         work.progress.end()
         for one in found if as_json else ():
@@ -64,14 +66,18 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 
 @certs.command()
 @NAME
-@click.option("--due", is_flag=True, help="Only those with less than a third of their life left; for a timer.")
+@click.option(
+    "--due",
+    is_flag=True,
+    help="Renew only certificates with less than a third of their lifetime left; meant for timers.",
+)
 @JSON
 @ASK_BECOME_PASS
 def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
     """
-    Renew every certificate, signed by the same CAs. Services load them without a restart.
+    Renew every certificate with the existing CAs. Services reload them without a restart.
 
-    Needs nothing but SSH: it works even when everything has expired and the API is down.
+    Requires only SSH, so it works even if all certificates have expired and the API is down.
     """
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = work.run()
@@ -80,9 +86,10 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
         else:
             now = dt.datetime.now(dt.UTC)
             give_up_leaves(run.spec, work.home.pki, now)
-            count = pending_leaves(run.spec, work.home.pki, now)  # those too that a killed run had given up
+            # includes certificates that an interrupted run discarded
+            count = pending_leaves(run.spec, work.home.pki, now)
             work.finish(run, apply_cluster(run, work.cluster.record))
-        work.say(f"{count} certificates are new." if count else "No certificate is due.", issued=count)
+        work.say(f"Renewed {count} certificates." if count else "No certificate is due for renewal.", issued=count)
 
 
 @certs.command()
@@ -91,16 +98,16 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
 @JSON
 def schedule(name: str, remove: bool, as_json: bool) -> None:
     """
-    Run `certs rotate --due` here twice a day, by systemd or cron.
+    Run `certs rotate --due` on this machine twice a day, using systemd or cron.
 
-    Hosts renew what the cluster's CA signed by themselves. Certificates of etcd and the front proxy need this: the
-    keys of their CAs are here alone. It is run once at once, as the timer will: without a terminal, so hosts have to
-    take a key without a passphrase, and sudo no password.
+    Hosts automatically renew certificates signed by the cluster CA. Certificates of etcd and the front proxy need this
+    timer, because their CA keys exist only on this machine. The command runs once immediately, without a terminal, as
+    the timer will. Hosts must therefore accept an SSH key that has no passphrase and allow passwordless sudo.
     """
     with working_on(name, as_json, HowToReach(), changes=False) as work:
         if remove:
             gone = unschedule(work.home)
-            said = "The timer is gone." if gone else "There was no timer."
+            said = "Removed the timer." if gone else "No timer is installed."
         else:
             said = f"Installed {schedule_renewals(name)}."
         work.say(said, scheduled=not remove)
@@ -113,9 +120,9 @@ def schedule(name: str, remove: bool, as_json: bool) -> None:
     "until",
     type=click.Choice(["trust", "sign", "drop", "retire"]),
     default=None,
-    help="Go to this stage and no further; default: drop, and retire once that is reached.",
+    help="Stop after this stage (default: drop, or retire if drop has been reached).",
 )
-@click.option("--rollback", is_flag=True, help="Go back one stage.")
+@click.option("--rollback", is_flag=True, help="Roll back one stage.")
 @DRY_RUN_PLAN
 @JSON
 @ASK_BECOME_PASS
@@ -123,13 +130,14 @@ def rotate_ca(
     name: str, until: str | None, rollback: bool, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool
 ) -> None:
     """
-    Replace every CA and the key of tokens, in stages. The cluster keeps serving.
+    Rotate every CA and the service account signing key in stages, without downtime.
 
-    trust: both generations are trusted. sign: the new one signs. drop: the old CAs are no longer trusted. retire: nor
-    are tokens that the old key signed. Each stage ends at a gate; --rollback goes back from all but the last.
+    trust: both the old and new CAs are trusted. sign: the new CAs sign. drop: the old CAs are no longer trusted.
+    retire: tokens signed with the old key are no longer accepted. Each stage ends with a health gate. --rollback
+    reverts any stage except retire.
     """
     if rollback and until:
-        raise click.UsageError("--rollback goes one stage back; it takes no --stage")
+        raise click.UsageError("--rollback reverts one stage and cannot be combined with --stage")
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run, pki = work.run(), work.home.pki
         found = read_progress(pki)
@@ -144,4 +152,6 @@ def rotate_ca(
         found = read_progress(pki)
         work.say(told(found, work.home), stage=found.stage, stages=list(stages))
         if work.home.kind == FEDERATION and not as_json:
-            click.echo(f"`federate init {name}` takes the new kubeconfig over, where federate made it.")
+            click.echo(
+                f"If federate created this federation, run `federate init {name}` to pick up the new kubeconfig."
+            )

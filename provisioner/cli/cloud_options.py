@@ -1,4 +1,4 @@
-"""Options of `provision cluster` that say where in a cloud machines are made, and on what."""
+"""Options of `provision cluster` that select the location and type of cloud machines."""
 
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -10,47 +10,53 @@ from provisioner.machines.aws.choose import DEFAULT_TYPES
 from provisioner.machines.cloud.options import CloudOptions
 
 _OPTIONS = (
-    click.option("--zones", default="", help="Cloud: zones, with commas (default: three that have the type)."),
+    click.option(
+        "--zones", default="", help="Cloud: comma-separated zones (default: three that offer the instance type)."
+    ),
     click.option(
         "--instance-type",
         default="",
-        help="Cloud: type of machine; with commas, what else will do (default at AWS: "
+        help="Cloud: instance type, optionally followed by comma-separated fallbacks (default on AWS: "
         + ",".join(DEFAULT_TYPES)
         + ").",
     ),
-    click.option("--spot-workers", is_flag=True, help="AWS: workers at the spot price, which AWS may take back."),
-    click.option("--image", default="", help="Cloud: an image of Debian 12 (default: the newest)."),
-    click.option("--aws-profile", default="", help="AWS: profile of the credentials."),
-    click.option("--network", default="", help=f"Cloud: addresses of the hosts' network (default {DEFAULT_NETWORK})."),
-    click.option("--subnets", default="", help="AWS: ids of subnets that are there already, one in each zone."),
+    click.option("--spot-workers", is_flag=True, help="AWS: run workers on Spot Instances, which AWS may reclaim."),
+    click.option("--image", default="", help="Cloud: Debian 12 image (default: the newest)."),
+    click.option("--aws-profile", default="", help="AWS: credentials profile."),
+    click.option("--network", default="", help=f"Cloud: CIDR of the host network (default: {DEFAULT_NETWORK})."),
+    click.option("--subnets", default="", help="AWS: IDs of existing subnets, one per zone."),
     click.option(
         "--private",
         type=click.Choice(["nat", "none"]),
         default=None,
-        help="AWS: machines without public addresses; out through a NAT gateway, or not at all.",
+        help="AWS: no public addresses; outbound traffic uses a NAT gateway (nat) or is not possible (none).",
     ),
-    click.option("--dns-name", default="", help="AWS: name for the API, in a zone that Route53 serves."),
+    click.option("--dns-name", default="", help="AWS: DNS name for the API, in a Route53 hosted zone."),
     click.option(
-        "--admin-cidr", "admin_cidrs", multiple=True, metavar="CIDR", help="Cloud: who may reach SSH and the API."
+        "--admin-cidr",
+        "admin_cidrs",
+        multiple=True,
+        metavar="CIDR",
+        help="Cloud: CIDR allowed to reach SSH and the API.",
     ),
     click.option(
         "--ssh-via",
         type=click.Choice(["public", "private"]),
         default=None,
-        help="Cloud: how you reach the machines; private where a VPN leads to them (default public).",
+        help="Cloud: which addresses to connect to; use private if you have a VPN (default: public).",
     ),
     click.option(
         "--control-role",
         default="",
         metavar="make|none|PROFILE",
-        help="AWS: what masters may ask AWS for, as load balancers of Services: a role that is made (default), that of "
-        "an instance profile, or nothing.",
+        help="AWS: IAM role of the masters, used for example for Service load balancers: create one (make, the "
+        "default), use an existing instance profile, or use none.",
     ),
 )
 
 
 def cloud_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Decorates a command; `read_cloud_options` understands what it is given."""
+    """Add the cloud options to a command. `read_cloud_options` parses their values."""
     for option in reversed(_OPTIONS):
         command = option(command)
     return command

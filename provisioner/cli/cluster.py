@@ -1,4 +1,4 @@
-"""`provision …`: arguments in, one action out. No decisions. Exit codes: `cli.frame`."""
+"""The `provision` commands that create, inspect and destroy a cluster. Exit codes are documented in `cli.frame`."""
 
 from pathlib import Path
 from typing import Any
@@ -46,59 +46,62 @@ NAME = click.argument("name", default="dev")
 
 @click.command()
 @NAME
-@click.option("--nodes", type=int, help="How many machines are made (default 1).")
-@click.option("--masters", type=int, help="How many masters, instead of the default for that many machines.")
-@click.option("--etcd", "etcd_members", type=int, help="How many etcd members; an odd number.")
+@click.option("--nodes", type=int, help="Number of machines to create (default: 1).")
+@click.option("--masters", type=int, help="Number of masters (default: depends on the number of machines).")
+@click.option("--etcd", "etcd_members", type=int, help="Number of etcd members; must be odd.")
 @PROVIDER
-@click.option("--inventory", type=click.Path(path_type=Path), help="File that describes the hosts.")
-@click.option("--region", default="", help="Region: AWS's, or what the Nodes of local machines are labelled with.")
-@click.option("--zone", default="", help="Zone that the Nodes of local machines are labelled with.")
+@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file that lists the hosts.")
+@click.option("--region", default="", help="Cloud region, or the region label for the Nodes of local machines.")
+@click.option("--zone", default="", help="Zone label for the Nodes of local machines.")
 @click.option(
     "--pod-network-cidr",
     "pod_cidr",
     default="",
     metavar="NETWORK",
-    help="Addresses of Pods on local machines; two families as in 10.244.0.0/16,fd00:10:244::/56.",
+    help="Pod CIDR for local machines; for dual-stack, e.g. 10.244.0.0/16,fd00:10:244::/56.",
 )
 @click.option(
     "--service-cidr",
     default="",
     metavar="NETWORK",
-    help="Addresses of Services there; two families as in 10.96.0.0/16,fd00:10:96::/112.",
+    help="Service CIDR for local machines; for dual-stack, e.g. 10.96.0.0/16,fd00:10:96::/112.",
 )
 @click.option(
     "--release",
     default="",
     metavar="RELEASE",
-    help="An imported release for a new cluster; default: the installed one.",
+    help="Imported release to use for a new cluster (default: the installed release).",
 )
 @click.option(
     "--logs-to",
     metavar="ADDRESS",
-    help='Send logs of containers and services there, e.g. kafka://HOST:9092/TOPIC. "" for what the inventory says.',
+    help='Send container and service logs to this URL, e.g. kafka://HOST:9092/TOPIC. "" reverts to the '
+    "inventory setting.",
 )
-@click.option("--logs-credentials", default="", metavar="FILE", help="For that receiver: user:password, or a token.")
-@click.option("--logs-ca", default="", metavar="FILE", help="CA of that receiver's certificate.")
+@click.option(
+    "--logs-credentials", default="", metavar="FILE", help="File with user:password or a token for the log receiver."
+)
+@click.option("--logs-ca", default="", metavar="FILE", help="CA certificate that verifies the log receiver.")
 @click.option(
     "--addons",
     multiple=True,
     metavar="PATH",
-    help='File or folder of manifests that the cluster keeps applied, beside those of the inventory. "" for none.',
+    help='File or directory of manifests to keep applied, in addition to those in the inventory. "" for none.',
 )
 @click.option(
     "--ingress/--no-ingress",
     default=None,
-    help="Whether nodes serve Ingresses; default: in new clusters that have addresses for Services.",
+    help="Serve Ingresses on the nodes (default: on in new clusters that have a load balancer address pool).",
 )
 @click.option(
     "--monitoring/--no-monitoring",
     default=None,
-    help="Whether a Prometheus watches the cluster; default: as before, or as the inventory says.",
+    help="Monitor the cluster with Prometheus (default: the previous or the inventory's setting).",
 )
 @cloud_options
 @DRY_RUN
 @JSON
-@click.option("--no-merge", is_flag=True, help="Leave the user's kubeconfig alone.")
+@click.option("--no-merge", is_flag=True, help="Do not merge the credentials into your kubeconfig.")
 @ACCEPT_NEW_HOST_KEYS
 @ASK_BECOME_PASS
 @SKIP
@@ -128,7 +131,7 @@ def cluster(
     skipped: tuple[str, ...],
     **cloud: Any,
 ) -> None:
-    """Create a cluster, or bring back what differs. Safe to run twice."""
+    """Create a cluster, or reconcile it with its inventory. Safe to run repeatedly."""
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
         home, file = home_described(name, inventory, progress)
@@ -160,19 +163,19 @@ def cluster(
         elif changes:
             _tell_ready(home, len(spec.hosts), merged=not no_merge)
         else:
-            click.echo(f"Nothing to do: cluster {home.name} is as described.")
+            click.echo(f"Nothing to do: cluster {home.name} is up to date.")
 
 
 def _read_log_settings(to: str | None, credentials: str, ca: str) -> LogSettings | None:
     if to is None:
         if credentials or ca:
-            raise click.UsageError("--logs-credentials and --logs-ca go with --logs-to.")
+            raise click.UsageError("--logs-credentials and --logs-ca require --logs-to.")
         return None
     return LogSettings(to=to, credentials=credentials and _whole(credentials), ca=ca and _whole(ca))
 
 
 def _whole(path: str) -> str:
-    """Shells leave the `~` of `--option=~/file` as it is."""
+    """Return the absolute path. Expands `~`, which shells do not do in `--option=~/file`."""
     return str(Path(path).expanduser().absolute())
 
 
@@ -185,9 +188,9 @@ def _tell_ready(home: ClusterHome, nodes: int, *, merged: bool) -> None:
 
 @click.command()
 @NAME
-@click.option("--inventory", type=click.Path(path_type=Path), help="File that describes the hosts of a new cluster.")
-@click.option("--offline", is_flag=True, help="Judge the description alone; open no connection.")
-@click.option("--list", "listed", is_flag=True, help="Print every check; ask no host.")
+@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file of a new cluster.")
+@click.option("--offline", is_flag=True, help="Validate the inventory only; do not connect to hosts.")
+@click.option("--list", "listed", is_flag=True, help="List all checks without running them.")
 @SKIP
 @ACCEPT_NEW_HOST_KEYS
 @ASK_BECOME_PASS
@@ -203,9 +206,9 @@ def preflight(
     as_json: bool,
 ) -> None:
     """
-    Check that hosts are fit for a cluster. Changes nothing.
+    Check that hosts meet the requirements of a cluster. Changes nothing.
 
-    With --offline no host is asked: the description is read and checked, and so are the keys that it names.
+    With --offline, validates the inventory and the SSH keys it references without connecting to any host.
     """
     if listed:
         for check in CHECKS:
@@ -222,8 +225,8 @@ def preflight(
         described = describe_options(home, ClusterOptions(inventory=file)) if file else read_cluster(home)
         run = new_run(home, described, progress, how)
         found = judge_description(run.spec, skipped)
-        is_wrong = any(result.severity == "error" for result in found)
-        if not offline and not is_wrong:
+        is_invalid = any(result.severity == "error" for result in found)
+        if not offline and not is_invalid:
             found += run_to_end(connected(run, check_hosts(run)))
         progress.end()
         for result in found:
@@ -233,17 +236,17 @@ def preflight(
             else:
                 click.echo(f"{result.severity}: {result}")
         errors = sum(result.severity == "error" for result in found)
-        checks = [check for check in CHECKS if check.by_description or not (offline or is_wrong)]
-        asked = sum(check.id not in skipped for check in checks)
+        checks = [check for check in CHECKS if check.by_description or not (offline or is_invalid)]
+        check_count = sum(check.id not in skipped for check in checks)
         if as_json:
-            print_json({"event": "checked", "checks": asked, "errors": errors, "warnings": len(found) - errors})
+            print_json({"event": "checked", "checks": check_count, "errors": errors, "warnings": len(found) - errors})
         else:
             if offline:
                 hosts = ", ".join(f"{host.name} ({', '.join(sorted(host.roles))})" for host in run.spec.hosts)
-                click.echo(f"{home.kind.capitalize()} {home.name}: {hosts}. No host was asked.")
-            click.echo(f"{asked} checks, {errors} errors, {len(found) - errors} warnings.")
+                click.echo(f"{home.kind.capitalize()} {home.name}: {hosts}. No host was contacted.")
+            click.echo(f"{check_count} checks, {errors} errors, {len(found) - errors} warnings.")
         if errors:
-            raise click.exceptions.Exit(2 if is_wrong else 3)
+            raise click.exceptions.Exit(2 if is_invalid else 3)
 
 
 @click.command()
@@ -251,7 +254,7 @@ def preflight(
 @ASK_BECOME_PASS
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Show machines, etcd members, apiservers, nodes and certificates. Reads only."""
+    """Show machines, etcd members, apiservers, nodes and certificates. Read-only."""
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
 
@@ -260,7 +263,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @NAME
 @JSON
 def verify(name: str, as_json: bool) -> None:
-    """Run a workload on two nodes, check it, and remove it."""
+    """Run a smoke test: deploy a workload on two nodes, check it, and delete it."""
     with working_on(name, as_json, HowToReach(), changes=False) as work:
         checks = run_to_end(verify_cluster(work.run(), work.progress.line))
         if as_json:
@@ -272,7 +275,7 @@ def verify(name: str, as_json: bool) -> None:
 @click.command("kubeconfig")
 @NAME
 def print_kubeconfig(name: str) -> None:
-    """Print the cluster's kubeconfig. Without a virtual address it names a master that answers."""
+    """Print the cluster's kubeconfig. If there is no virtual IP, it points to a reachable master."""
     with working_on(name, False, HowToReach(), changes=False) as work:
         _require_answering(work)
         click.echo(work.home.kubeconfig.read_text(), nl=False)
@@ -280,11 +283,11 @@ def print_kubeconfig(name: str) -> None:
 
 @click.command("ui")
 @NAME
-@click.option("--view", is_flag=True, help="A token that may only look, and at no Secret.")
-@click.option("--hours", type=click.IntRange(1, 24), default=1, show_default=True, help="How long the token is good.")
+@click.option("--view", is_flag=True, help="Issue a read-only token that cannot read Secrets.")
+@click.option("--hours", type=click.IntRange(1, 24), default=1, show_default=True, help="Lifetime of the token.")
 @JSON
 def print_ui(name: str, view: bool, hours: int, as_json: bool) -> None:
-    """Print the address of the cluster's web page, a token for it, and how a browser comes to trust it."""
+    """Print the web UI's URL, a login token, and how to trust its certificate."""
     with working_on(name, as_json, HowToReach(), changes=False) as work:
         _require_answering(work)
         login = run_to_end(page_login(work.home, hours, view=view))
@@ -292,12 +295,12 @@ def print_ui(name: str, view: bool, hours: int, as_json: bool) -> None:
 
 
 def _require_answering(work: Work) -> None:
-    """The kubeconfig is there, and names a master that answers. Raises ProvisionError."""
+    """Raise ProvisionError unless the kubeconfig exists and points to a reachable master."""
     if not work.home.kubeconfig.exists():
         raise ProvisionError(
             f"cluster {work.home.name} has no kubeconfig yet",
-            why="its certificates were not issued",
-            next_step=f"Run `provision cluster {work.home.name}`; it goes on where it stopped.",
+            why="its certificates have not been issued",
+            next_step=f"Run `provision cluster {work.home.name}` to resume.",
         )
     run_to_end(ensure_answering(work.run()))
 
@@ -308,7 +311,11 @@ def _require_answering(work: Work) -> None:
 @ASK_BECOME_PASS
 @FORGET_UNREACHABLE
 @PURGE
-@click.option("--delete-volumes", is_flag=True, help="Cloud: also the disks of claims; without it they are named.")
+@click.option(
+    "--delete-volumes",
+    is_flag=True,
+    help="Cloud: also delete the disks of PersistentVolumeClaims; otherwise they are only listed.",
+)
 @YES
 def destroy(
     name: str,
@@ -319,7 +326,7 @@ def destroy(
     delete_volumes: bool,
     sure: bool,
 ) -> None:
-    """Remove a cluster, and only what was made for it."""
+    """Destroy a cluster and the resources that were created for it."""
     how = HowToReach.asking(ask_become_pass)
     with reported(as_json) as progress:
         lifecycle.take_away(

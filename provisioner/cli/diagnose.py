@@ -1,4 +1,4 @@
-"""`provision diagnose`."""
+"""The `provision diagnose` command."""
 
 from pathlib import Path
 
@@ -10,11 +10,15 @@ from provisioner.cli.frame import ASK_BECOME_PASS, JSON, HowToReach, working_on
 
 @click.command()
 @click.argument("name", default="dev")
-@click.option("--output", type=click.Path(path_type=Path), help="Where to (default: NAME-diagnosis.tar.gz here).")
+@click.option("--output", type=click.Path(path_type=Path), help="Output file (default: ./NAME-diagnosis.tar.gz).")
 @JSON
 @ASK_BECOME_PASS
 def diagnose(name: str, output: Path | None, as_json: bool, ask_become_pass: bool) -> None:
-    """Collect logs, states and objects into one file, without secrets. Reads only; what does not answer is named."""
+    """
+    Collect logs, status and objects into a support bundle, with secrets redacted.
+
+    Read-only. Lists anything that could not be collected.
+    """
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
         target = output or Path(f"{name}-diagnosis.tar.gz")
         run = work.run()
@@ -22,4 +26,4 @@ def diagnose(name: str, output: Path | None, as_json: bool, ask_become_pass: boo
         work.progress.end()
         for one in () if as_json else missing:
             click.echo(f"Not collected: {one}", err=True)
-        work.say(f"Diagnosis of {name}: {target}", cluster=name, file=str(target), missing=missing)
+        work.say(f"Wrote the support bundle of {name} to {target}", cluster=name, file=str(target), missing=missing)

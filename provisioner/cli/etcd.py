@@ -1,4 +1,4 @@
-"""`provision etcd …`: the members, and snapshots of what they keep."""
+"""The `provision etcd` commands: member maintenance, snapshots and restore."""
 
 import dataclasses
 import datetime as dt
@@ -38,7 +38,7 @@ from provisioner.run import Run
 
 @click.group()
 def etcd() -> None:
-    """What keeps the cluster's state: health, snapshots, restoring."""
+    """Manage etcd: health, backup (snapshots) and restore."""
 
 
 for command in (snapshot, snapshots, collect):
@@ -50,7 +50,7 @@ for command in (snapshot, snapshots, collect):
 @ASK_BECOME_PASS
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Every member's health, size, lag and alarms. Reads only."""
+    """Show the health, size, lag and alarms of every member. Read-only."""
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
         run = with_etcd(work.run())
         members = work.finish(run, read_members(run))
@@ -74,20 +74,20 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     "survivor",
     metavar="HOST",
     default="",
-    help="Not from a snapshot, but from this host's data: the quorum is lost for good.",
+    help="Restore from this host's data directory instead of a snapshot, after permanent loss of quorum.",
 )
 @click.option(
     "--without",
     multiple=True,
     metavar="HOST",
-    help="Give this host up: it is gone for good, and must never be started again with the data it has.",
+    help="Exclude this permanently lost host. It must never be started again with its old data.",
 )
 @S3
 @click.option(
     "--release",
     default="",
     metavar="RELEASE",
-    help="Give hosts this release at the same time: the way back that an upgrade does not have.",
+    help="Also install this release on the hosts; use it when an upgrade cannot be rolled back.",
 )
 @S3_ENDPOINT
 @DRY_RUN_PLAN
@@ -107,13 +107,16 @@ def restore(
     ask_become_pass: bool,
 ) -> None:
     """
-    Put the cluster back to a snapshot.
+    Restore the cluster from a snapshot.
 
-    It is a file, the name of one that `snapshots` lists, or s3://BUCKET/PREFIX/NAME; the newest here or on a host when
-    none is named. What was written since is lost. With --from-data-dir, bring a cluster back whose quorum is lost.
+    SNAPSHOT is a file, a name listed by `snapshots`, or s3://BUCKET/PREFIX/NAME. The default is the newest snapshot on
+    this machine or on a host. Everything written after the snapshot is lost. Use --from-data-dir to recover a cluster
+    that has lost quorum.
     """
     if survivor and snapshot:
-        raise click.UsageError("--from-data-dir does not go with a snapshot: both say what the cluster is made from")
+        raise click.UsageError(
+            "--from-data-dir cannot be combined with a snapshot: specify only one source to restore from"
+        )
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
         left = without_hosts(run.spec, without)
@@ -134,30 +137,28 @@ def restore(
         if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
             return
         work.finish(run, restore_etcd(run, file, begun, bundle))
-        said = f"{work.home.kind.capitalize()} {name} is as it was in {file.name}."
+        said = f"{work.home.kind.capitalize()} {name} was restored from {file.name}."
         if without:
-            said += (
-                f" Put others in place of what is gone: `provision nodes replace {name} {' '.join(without)} --dead`."
-            )
+            said += f" Replace the lost hosts with `provision nodes replace {name} {' '.join(without)} --dead`."
         work.say(said, snapshot=str(file), without=list(without))
 
 
 def _salvaged(work: Work, run: Run, survivor: str, without: tuple[str, ...], *, dry_run: bool) -> Path:
-    """What the survivor's data hold; of an earlier run, if that did not come to its end. Raises InventoryError."""
+    """Return a snapshot of the surviving member's data, reusing that of an unfinished run. Raises InventoryError."""
     members = run.spec.with_role(Role.ETCD)
     host = next((host for host in members if host.name == survivor and survivor not in without), None)
     if host is None:
         raise InventoryError(
-            f"{survivor} has no data of etcd",
+            f"{survivor} has no etcd data",
             why=f"members are on {', '.join(one.name for one in members)}",
-            next_step="Name one that is not given up.",
+            next_step="Specify a member that is not excluded with --without.",
         )
     begun = unfinished_restore(run.home)
     if begun is not None and (begun.salvaged, begun.without) == (survivor, without):
         return run.home.snapshots / begun.snapshot
     if dry_run:
-        # Salvaging stops what is left of the member.
-        return run.home.snapshots / f"what-{survivor}-has"
+        # Salvaging stops the surviving member, so a dry run skips it.
+        return run.home.snapshots / f"data-dir-of-{survivor}"
     others = [one for one in members if one is not host and one.name not in without]
     return work.finish(run, salvage(run, host, others)).path
 
@@ -165,7 +166,7 @@ def _salvaged(work: Work, run: Run, survivor: str, without: tuple[str, ...], *, 
 @etcd.command("restore-on-new-hosts")
 @NAME
 @click.argument("snapshot", required=False)
-@click.option("--inventory", type=click.Path(path_type=Path), help="File that describes the new hosts.")
+@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file that lists the new hosts.")
 @S3
 @S3_ENDPOINT
 @JSON
@@ -184,16 +185,17 @@ def restore_elsewhere(
     skipped: tuple[str, ...],
 ) -> None:
     """
-    Rebuild a cluster on new hosts after all are lost.
+    Rebuild a cluster on new hosts after losing all of them.
 
-    From a snapshot and what this machine keeps of it. Machines that were made here are removed and made again.
+    Uses a snapshot and the cluster state stored on this machine. Machines that Hanse created are deleted and
+    re-created.
     """
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with working_on(name, as_json, how) as work:
         file = chosen_snapshot(work, snapshot or moving.begun_with(work.home), s3_url, s3_endpoint)
         move = moving.planned_move(work.home, work.cluster.record, inventory, file)
         old = work.run(DescribedCluster(describe_record(work.home, move.before), move.before))
-        describe_record(work.home, move.after)  # a wrong file is refused before anybody is left
+        describe_record(work.home, move.after)  # reject an invalid inventory before releasing the old hosts
         moving.check_before(old, file)
 
         async def leave() -> None:
@@ -205,7 +207,7 @@ def restore_elsewhere(
         move = work.finish(old, moving.with_ways_in(work.home, move, work.progress))
         run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
         gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))
-        said = f"Cluster {name} is as it was in {file.name}, on {len(run.spec.hosts)} new hosts."
+        said = f"Cluster {name} was restored from {file.name} on {len(run.spec.hosts)} new hosts."
         work.say(said, snapshot=str(file), deleted_nodes=list(gone))
 
 
@@ -214,11 +216,11 @@ def restore_elsewhere(
 @JSON
 @ASK_BECOME_PASS
 def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Give freed space back to the disk, member by member. Clears alarms about space."""
+    """Defragment the members one at a time to free disk space. Clears NOSPACE alarms."""
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
         freed = work.finish(run, defragment_etcd(run))
-        work.say(f"{freed / 1e6:.1f} MB are free again.", freed_bytes=freed)
+        work.say(f"Freed {freed / 1e6:.1f} MB.", freed_bytes=freed)
 
 
 @etcd.command()
@@ -227,7 +229,7 @@ def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @JSON
 @ASK_BECOME_PASS
 def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Make etcd writable again after an alarm about space. Compacts, defragments, clears the alarm."""
+    """Make etcd writable again after a NOSPACE alarm. Compacts, defragments and clears the alarm."""
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
 
@@ -239,7 +241,7 @@ def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass
 
         if not work.finish(run, planned_and_done()):
             return
-        work.say(f"etcd of {work.home.kind} {name} has room to write.")
+        work.say(f"etcd of {work.home.kind} {name} is writable.")
 
 
 @etcd.command()
@@ -249,7 +251,7 @@ def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass
 @JSON
 @ASK_BECOME_PASS
 def replace(name: str, host: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Replace a member whose data are damaged. It copies everything from the others."""
+    """Replace a member whose data is corrupt. The new member copies its data from the others."""
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
 
@@ -261,4 +263,4 @@ def replace(name: str, host: str, dry_run: bool, digest: str, as_json: bool, ask
 
         if not work.finish(run, planned_and_done()):
             return
-        work.say(f"The member of etcd on {host} has what the others have.", host=host)
+        work.say(f"The etcd member on {host} is in sync with the other members.", host=host)

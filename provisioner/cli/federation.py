@@ -1,6 +1,4 @@
-"""
-`provision federation …`: hosts that serve a federation. What runs there is another product's; `federate` calls this.
-"""
+"""The `provision federation` commands, which manage the hosts of a federation's control plane. Called by `federate`."""
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -40,19 +38,23 @@ from provisioner.phases import zone_keys
 NAME = click.argument("name")
 _FILE = click.Path(path_type=Path, dir_okay=False)
 _ZONE_OPTIONS = (
-    click.option("--dns-provider", default="", help="Who serves the zone: embedded (default), rfc2136 or route53."),
-    click.option("--dns-server", "dns_servers", multiple=True, help="rfc2136: a name server, the primary first."),
-    click.option("--dns-key-file", type=_FILE, help="rfc2136: TSIG key that may change the zone."),
-    click.option("--dns-zone-id", default="", help="route53: the hosted zone."),
-    click.option("--dns-private-zone", is_flag=True, help="route53: the private zone of that name."),
-    click.option("--dns-credentials-file", type=_FILE, help="route53: credentials, as AWS tools have them."),
-    click.option("--dns-secondary", "dns_secondaries", multiple=True, help="embedded: who follows the zone."),
-    click.option("--dns-transfer-key-file", type=_FILE, help="embedded: TSIG key of zone transfers."),
+    click.option(
+        "--dns-provider", default="", help="DNS provider for the zone: embedded (default), rfc2136 or route53."
+    ),
+    click.option("--dns-server", "dns_servers", multiple=True, help="rfc2136: name server; list the primary first."),
+    click.option("--dns-key-file", type=_FILE, help="rfc2136: TSIG key authorized to update the zone."),
+    click.option("--dns-zone-id", default="", help="route53: hosted zone ID."),
+    click.option("--dns-private-zone", is_flag=True, help="route53: use the private hosted zone with this name."),
+    click.option("--dns-credentials-file", type=_FILE, help="route53: AWS shared credentials file."),
+    click.option("--dns-secondary", "dns_secondaries", multiple=True, help="embedded: secondary name server."),
+    click.option("--dns-transfer-key-file", type=_FILE, help="embedded: TSIG key for zone transfers."),
 )
 
 
 def zone_options(command: Callable[..., None]) -> Callable[..., None]:
-    """What is said of the zone is said whole: whatever is left away is not so any more, unless all of it is."""
+    """
+    Add the DNS options. If any is given, they replace all previous DNS settings; if none is, the settings are kept.
+    """
     for option in reversed(_ZONE_OPTIONS):
         command = option(command)
     return command
@@ -61,17 +63,17 @@ def zone_options(command: Callable[..., None]) -> Callable[..., None]:
 @click.group()
 @click.pass_context
 def federation(context: click.Context) -> None:
-    """Hosts that serve a federation; `federate` does the rest."""
-    context.obj = FEDERATION  # whose homes the commands below are about
+    """Manage the hosts of a federation's control plane; `federate` manages the rest."""
+    context.obj = FEDERATION  # makes the subcommands use federation state directories
 
 
-# What they do to hosts is the same as for a cluster's. What is about Nodes has no place here.
+# These commands treat hosts as they do in a cluster. Commands that involve Nodes do not apply.
 federation.add_command(upgrade)
 federation.add_command(certs)
 federation.add_command(
     click.Group(
         "etcd",
-        help="What keeps the state of several hosts: health, snapshots.",
+        help="Manage etcd of a multi-host federation: health, backup (snapshots) and restore.",
         commands=[command for name, command in etcd.commands.items() if name != "restore-on-new-hosts"],
     )
 )
@@ -79,13 +81,13 @@ federation.add_command(
 
 @federation.command()
 @NAME
-@click.option("--dns-zone", default="", help="Zone that the hosts serve, e.g. fed.example.com.")
+@click.option("--dns-zone", default="", help="DNS zone that the federation serves, e.g. fed.example.com.")
 @zone_options
-@click.option("--nodes", type=int, help="How many machines are made: 1, 3 or 5 (default 1).")
+@click.option("--nodes", type=int, help="Number of machines to create: 1, 3 or 5 (default: 1).")
 @PROVIDER
-@click.option("--inventory", type=click.Path(path_type=Path), help="File that describes the hosts.")
-@click.option("--hosts", default="", metavar="ADDRESS,…", help="Addresses of the hosts, instead of a file.")
-@click.option("--region", default="", help="Cloud: its region.")
+@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file that lists the hosts.")
+@click.option("--hosts", default="", metavar="ADDRESS,…", help="Host addresses, instead of an inventory file.")
+@click.option("--region", default="", help="Cloud: region.")
 @cloud_options
 @DRY_RUN
 @JSON
@@ -107,7 +109,7 @@ def init(
     skipped: tuple[str, ...],
     **given: Any,
 ) -> None:
-    """Make hosts serve a federation, or bring back what differs. Safe to run twice."""
+    """Install a federation's control plane on hosts, or reconcile it with its inventory. Safe to run repeatedly."""
     addresses = tuple(word.strip() for word in hosts.split(",") if word.strip())
     served, keys = _zone({key: said for key, said in given.items() if key.startswith("dns_") and key != "dns_name"})
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
@@ -144,11 +146,11 @@ def init(
             click.echo(f"Federation {name} is served by {', '.join(host.name for host in spec.hosts)}.")
             click.echo(f"Kubeconfig: {home.kubeconfig}")
         else:
-            click.echo(f"Nothing to do: federation {name} is as described.")
+            click.echo(f"Nothing to do: federation {name} is up to date.")
 
 
 def _zone(given: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path]]:
-    """Who serves the zone, and the files with keys; None when nothing was said of it."""
+    """Return the zone settings and the key files. The settings are None if no DNS option was given."""
     if not any(given.values()):
         return None, {}
     served = ZoneSettings(
@@ -171,7 +173,7 @@ def _zone(given: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path
 @ASK_BECOME_PASS
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Show machines, etcd members, apiservers and certificates. Reads only."""
+    """Show machines, etcd members, apiservers and certificates. Read-only."""
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
 
@@ -181,7 +183,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @JSON
 @ASK_BECOME_PASS
 def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Stop the services on the hosts. What they store stays, and `init` starts them again."""
+    """Stop the services on the hosts. Their data is kept, and `init` starts them again."""
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = work.run()
         stopped = work.finish(run, stop_services(run))
@@ -189,7 +191,7 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
         if as_json:
             print_json({"event": "stopped", "federation": name, "stopped": stopped})
         else:
-            click.echo(f"Stopped {', '.join(stopped)}." if stopped else "Nothing ran.")
+            click.echo(f"Stopped {', '.join(stopped)}." if stopped else "No service was running.")
 
 
 @federation.command()
@@ -200,7 +202,7 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @PURGE
 @YES
 def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable: bool, purge: bool, sure: bool) -> None:
-    """Remove a federation from its hosts, and only what was made for it."""
+    """Uninstall a federation from its hosts and delete the resources that were created for it."""
     how = HowToReach.asking(ask_become_pass)
     with reported(as_json) as progress:
         lifecycle.take_away(
@@ -218,7 +220,7 @@ def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable:
 @NAME
 @click.argument("machine")
 def kill(name: str, machine: str) -> None:
-    """Cut a local machine's power, at once."""
+    """Power off a local machine immediately."""
     lifecycle.kill(name, machine)
 
 
@@ -226,5 +228,5 @@ def kill(name: str, machine: str) -> None:
 @NAME
 @click.argument("machine")
 def start(name: str, machine: str) -> None:
-    """Boot a local machine again, with all that is on its disks."""
+    """Start a local machine again, keeping its disks."""
     lifecycle.start(name, machine)

@@ -1,4 +1,4 @@
-"""`provision nodes accept-key`: a host shows another key than the pinned one, and somebody vouches for it."""
+"""The `provision nodes accept-key` command, which pins a host's changed SSH key after the operator has verified it."""
 
 import dataclasses
 
@@ -13,14 +13,14 @@ from provisioner.run import Run
 @click.command("accept-key")
 @click.argument("name")
 @click.argument("host")
-@click.option("--fingerprint", default="", metavar="SHA256:…", help="That of the host's new key, read on the host.")
+@click.option("--fingerprint", default="", metavar="SHA256:…", help="Fingerprint of the new key, as read on the host.")
 @JSON
 def accept_key(name: str, host: str, fingerprint: str, as_json: bool) -> None:
     """
-    Pin the key that a host shows now, in place of the old one.
+    Pin a host's current SSH key, replacing the old one.
 
-    Without --fingerprint it changes nothing and tells both. Read the host's own on its console:
-    ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub
+    Without --fingerprint, prints both fingerprints and changes nothing. To get the fingerprint, run this on the host's
+    console: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub
     """
     with working_on(name, as_json, HowToReach()) as work:
         run, pins = work.run(), work.home.known_hosts
@@ -28,7 +28,9 @@ def accept_key(name: str, host: str, fingerprint: str, as_json: bool) -> None:
         before = pins.read_bytes() if pins.exists() else b""
         work.finish(run, _log_in(run, host))
         changed = pins.read_bytes() != before
-        said = f"The key of {host} is pinned." if changed else f"{host} shows the key that is pinned."
+        said = (
+            f"Pinned the host key of {host}." if changed else f"The host key of {host} already matches the pinned key."
+        )
         work.say(said, cluster=name, host=host, pinned=changed)
 
 
@@ -39,6 +41,6 @@ async def _log_in(run: Run, name: str) -> None:
         raise InventoryError(
             f"there is no host {name} in {run.spec.name}",
             why=f"its hosts are {known}",
-            next_step="Give one of these.",
+            next_step="Specify one of these.",
         )
     await connect_hosts(run, [host], booting=False)

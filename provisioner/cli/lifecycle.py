@@ -1,8 +1,4 @@
-"""
-What clusters and federations' hosts have in common on the command line: plan, apply, show, destroy, kill, start.
-
-How each is reported: `frame`.
-"""
+"""Commands shared by clusters and federation hosts: plan, apply, status, destroy, kill and start."""
 
 import dataclasses
 import sys
@@ -70,14 +66,14 @@ def show_plan(
             click.echo(phase)
         click.echo(f"  {change}")
     if cost:
-        click.echo(f"All of it costs {cost}.")
-    click.echo(f"{len(changes)} changes" if changes else f"Nothing to do: {home.kind} {home.name} is as described.")
+        click.echo(f"Estimated total cost: {cost}.")
+    click.echo(f"{len(changes)} changes" if changes else f"Nothing to do: {home.kind} {home.name} is up to date.")
 
 
 def carry_out(
     home: ClusterHome, options: ClusterOptions, progress: Progress, how: HowToReach, *, merge: bool = False
 ) -> tuple[ClusterSpec, Sequence[Change]]:
-    """Do what differs. With `merge` the user's kubeconfig learns of it. Returns what was wished and what was done."""
+    """Apply the needed changes and return the spec and the changes. With `merge`, also update the user's kubeconfig."""
     home.remove_remains()
     existed = home.path.exists()
     described = describe_options(home, options)
@@ -95,7 +91,7 @@ def carry_out(
                 break
             except BaseException as failure:
                 if not existed and _made_nothing(home):
-                    home.remove()  # and nothing is remembered: it may be described anew
+                    home.remove()  # keep no state, so that the next run can use different options
                 found = elsewhere(home, described, failure)
                 if found is None:
                     raise
@@ -108,40 +104,45 @@ def carry_out(
 
 
 def _made_nothing(home: ClusterHome) -> bool:
-    """In a cloud all is written down before it is made; a cluster there is remembered before that."""
+    """
+    Return whether no resource was created. A cloud cluster is recorded first, and each resource is journaled before it
+    is created.
+    """
     record = home.read_record()
     return record is None or (record.cloud is not None and not Journal(home.journal).entries())
 
 
 def _heed_description(spec: ClusterSpec, progress: Progress, how: HowToReach) -> None:
-    """Tells warnings; raises InventoryError for what would fail on every host."""
+    """Print inventory warnings. Raise InventoryError for problems that would fail on every host."""
     found = judge_description(spec, how.skipped)
     for warning in warnings_of(found):
         progress.line(f"warning: {warning.why}. {warning.cure}")
     if wrong := [result for result in found if result not in warnings_of(found)]:
         raise InventoryError(
-            f"the description of {spec.kind} {spec.name} does not fit this machine",
+            f"the inventory of {spec.kind} {spec.name} cannot be used on this machine",
             why="; ".join(one.why for one in wrong),
             next_step=" ".join(dict.fromkeys(one.cure for one in wrong)),
         )
 
 
 def _zone_keys(options: ClusterOptions) -> Mapping[str, bytes] | None:
-    """None: nothing was said of the zone. Raises InventoryError."""
+    """Read the zone's keys, or return None if no DNS option was given. Raises InventoryError."""
     return read_zone_keys(options.zone_keys) if options.served is not None else None
 
 
 def _operator_files(spec: ClusterSpec, options: ClusterOptions, progress: Progress) -> Mapping[str, bytes] | None:
     """
-    None when one of them cannot be read and nothing was said of them: then all stay as they are. Who repairs a cluster
-    need not have them. Raises InventoryError.
+    Read the operator's files. Raises InventoryError.
+
+    If one is unreadable and no option refers to them, return None, which leaves all of them unchanged on the hosts.
+    This lets an operator repair a cluster without having the files.
     """
     try:
         return read_operator_files(spec)
     except InventoryError as error:
         if options.inventory is not None or options.addons is not None or options.logs is not None:
             raise
-        progress.line(f"warning: the operator's files on hosts stay as they are: {error.what}: {error.why}")
+        progress.line(f"warning: leaving the operator's files on the hosts unchanged: {error.what}: {error.why}")
         return None
 
 
@@ -167,12 +168,12 @@ def take_away(
     delete_volumes: bool = False,
     sure: bool = False,
 ) -> None:
-    """On a terminal its name has to be typed first, unless somebody is `sure`; scripts are not asked."""
+    """Destroy a cluster. On a terminal, the user must confirm by typing its name unless `sure` is set."""
     asked = not sure and not as_json and sys.stdin.isatty() and sys.stdout.isatty()
     exists = home.read_record() is not None
     if asked and exists:
         _require_name(home, read_cluster(home).spec, purge=purge)
-    done_before = home.remove_remains()  # by a run that was killed while it deleted files here
+    done_before = home.remove_remains()  # left by a run that was killed while deleting local files
     if exists:
         with home.lock():
             run = new_run(home, read_cluster(home), progress, how)
@@ -188,16 +189,16 @@ def take_away(
     if as_json:
         print_json({"event": "destroyed", home.kind: home.name})
     else:
-        click.echo(f"{home.kind.capitalize()} {home.name} is gone.{_stays(home)}")
+        click.echo(f"{home.kind.capitalize()} {home.name} was destroyed.{_stays(home)}")
 
 
 def _stays(home: ClusterHome) -> str:
-    """What is left of one that is gone, and what it is good for."""
+    """Describe the snapshots that remain after destroying a cluster, and how to use them."""
     if not home.has_snapshots():
         return ""
     return (
-        f" {_snapshots(home)} and their keys stay in {home.path}: `{home.converging}` makes one that "
-        f"`{home.command('etcd restore')}` puts back to them, `{home.command('destroy')} --purge` removes them."
+        f" {_snapshots(home)} and their keys remain in {home.path}. To restore, run `{home.converging}`, then "
+        f"`{home.command('etcd restore')}`. To delete them, run `{home.command('destroy')} --purge`."
     )
 
 
@@ -207,33 +208,37 @@ def _snapshots(home: ClusterHome) -> str:
 
 
 def _require_name(home: ClusterHome, spec: ClusterSpec, *, purge: bool) -> None:
-    """Say what goes, and ask for the name. Raises ProvisionError for another one."""
+    """List what will be deleted and prompt for the name. Raises ProvisionError if the input does not match."""
     hosts = ", ".join(host.name for host in spec.hosts)
-    click.echo(f"This takes away {home.kind} {home.name} and all that runs or is stored on {hosts}.", err=True)
+    click.echo(f"This destroys {home.kind} {home.name} and all workloads and data on {hosts}.", err=True)
     if home.has_snapshots():
-        fate = "go too" if purge else "stay; what hosts took since goes, unless `etcd collect` brings it here first"
+        fate = (
+            "will also be deleted"
+            if purge
+            else "will be kept; newer snapshots on the hosts will be lost unless you run `etcd collect` first"
+        )
         click.echo(f"{_snapshots(home)} in {home.snapshots} and their keys {fate}.", err=True)
     else:
-        click.echo("No snapshot of it is kept here: nothing brings it back.", err=True)
+        click.echo("There is no snapshot on this machine, so this cannot be undone.", err=True)
     try:
-        typed = click.prompt("Type its name to go on", default="", show_default=False, err=True)
+        typed = click.prompt("Type its name to confirm", default="", show_default=False, err=True)
     except click.Abort:
         typed = ""
     if typed.strip() != home.name:
         raise ProvisionError(
-            "nothing was taken away",
+            "nothing was destroyed",
             why=f"the name typed is not {home.name}",
-            next_step="Run it again, or with --yes, which does not ask.",
+            next_step="Run the command again, or use --yes to skip the prompt.",
         )
 
 
 def kill(name: str, machine: str) -> None:
     with working_on(name, False, HowToReach(), changes=False) as work:
         ran = kill_machine(work.home, work.cluster.record, work.cluster.spec, machine)
-        click.echo(f"{machine} is dead." if ran else f"{machine} was not running.")
+        click.echo(f"{machine} is powered off." if ran else f"{machine} was not running.")
 
 
 def start(name: str, machine: str) -> None:
     with working_on(name, False, HowToReach()) as work:
         started = start_machine(work.home, work.cluster.record, work.cluster.spec, machine)
-        click.echo(f"{machine} boots." if started else f"{machine} runs already.")
+        click.echo(f"{machine} is starting." if started else f"{machine} is already running.")

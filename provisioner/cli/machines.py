@@ -1,4 +1,4 @@
-"""`provision machines …`: local machines lose their power, and get it back."""
+"""The `provision machines` commands, which power local machines off and on."""
 
 import click
 
@@ -7,14 +7,14 @@ from provisioner.cli import lifecycle
 
 @click.group()
 def machines() -> None:
-    """Cut a local machine's power, and boot it again."""
+    """Power local machines off and on."""
 
 
 @machines.command("kill")
 @click.argument("name")
 @click.argument("machine")
 def kill(name: str, machine: str) -> None:
-    """Cut a local machine's power, at once."""
+    """Power off a local machine immediately."""
     lifecycle.kill(name, machine)
 
 
@@ -22,5 +22,5 @@ def kill(name: str, machine: str) -> None:
 @click.argument("name")
 @click.argument("machine")
 def start(name: str, machine: str) -> None:
-    """Boot a local machine again, with all that is on its disks."""
+    """Start a local machine again, keeping its disks."""
     lifecycle.start(name, machine)

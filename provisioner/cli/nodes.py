@@ -1,4 +1,4 @@
-"""`provision nodes …`: hosts come, go and are replaced."""
+"""The `provision nodes` commands, which add, remove and replace hosts."""
 
 import functools
 import shlex
@@ -47,27 +47,28 @@ NAME = click.argument("name")
 INVENTORY = click.option(
     "--inventory",
     type=click.Path(path_type=Path),
-    help="Inventory that lists the new hosts too; not for local machines.",
+    help="Inventory file that includes the new hosts; not for local machines.",
 )
 DEAD = click.option(
     "--dead",
     is_flag=True,
-    help="The hosts are gone for good: their Pods are given up. Refused for a host that answers.",
+    help="The hosts are permanently lost: delete their Pods without draining. Rejected if a host is reachable.",
 )
 DRAIN_TIMEOUT = click.option(
-    "--drain-timeout", type=float, default=300.0, show_default=True, help="Seconds that Pods get to move."
+    "--drain-timeout", type=float, default=300.0, show_default=True, help="Seconds to wait for Pods to be evicted."
 )
 
 DELETE_VOLUMES = click.option(
     "--delete-volumes",
     is_flag=True,
-    help="Delete the claims whose data is on these hosts alone. Without it they are named, and nothing is done.",
+    help="Delete PersistentVolumeClaims whose data exists only on these hosts. Otherwise the command lists "
+    "them and stops.",
 )
 
 
 @click.group()
 def nodes() -> None:
-    """Grow and shrink a cluster, and replace its hosts."""
+    """Add, remove and replace the hosts of a cluster."""
 
 
 nodes.add_command(accept_key)
@@ -75,8 +76,8 @@ nodes.add_command(accept_key)
 
 @nodes.command()
 @NAME
-@click.option("--count", type=click.IntRange(1, 100), help="How many more machines that are made here (default 1).")
-@click.option("--control-plane", is_flag=True, help="They become masters, each with a member of etcd.")
+@click.option("--count", type=click.IntRange(1, 100), help="Number of machines to create (default: 1).")
+@click.option("--control-plane", is_flag=True, help="Add the hosts as masters, each with an etcd member.")
 @INVENTORY
 @DRY_RUN_PLAN
 @JSON
@@ -95,18 +96,20 @@ def add(
     ask_become_pass: bool,
     skipped: tuple[str, ...],
 ) -> None:
-    """Add workers, or masters. Every host learns of new masters; for workers no other host is changed."""
+    """Add workers or masters. Adding masters reconfigures every host; adding workers changes no other host."""
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
-    typed = _typed("add", name, *(("--control-plane",) if control_plane else ()), count=count, inventory=inventory)
+    command_line = _typed(
+        "add", name, *(("--control-plane",) if control_plane else ()), count=count, inventory=inventory
+    )
     wanted = _wanted(digest, dry_run=dry_run, as_json=as_json)
     with working_on(name, as_json, how) as work:
-        if pending := begun(work.home, typed):
+        if pending := begun(work.home, command_line):
             names = _go_on_adding_masters(work, pending, wanted)
-        elif coming := joining(work.home, work.cluster.spec, typed):
-            names = _add_workers(work, work.cluster, coming, typed, wanted)
+        elif coming := joining(work.home, work.cluster.spec, command_line):
+            names = _add_workers(work, work.cluster, coming, command_line, wanted)
         else:
             grows = with_new_hosts(work.home, work.cluster, count, inventory, control_plane=control_plane)
-            names = _add_new(work, *grows, typed, wanted)
+            names = _add_new(work, *grows, command_line, wanted)
         if names:
             many = f"{len(names)} more {'master' if control_plane else 'node'}{'s' if len(names) > 1 else ''}"
             work.say(f"Cluster {name} has {many}: {', '.join(names)}.", cluster=name, added=names)
@@ -132,17 +135,21 @@ def remove(
     as_json: bool,
     ask_become_pass: bool,
 ) -> None:
-    """Remove hosts. Their Pods are evicted, hosts cleaned, Nodes deleted. Masters leave etcd first, two at a time."""
+    """
+    Remove hosts: evict their Pods, clean the hosts and delete their Nodes.
+
+    Masters are removed two at a time, and leave etcd first.
+    """
     how = HowToReach(False, sudo_password(ask_become_pass))
-    typed = _typed("remove", name, *hosts)
+    command_line = _typed("remove", name, *hosts)
     with working_on(name, as_json, how) as work:
         home, (spec, record) = work.home, work.cluster
-        if pending := begun(home, typed):
+        if pending := begun(home, command_line):
             change, names = resumed_change(home, spec, "nodes remove", pending, dead=dead), list(pending.going)
         else:
             going = hosts_named(spec, hosts)
             left, names = without(record, spec, going), [host.name for host in going]
-            change, begins = first_change(home, spec, "nodes remove", left, (), going, dead=dead, command=typed)
+            change, begins = first_change(home, spec, "nodes remove", left, (), going, dead=dead, command=command_line)
         run = work.run()
         if pending or change.concerns_masters:
             wanted = _wanted(digest, dry_run=dry_run, as_json=as_json)
@@ -164,7 +171,7 @@ def remove(
             if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
                 return
             work.finish(run, remove_nodes(run, going, left, plan, patience=drain_timeout))
-        work.say(f"Cluster {name} is without {', '.join(names)}.", cluster=name, removed=names)
+        work.say(f"Removed {', '.join(names)} from cluster {name}.", cluster=name, removed=names)
 
 
 @nodes.command()
@@ -193,29 +200,31 @@ def replace(
     ask_become_pass: bool,
     skipped: tuple[str, ...],
 ) -> None:
-    """Replace hosts with new ones, whether they are alive or dead. Works for any master."""
+    """Replace running or dead hosts with new ones. Works for any master."""
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
-    typed = _typed("replace", name, *hosts, inventory=inventory)
+    command_line = _typed("replace", name, *hosts, inventory=inventory)
     with working_on(name, as_json, how) as work:
         home, spec = work.home, work.cluster.spec
-        pending = begun(home, typed)
+        pending = begun(home, command_line)
         resumed = pending is not None
         if pending:
             change = resumed_change(home, spec, "nodes replace", pending, dead=dead)
         else:
             going = hosts_named(spec, hosts)
             (_, after), new = with_replaced_hosts(home, work.cluster, going, inventory)
-            change, pending = first_change(home, spec, "nodes replace", after, new, going, dead=dead, command=typed)
+            change, pending = first_change(
+                home, spec, "nodes replace", after, new, going, dead=dead, command=command_line
+            )
         wanted = _wanted(digest, dry_run=dry_run, as_json=as_json)
         if not _carry_out(work, change, pending, wanted, drain_timeout, delete_volumes=delete_volumes, resumed=resumed):
             return
-        pairs = ", ".join(f"{new} for {old}" for new, old in zip(pending.coming, pending.going, strict=True))
+        pairs = ", ".join(f"{old} with {new}" for new, old in zip(pending.coming, pending.going, strict=True))
         added, removed = list(pending.coming), list(pending.going)
-        work.say(f"Cluster {name} has {pairs}.", cluster=name, added=added, removed=removed)
+        work.say(f"Replaced {pairs} in cluster {name}.", cluster=name, added=added, removed=removed)
 
 
 def _typed(verb: str, name: str, *words: str, count: int | None = None, inventory: Path | None = None) -> list[str]:
-    """The command, as it may be typed again."""
+    """Return the command line that repeats this command."""
     options = [f"--count={count}"] if count else []
     options += [f"--inventory={shlex.quote(str(inventory))}"] if inventory else []
     return ["provision", "nodes", verb, name, *words, *options]
@@ -235,7 +244,10 @@ def _carry_out(
     delete_volumes: bool = False,
     resumed: bool,
 ) -> bool:
-    """Whether it was wanted. Where a cloud has no room for who comes, it is gone on with elsewhere."""
+    """
+    Execute the change and return whether it was approved. If the cloud lacks capacity, retry in another zone or with
+    another type.
+    """
     while True:
         run = work.run()
         doing = carry_out_change(
@@ -263,7 +275,7 @@ def _is_wanted(wanted: Wanted, plan: Plan) -> bool:
 
 
 def _is_agreed(_: ActionPlan) -> bool:
-    """It was asked before it began."""
+    """Approve a plan that was already approved before the change started."""
     return True
 
 
@@ -271,18 +283,18 @@ def _add_new(
     work: Work,
     cluster: DescribedCluster,
     new: Sequence[HostSpec],
-    typed: list[str],
+    command_line: list[str],
     wanted: Wanted,
 ) -> list[str]:
     """
-    The hosts that came, as the two below say too: none when it was not wanted. `cluster` has the new ones in it.
+    Add hosts and return their names, or an empty list if the plan was not approved. `cluster` includes the new hosts.
     """
     check_addition(cluster.spec, new)
     change, begins = first_change(
-        work.home, work.cluster.spec, "nodes add", cluster.record, new, (), dead=False, command=typed
+        work.home, work.cluster.spec, "nodes add", cluster.record, new, (), dead=False, command=command_line
     )
     if not change.concerns_masters:
-        return _add_workers(work, cluster, new, typed, wanted)
+        return _add_workers(work, cluster, new, command_line, wanted)
     done = _carry_out(work, change, begins, wanted, resumed=False)
     return [host.name for host in new] if done else []
 
@@ -296,13 +308,13 @@ def _add_workers(
     work: Work,
     cluster: DescribedCluster,
     coming: Sequence[HostSpec],
-    typed: Sequence[str],
+    command_line: Sequence[str],
     wanted: Wanted,
 ) -> list[str]:
     names = [host.name for host in coming]
     if not wanted(plan_addition(cluster.spec, coming)):
         return []
-    begin_joining(work.home, typed, names)
+    begin_joining(work.home, command_line, names)
     while True:
         run = work.run(cluster)
         try:

@@ -1,4 +1,4 @@
-"""`provision os-update`: newer packages of the hosts' operating system."""
+"""The `provision os-update` command, which updates the hosts' OS packages."""
 
 import click
 
@@ -18,10 +18,14 @@ from provisioner.run import Run
     type=click.IntRange(1, 100),
     default=20,
     show_default=True,
-    help="Workers that are drained at once, in percent.",
+    help="Percentage of workers to drain at a time.",
 )
 @click.option(
-    "--drain-timeout", type=click.FloatRange(1), default=300.0, show_default=True, help="Seconds for Pods to leave."
+    "--drain-timeout",
+    type=click.FloatRange(1),
+    default=300.0,
+    show_default=True,
+    help="Seconds to wait for Pods to be evicted.",
 )
 @DRY_RUN_PLAN
 @JSON
@@ -36,7 +40,7 @@ def os_update(
     as_json: bool,
     ask_become_pass: bool,
 ) -> None:
-    """Update the packages of every host. One master at a time, then workers in batches."""
+    """Update the OS packages on every host. Updates masters one at a time, then workers in batches."""
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = work.run()
         done = work.finish(run, _update(run, reboot, batch, drain_timeout, digest, dry_run=dry_run, as_json=as_json))
@@ -52,7 +56,7 @@ def os_update(
 async def _update(
     run: Run, reboot: bool, batch: int, drain_timeout: float, digest: str, *, dry_run: bool, as_json: bool
 ) -> ActionPlan | None:
-    with run.progress.phase("Look at what is there"):
+    with run.progress.phase("Inspect the current state"):
         found = await find_lacking(run, dry=dry_run)
     plan = plan_os_update(run.spec, found, reboot=reboot, batch_percent=batch)
     if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):

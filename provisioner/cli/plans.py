@@ -1,4 +1,4 @@
-"""Plans on the command line: printed by a dry run, and carried out exactly as printed or not at all."""
+"""Plans on the command line: a dry run prints one, and --plan executes it only if it is unchanged."""
 
 import dataclasses
 from collections.abc import Callable
@@ -13,21 +13,27 @@ from provisioner.execution.actions import ActionPlan
 CommandT = TypeVar("CommandT", bound=Callable[..., Any])
 
 
-def DRY_RUN_PLAN(command: CommandT) -> CommandT:  # noqa: N802 - it is used as the options beside it are
-    """--dry-run and --plan."""
+def DRY_RUN_PLAN(command: CommandT) -> CommandT:  # noqa: N802 - named like the other option decorators
+    """Add the --dry-run and --plan options."""
     given = click.option(
-        "--plan", "digest", default="", metavar="DIGEST", help="Do what a dry run printed, or nothing."
+        "--plan",
+        "digest",
+        default="",
+        metavar="DIGEST",
+        help="Run only if the plan still has this digest, as printed by --dry-run.",
     )
     return DRY_RUN(given(command))
 
 
 def plan_is_wanted(plan: ActionPlan, digest: str, *, dry_run: bool, as_json: bool) -> bool:
-    """Whether to go on: a dry run prints the plan and ends, a digest has to be this plan's. Raises InventoryError."""
+    """
+    Return whether to execute the plan. A dry run prints it instead. Raises InventoryError if `digest` does not match.
+    """
     if digest and digest != plan.digest:
         raise InventoryError(
-            f"plan {digest} is not what would be done now",
-            why=f"what was found makes plan {plan.digest}",
-            next_step="Look at it with --dry-run, and give its digest.",
+            f"plan {digest} is out of date",
+            why=f"the current state results in plan {plan.digest}",
+            next_step="Review the new plan with --dry-run and pass its digest.",
         )
     if not dry_run:
         return True

@@ -1,4 +1,4 @@
-"""`provision report`."""
+"""The `provision report` command."""
 
 from pathlib import Path
 
@@ -14,11 +14,13 @@ from provisioner.report.runs import runs_in
 
 @click.command()
 @click.argument("name", default="dev")
-@click.option("--output", type=click.Path(path_type=Path), help="Where to (default: NAME-report.html here).")
-@click.option("--runs", "count", type=click.IntRange(1), default=20, show_default=True, help="How many, the newest.")
+@click.option("--output", type=click.Path(path_type=Path), help="Output file (default: ./NAME-report.html).")
+@click.option(
+    "--runs", "count", type=click.IntRange(1), default=20, show_default=True, help="Number of recent runs to include."
+)
 @JSON
 def report(name: str, output: Path | None, count: int, as_json: bool) -> None:
-    """Write what runs did, host by host, as one HTML page. Without secrets; asks no host."""
+    """Write an HTML report of recent runs, per host. Redacts secrets and contacts no host."""
     with working_on(name, as_json, HowToReach(), changes=False) as work:
         target = output or Path(f"{name}-report.html")
         runs = runs_in(read_entries(work.home.ledger))[-count:]
@@ -26,6 +28,6 @@ def report(name: str, output: Path | None, count: int, as_json: bool) -> None:
             write_atomically(target, render(name, runs).encode(), mode=0o644)
         except OSError as error:
             raise ProvisionError(
-                f"cannot write {target}", why=str(error), next_step="Give another place with --output."
+                f"cannot write {target}", why=str(error), next_step="Specify another path with --output."
             ) from error
         work.say(f"{len(runs)} runs of {name}: {target}", cluster=name, file=str(target), runs=len(runs))

@@ -1,4 +1,4 @@
-"""`provision runbook list|show|run`."""
+"""The `provision runbook` commands: list, show and run."""
 
 import sys
 from pathlib import Path
@@ -13,13 +13,13 @@ from provisioner.runbooks.carry_out import carry_out
 
 @click.group()
 def runbook() -> None:
-    """What to do when something is broken, to read or to run."""
+    """List, show and run troubleshooting runbooks."""
 
 
 @runbook.command("list")
 @JSON
 def list_runbooks(as_json: bool) -> None:
-    """Name and title of every runbook."""
+    """List the name and title of every runbook."""
     names = library.runbook_names()
     width = max(map(len, names)) + 2
     for name in names:
@@ -33,7 +33,7 @@ def list_runbooks(as_json: bool) -> None:
 @runbook.command()
 @click.argument("name")
 def show(name: str) -> None:
-    """Print a runbook's page."""
+    """Print a runbook."""
     with reported(False):
         click.echo(library.runbook(name).text, nl=False)
 
@@ -41,11 +41,11 @@ def show(name: str) -> None:
 @runbook.command()
 @click.argument("name")
 @click.option(
-    "--set", "settings", multiple=True, metavar="NAME=VALUE", help="What the runbook needs, e.g. CLUSTER=dev."
+    "--set", "settings", multiple=True, metavar="NAME=VALUE", help="Set a runbook variable, e.g. CLUSTER=dev."
 )
 @JSON
 def run(name: str, settings: tuple[str, ...], as_json: bool) -> None:
-    """Carry out a runbook's mitigation. Runs its probes, commands and gates, and rolls back when they fail."""
+    """Run a runbook's mitigation. Runs its probes, commands and gates, and rolls back if they fail."""
     with reported(as_json) as progress:
         page = library.runbook(name)
         variables = dict(_variable(setting) for setting in settings)
@@ -54,11 +54,11 @@ def run(name: str, settings: tuple[str, ...], as_json: bool) -> None:
         if as_json:
             print_json({"event": "done", "runbook": name})
         else:
-            click.echo(f"Runbook {name} is carried out.")
+            click.echo(f"Runbook {name} completed.")
 
 
 def _own_folder() -> str:
-    """Where this `provision` is: pages call it by name, whether or not its folder is in PATH."""
+    """Return the directory of this `provision` executable, so that runbooks can call it even if it is not in PATH."""
     started = Path(sys.argv[0]).absolute()
     return str((Path(sys.executable) if started.name == "__main__.py" else started).parent)
 
@@ -67,6 +67,6 @@ def _variable(setting: str) -> tuple[str, str]:
     name, equals, value = setting.partition("=")
     if not equals or not name:
         raise InventoryError(
-            f"--set {setting} sets nothing", why="it is no NAME=VALUE", next_step="Write it as in --set HOST=dev-3."
+            f"invalid option --set {setting}", why="expected NAME=VALUE", next_step="For example: --set HOST=dev-3."
         )
     return name, value

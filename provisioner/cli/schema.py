@@ -1,4 +1,4 @@
-"""`provision schema`."""
+"""The `provision schema` command."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""`provision secrets …`: the key that Secrets are sealed with in etcd."""
+"""The `provision secrets` commands, which manage the keys that encrypt Secrets in etcd."""
 
 import click
 
@@ -15,7 +15,7 @@ NAME = click.argument("name", default="dev")
 
 @click.group()
 def secrets() -> None:
-    """Secrets at rest: which keys encrypt them, and a new key."""
+    """Show and rotate the keys that encrypt Secrets at rest."""
 
 
 @secrets.command()
@@ -24,16 +24,16 @@ def secrets() -> None:
 @ASK_BECOME_PASS
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """
-    Show how many Secrets each key has encrypted in etcd. Reads only.
+    Show how many Secrets in etcd are encrypted with each key. Read-only.
 
-    Exits with 1 when a key other than the first has encrypted one.
+    Exits with 1 if any Secret is encrypted with a key other than the first.
     """
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
         run = work.run()
         keys = [key.name for key in read_keys(work.home.pki)]
         found = work.finish(run, _look(run, keys[0]))
         counted = [f"{key}: {count} Secrets" for key, count in sorted(found.counts.items())]
-        said = "\n".join([f"Keys: {', '.join(keys)}; the first one seals.", *counted])
+        said = "\n".join([f"Keys: {', '.join(keys)}; the first one encrypts new data.", *counted])
         work.say(said, cluster=name, keys=keys, sealed=dict(found.counts))
         if found.under_others(keys[0]):
             raise click.exceptions.Exit(1)
@@ -46,21 +46,21 @@ async def _look(run: Run, wanted: str) -> SealedValues:
 
 @secrets.command("rotate-key")
 @NAME
-@click.option("--rollback", is_flag=True, help="Return to the key from before a rotation that did not end.")
+@click.option("--rollback", is_flag=True, help="Roll back an unfinished rotation to the previous key.")
 @DRY_RUN_PLAN
 @JSON
 @ASK_BECOME_PASS
 def rotate_key(name: str, rollback: bool, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
     """
-    Encrypt every Secret with a new key and drop the old one. The cluster keeps serving.
+    Re-encrypt every Secret with a new key and remove the old key, without downtime.
 
-    If it is interrupted, the same command continues. Snapshots from before need the old key: it stays on this machine.
+    If interrupted, run the same command to resume. Older snapshots need the old key, so it is kept on this machine.
     """
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = work.run()
         target = work.finish(run, _rotate(run, digest, back=rollback, dry_run=dry_run, as_json=as_json))
         if target:
-            work.say(f"Every Secret is sealed with {target}; no other key opens any.", cluster=name, key=target)
+            work.say(f"Every Secret is encrypted with {target}; no other key is in use.", cluster=name, key=target)
 
 
 async def _rotate(run: Run, digest: str, *, back: bool, dry_run: bool, as_json: bool) -> str:

@@ -1,4 +1,4 @@
-"""`provision etcd snapshot|snapshots|collect`, and which snapshot is meant where one is to be restored."""
+"""The `provision etcd snapshot`, `snapshots` and `collect` commands, and selection of the snapshot to restore."""
 
 import dataclasses
 import tempfile
@@ -34,21 +34,21 @@ S3 = click.option(
     default="",
     metavar="s3://BUCKET/PREFIX",
     envvar="HANSE_SNAPSHOTS_S3",
-    help="Also in this bucket; credentials are found as AWS's own tools find them.",
+    help="Also use this S3 bucket. Credentials come from the standard AWS credential chain.",
 )
 S3_ENDPOINT = click.option(
     "--s3-endpoint",
     default="",
     metavar="URL",
     envvar="HANSE_SNAPSHOTS_S3_ENDPOINT",
-    help="Another server than Amazon's that speaks S3.",
+    help="Endpoint of an S3-compatible server other than Amazon S3.",
 )
 KEEP = click.option(
     "--keep",
     type=click.IntRange(1),
     default=48,
     show_default=True,
-    help="How many stay here: the newest, then the last of each hour, then of each day.",
+    help="Number of snapshots to keep: the newest, then the last of each hour, then the last of each day.",
 )
 
 
@@ -60,7 +60,7 @@ KEEP = click.option(
 @JSON
 @ASK_BECOME_PASS
 def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
-    """Take a snapshot, checked and sealed. It is kept on this machine, and in S3 if a bucket is named."""
+    """Back up etcd to a verified, encrypted snapshot. It is stored on this machine, and in S3 if a bucket is given."""
     bucket = bucket_at(s3_url, s3_endpoint, kind_meant())
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
@@ -68,20 +68,22 @@ def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool,
         if bucket is not None:
             bucket.put(taken.path)
             for old in bucket.prune(name, keep):
-                work.progress.line(f"{old} is thrown away in {bucket}")
+                work.progress.line(f"deleted {old} from {bucket}")
         said = f"Snapshot of revision {taken.revision}: {taken.path}"
         work.say(said, snapshot=str(taken.path), revision=taken.revision)
 
 
 @click.command()
 @NAME
-@click.option("--verify", is_flag=True, help="Restore each that is here, or in S3, beside a member.")
+@click.option(
+    "--verify", is_flag=True, help="Test-restore each local or S3 snapshot in a scratch etcd on a member's host."
+)
 @S3
 @S3_ENDPOINT
 @JSON
 @ASK_BECOME_PASS
 def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
-    """List snapshots here, on hosts and in S3, oldest first."""
+    """List the snapshots on this machine, on the hosts and in S3, oldest first."""
     bucket = bucket_at(s3_url, s3_endpoint, kind_meant())
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=verify) as work:
         run = with_etcd(work.run())
@@ -99,7 +101,7 @@ def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: b
             verified = work.finish(run, verify_snapshots(run, found))
         bad = [one for one in verified if one.wrong]
         told = [{"snapshot": one.name, "wrong": one.wrong} for one in verified]
-        work.say(f"{len(verified) - len(bad)} of {len(verified)} snapshots are good.", snapshots=told)
+        work.say(f"{len(verified) - len(bad)} of {len(verified)} snapshots are valid.", snapshots=told)
         if bad:
             raise click.exceptions.Exit(1)
 
@@ -113,15 +115,18 @@ def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: b
 @ASK_BECOME_PASS
 def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     """
-    Copy the snapshots that hosts took here, and to S3.
+    Copy the hosts' automatic snapshots to this machine and to S3.
 
-    What was not collected is lost with the hosts. Each is opened to check it. Meant for a timer.
+    Snapshots that are not collected are lost with the hosts. Each is decrypted to verify it. Meant to be run from a
+    timer.
     """
     bucket = bucket_at(s3_url, s3_endpoint, kind_meant())
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
         done = work.finish(run, collect_snapshots(run, keep=keep, bucket=bucket))
-        said = f"{len(done.fetched)} snapshots are new here" + (f", {len(done.stored)} in {bucket}." if bucket else ".")
+        said = f"Collected {len(done.fetched)} snapshots" + (
+            f", uploaded {len(done.stored)} to {bucket}." if bucket else "."
+        )
         names = [one.name for one in done.fetched]
         work.say(said, fetched=names, stored=list(done.stored), wrong=dict(done.wrong))
         if done.wrong:
@@ -129,21 +134,21 @@ def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, 
 
 
 def with_etcd(run: Run) -> Run:
-    """The same run. Raises InventoryError for a federation on one host, which has no etcd."""
+    """Return `run`. Raises InventoryError for a single-host federation, which has no etcd."""
     if not run.spec.with_role(Role.ETCD):
         raise InventoryError(
             f"{run.spec.kind} {run.spec.name} has no etcd",
-            why="its one host keeps the store in a file",
-            next_step="A federation on three hosts has one.",
+            why="its single host stores its data in a file",
+            next_step="Only a federation on three or more hosts uses etcd.",
         )
     return run
 
 
 def bucket_at(url: str, endpoint: str, kind: str = CLUSTER) -> S3Folder | None:
     """
-    None where no bucket is named. A federation may have the name of a cluster, so it has a folder of its own there.
+    Return the S3 location, or None if no bucket is given. Raises InventoryError.
 
-    Raises InventoryError.
+    Federations use a separate prefix, because a federation can have the same name as a cluster.
     """
     if url and kind == FEDERATION:
         url = f"{url.rstrip('/')}/federations"
@@ -152,23 +157,23 @@ def bucket_at(url: str, endpoint: str, kind: str = CLUSTER) -> S3Folder | None:
 
 def chosen_snapshot(work: Work, wanted: str, s3_url: str, s3_endpoint: str, run: Run | None = None) -> Path:
     """
-    The file that is meant, on this machine: what lies elsewhere is fetched.
+    Return the local path of the requested snapshot, downloading it if necessary.
 
     Args:
-        work: On the cluster.
-        wanted: A file, a snapshot's name, or s3://BUCKET/PREFIX/NAME; the newest when it is empty.
-        s3_url: Where to look when it is neither here nor on a host.
-        s3_endpoint: As the option says.
-        run: Of the cluster whose hosts may have it; None where they are lost.
+        work: The command's context.
+        wanted: A file, a snapshot name, or s3://BUCKET/PREFIX/NAME. Empty selects the newest snapshot.
+        s3_url: The bucket to search if the snapshot is not on this machine or a host.
+        s3_endpoint: The value of --s3-endpoint.
+        run: A run on the hosts that may have the snapshot, or None if they are lost.
 
-    Raises InventoryError when there is none.
+    Raises InventoryError if no snapshot is found.
     """
     folder, cluster = work.home.snapshots, work.home.name
     place, slash, name = wanted.rpartition("/")
     in_s3 = place.startswith("s3://")
     for file in (folder / name if in_s3 or not slash else Path(wanted), Path(wanted)):
         if name and file.exists():
-            return file  # taken here, fetched by an earlier run, or any other one
+            return file  # a local snapshot, an earlier download, or any other file
     if in_s3:
         bucket = bucket_at(place, s3_endpoint)
     else:
@@ -184,6 +189,6 @@ def chosen_snapshot(work: Work, wanted: str, s3_url: str, s3_endpoint: str, run:
         return bucket.fetch(stored[-1], folder)
     raise InventoryError(
         f"there is no snapshot {wanted}" if wanted else f"{work.home.kind} {cluster} has no snapshot",
-        why="neither this machine nor a host that answers has it, nor S3 as far as it was named",
-        next_step=f"`provision etcd snapshots {cluster}` lists what there is.",
+        why="it was not found on this machine, on a reachable host, or in the given S3 bucket, if any",
+        next_step=f"`provision etcd snapshots {cluster}` lists the available snapshots.",
     )

@@ -1,4 +1,4 @@
-"""`provision upgrade`, and `provision bundle …` for hosts that reach no registry."""
+"""The `provision upgrade` command, and the `provision bundle` commands for air-gapped hosts."""
 
 import asyncio
 import contextlib
@@ -37,18 +37,28 @@ from provisioner.run import Run
 @click.command()
 @click.argument("name", default="dev")
 @click.option(
-    "--to", "release", default="", metavar="RELEASE", help="A release that was imported; default: the installed one."
+    "--to",
+    "release",
+    default="",
+    metavar="RELEASE",
+    help="Imported release to upgrade to (default: the installed release).",
 )
-@click.option("--from", "file", type=click.Path(path_type=Path), help="The release in this file; imports it first.")
-@click.option("--back", is_flag=True, help="To the release before the last upgrade, or before one that is half done.")
 @click.option(
-    "--batch", type=click.IntRange(1, 100), default=20, show_default=True, help="Workers at once, in percent."
+    "--from", "file", type=click.Path(path_type=Path), help="Import the release in this file and upgrade to it."
+)
+@click.option("--back", is_flag=True, help="Roll back the last upgrade, or an unfinished one.")
+@click.option(
+    "--batch",
+    type=click.IntRange(1, 100),
+    default=20,
+    show_default=True,
+    help="Percentage of workers to upgrade at a time.",
 )
 @click.option(
     "--pause-after",
     default="",
     metavar="HOST|masters|canary",
-    help="Wait there (canary: the first worker) until the same command goes on.",
+    help="Pause after this point (canary: the first worker). Run the same command to resume.",
 )
 @DRY_RUN_PLAN
 @JSON
@@ -66,28 +76,28 @@ def upgrade(
     ask_become_pass: bool,
 ) -> None:
     """
-    Upgrade hosts to another release, one by one. Rolls back by itself when one does not serve.
+    Upgrade hosts to another release in a rolling update. Rolls back automatically if a host becomes unhealthy.
 
-    An upgrade that waits or was interrupted continues with the same command, and is reverted with --back.
+    To resume a paused or interrupted upgrade, run the same command. To revert it, use --back.
     """
     if sum(map(bool, (release, file, back))) > 1:
-        raise click.UsageError("--to, --from and --back each name a release; give one of them")
+        raise click.UsageError("--to, --from and --back are mutually exclusive")
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = work.run()
-        kept, passing = read_kept(work.home), False
+        kept, temporary = read_kept(work.home), False
         if back:
             release = earlier_release(work.home)
         elif file is not None:
             before = {path.stem for path in (work.home.cache / "imported").glob("*.json")}
             release = import_bundle(file, work.home.cache).digest
-            passing = release not in before
+            temporary = release not in before
         elif not release and kept is not None:
             release = kept.going_to
         with _standing_told(run):
             wanted = _upgrade(run, release, Way(batch, pause_after, back), digest, dry_run=dry_run, as_json=as_json)
             bundle, plan = work.finish(run, wanted)
-        if passing and (plan is None or not any(action.id == "pause" for action in plan)):
-            forget_imported(work.home.cache, release)  # a cluster that runs it has an archive of its own
+        if temporary and (plan is None or not any(action.id == "pause" for action in plan)):
+            forget_imported(work.home.cache, release)  # a cluster that runs this release has its own archive
         if plan is None:
             return
         if any(action.id == "pause" for action in plan):
@@ -99,7 +109,7 @@ def upgrade(
 
 @contextlib.contextmanager
 def _standing_told(run: Run) -> Iterator[None]:
-    """Whoever ends it with Ctrl-C hears where it stands."""
+    """Print the state of the upgrade when the user presses Ctrl-C."""
     try:
         yield
     except (KeyboardInterrupt, asyncio.CancelledError):
@@ -110,7 +120,7 @@ def _standing_told(run: Run) -> Iterator[None]:
 
 
 def _standing(run: Run) -> str:
-    """By what was found last; empty when no upgrade is on its way."""
+    """Describe the last observed state of the upgrade, or return "" if none is in progress."""
     state = upgrade_state(
         run.home, read_kept(run.home), {host.name: run.facts_of(host).release for host in run.spec.hosts}
     )
@@ -120,8 +130,10 @@ def _standing(run: Run) -> str:
 async def _upgrade(
     run: Run, release: str, way: Way, digest: str, *, dry_run: bool, as_json: bool
 ) -> tuple[Bundle, ActionPlan | None]:
-    """The release that is meant, and what was done: no plan when none was wanted, an empty one when all runs it."""
-    with run.progress.phase("Look at what is there"):
+    """
+    Return the target release and the executed plan: None if it was not executed, empty if all hosts run the release.
+    """
+    with run.progress.phase("Inspect the current state"):
         await find_releases(run)
         if release:
             bundle = find_bundle(run.home, release, releases_everywhere(run))
@@ -136,14 +148,14 @@ async def _upgrade(
 
 @click.group()
 def bundle() -> None:
-    """Carry a release to where no registry is."""
+    """Export or import a release for air-gapped hosts."""
 
 
 @bundle.command("export")
 @click.argument("file", type=click.Path(path_type=Path))
 @JSON
 def export(file: Path, as_json: bool) -> None:
-    """Write the release that is installed here into one file. It has all that hosts need."""
+    """Export the installed release to one file that contains everything the hosts need."""
     with reported(as_json) as progress:
         found = run_to_end(asyncio.to_thread(ensure_bundle, home_of("none").cache, progress.line))
         export_bundle(found, file)
@@ -151,28 +163,28 @@ def export(file: Path, as_json: bool) -> None:
         if as_json:
             print_json({"event": "done", "release": found.digest, **found.carried._asdict(), "file": str(file)})
         else:
-            click.echo(f"Release {found.digest} ({found.carried}) is in {file}.")
+            click.echo(f"Release {found.digest} ({found.carried}) was exported to {file}.")
 
 
 @bundle.command("import")
 @click.argument("file", type=click.Path(path_type=Path))
 @JSON
 def import_(file: Path, as_json: bool) -> None:
-    """Check such a file and keep its release for `upgrade --to`."""
+    """Verify an exported file and import its release for `upgrade --to`."""
     with reported(as_json) as progress:
         found = import_bundle(file, home_of("none").cache)
         progress.end()
         if as_json:
             print_json({"event": "done", "release": found.digest, **found.carried._asdict()})
         else:
-            click.echo(f"Release {found.digest} ({found.carried}) is here.")
+            click.echo(f"Release {found.digest} ({found.carried}) was imported.")
 
 
 @bundle.command("remove")
 @click.argument("release")
 @JSON
 def remove(release: str, as_json: bool) -> None:
-    """Delete a release that was imported. Clusters that run it keep their own copy."""
+    """Delete an imported release. Clusters that run it keep their own copy."""
 
     with reported(as_json) as progress:
         forget_imported(home_of("none").cache, release)
@@ -180,4 +192,4 @@ def remove(release: str, as_json: bool) -> None:
         if as_json:
             print_json({"event": "done", "release": release})
         else:
-            click.echo(f"Release {release} is deleted here.")
+            click.echo(f"Release {release} was deleted from this machine.")

@@ -1,1 +1,1 @@
-"""What is collected for somebody who has to find out what is wrong with a cluster, without its secrets."""
+"""Collection of troubleshooting data about a cluster, with secrets redacted."""

@@ -1,5 +1,5 @@
 """
-Runs on a host and prints what it is like right now, as JSON: title -> text. Standard library alone; it changes nothing.
+Run diagnostic commands on a host and print a JSON map of title to output. Read-only; uses only the standard library.
 """
 
 import json
@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 LIMIT = 200_000
-"""Characters of one answer; the end is what matters of a log."""
+"""Maximum characters of output per command. The end is kept, because it matters most in a log."""
 
 
 def said(argv: "list[str]") -> str:
@@ -20,9 +20,9 @@ def said(argv: "list[str]") -> str:
 
 
 def main() -> None:
-    question = json.loads(sys.argv[1])
-    found = {title: said(argv) for title, argv in question["commands"].items()}
-    print(json.dumps(found))  # noqa: T201 - its output is the answer
+    request = json.loads(sys.argv[1])
+    found = {title: said(argv) for title, argv in request["commands"].items()}
+    print(json.dumps(found))  # noqa: T201 - the caller reads stdout
 
 
 if __name__ == "__main__":

@@ -1,15 +1,15 @@
-"""Take secrets out of text before it leaves a host or this machine. Pure."""
+"""Redact secrets from text before it leaves a host or this machine. Pure."""
 
 import re
 from collections.abc import Iterable
 
 MARK = "<redacted>"
 _SHORTEST = 8
-"""Shorter values are too common to be looked for."""
+"""Shorter values are too common to redact."""
 
 _PATTERNS = (
     re.compile(r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----.*?-----END [A-Z0-9 ]*PRIVATE KEY-----", re.S),
-    # Half a key, where a log was cut.
+    # A partial key in a truncated log.
     re.compile(r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----[A-Za-z0-9+/=\s]*"),
     re.compile(r"\beyJ[\w-]{10,}\.[\w-]{10,}\.[\w-]*"),  # a JWT
     re.compile(r"\b[a-z0-9]{6}\.[a-z0-9]{16}\b"),  # a bootstrap token
@@ -19,15 +19,15 @@ _VALUES = re.compile(
     r"[\"']?\s*[:=]\s*(?:basic |bearer )?)([\"']?)([^\s\"',;}]{4,})"
 )
 _IN_URL = re.compile(r"(://[^/\s:@]*:)[^/\s@]+(?=@)|([?&][pu]=)[^&\s\"']+")
-"""A password before the host, or a login in the query, as InfluxDB 1.x takes it."""
+"""Matches a password in a URL's user info, or credentials in the query as InfluxDB 1.x uses them."""
 _BEARER = re.compile(r"(?i)\b(bearer|basic)\s+([A-Za-z0-9._~+/=-]{8,})")
 
 
 def redacted(text: str, secrets: Iterable[str] = ()) -> str:
     """
-    The text without what looks like a secret, and without `secrets` themselves.
+    Redact anything that resembles a secret, and the values in `secrets`.
 
-    Names of files and objects stay: what is said about a secret is no secret.
+    Names of files and objects are kept, because they are not confidential.
     """
     for secret in secrets:
         if len(secret) >= _SHORTEST:
@@ -41,7 +41,7 @@ def redacted(text: str, secrets: Iterable[str] = ()) -> str:
 
 def _keep_paths(found: "re.Match[str]") -> str:
     value = found[3]
-    # A path says where, and a plain word is part of a sentence: "*v1.Secret: secrets is forbidden".
+    # Keep paths, and plain words that are part of a sentence: "*v1.Secret: secrets is forbidden".
     if value.startswith(("/", MARK)) or (not found[2] and value.isalpha() and value.islower()):
         return found[0]
     return f"{found[1]}{found[2]}{MARK}"

@@ -1,7 +1,7 @@
 """
-What a verb would do: actions, what each needs before it, what each changes. Pure.
+Action plans: the actions of a command, their dependencies and their changes. Pure.
 
-A plan is a function of the description and of what was found, so the same world gives the same plan and digest.
+A plan is a function of the inventory and the observed state, so the same inputs give the same plan and digest.
 """
 
 import hashlib
@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """One field that an action changes. Secrets have no business here: plans are printed."""
+    """One field that an action changes. Must not contain secrets, because plans are printed."""
 
     field: str
     before: str
@@ -24,15 +24,15 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One thing to do. `id` is the same in every run that has to do it: `node-3/drain`, `etcd/remove node-3`."""
+    """One step of a plan. `id` is stable across runs, e.g. `node-3/drain` or `etcd/remove node-3`."""
 
     id: str
     what: str
-    """A sentence without a full stop: `drain the node`."""
+    """A phrase without a final period, e.g. `drain the node`."""
     host: str = ""
-    """Empty for what concerns the operator's machine or the API."""
+    """Empty for actions on the operator's machine or the API."""
     after: tuple[str, ...] = ()
-    """Ids of the actions that have to be done before."""
+    """IDs of the actions that must complete first."""
     changes: tuple[Difference, ...] = ()
 
     def __str__(self) -> str:
@@ -40,15 +40,15 @@ class Action:
 
 
 class PlanFault(ValueError):
-    """A plan that cannot be carried out: a bug of the verb that made it."""
+    """The plan is invalid, which is a bug in the command that built it."""
 
 
 @dataclass(frozen=True, slots=True)
 class ActionPlan:
     """
-    Actions in an order in which they could be done one by one.
+    Actions in a valid sequential order.
 
-    Raises PlanFault for an id that is there twice, or a need that no earlier action meets.
+    Raises InvalidPlanError for a duplicate ID or a dependency that is not an earlier action.
     """
 
     verb: str
@@ -61,7 +61,7 @@ class ActionPlan:
             if action.id in seen:
                 raise PlanFault(f"action {action.id} is planned twice")
             if missing := [need for need in action.after if need not in seen]:
-                raise PlanFault(f"action {action.id} needs {', '.join(missing)}, which no earlier action does")
+                raise PlanFault(f"action {action.id} needs {', '.join(missing)}, which is not an earlier action")
             seen.add(action.id)
 
     def __iter__(self) -> Iterator[Action]:
@@ -72,17 +72,17 @@ class ActionPlan:
 
     @property
     def digest(self) -> str:
-        """12 hex digits that change with anything in the plan."""
+        """A 12-digit hex hash of the entire plan."""
         told = json.dumps([self.verb, self.cluster, [asdict(action) for action in self.actions]], sort_keys=True)
         return hashlib.sha256(told.encode()).hexdigest()[:12]
 
     def lines(self) -> list[str]:
-        """For people: each action, and below it what it changes."""
+        """Format each action for display, followed by its changes."""
         return [line for action in self.actions for line in (str(action), *(f"  {one}" for one in action.changes))]
 
 
 def chain(actions: Sequence[Action]) -> tuple[Action, ...]:
-    """The same actions, each after the one before it."""
+    """Return the actions with each depending on the previous one."""
     found: list[Action] = []
     for action in actions:
         before = (found[-1].id,) if found else ()

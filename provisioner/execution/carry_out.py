@@ -1,7 +1,4 @@
-"""
-Carry a plan out: each action as soon as what it needs is done, nothing that is done already, nothing that is not in
-the plan.
-"""
+"""Execute a plan: run each action as soon as its dependencies are done, and skip actions that are already done."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -16,41 +13,41 @@ from provisioner.execution.ledger import Entry, Ledger
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """How an action is done, and how to see that it is."""
+    """The implementation of an action and its postcondition check."""
 
     do: Callable[[], Awaitable[None]]
-    """Raises ProvisionError. May be cut off anywhere, and is then called again by another run."""
+    """Performs the action. Raises ProvisionError. May be interrupted at any point and called again by a later run."""
     done: Callable[[], Awaitable[bool]]
-    """Asks the world, not a record. Raises ProvisionError when it cannot tell."""
+    """Checks the actual state, not a record. Raises ProvisionError if the state cannot be determined."""
 
 
 Told = Callable[[Entry], Awaitable[None]]
-"""Who hears of the run while it goes on."""
+"""A callback that receives each ledger entry during the run."""
 
 
 async def nobody(_: Entry) -> None:
-    """The ledger alone is enough."""
+    """Ignore a ledger entry."""
 
 
 class _NotReachedError(Exception):
-    """Something that an action needs failed."""
+    """A dependency of the action failed."""
 
 
 async def carry_out(
     plan: ActionPlan, steps: Mapping[str, Step], ledger: Ledger, *, tell: Told = nobody, at_once: int = HOSTS_AT_ONCE
 ) -> tuple[Action, ...]:
     """
-    Returns the actions that were done, without those whose postcondition held already.
+    Execute the plan and return the actions performed, excluding those whose postcondition already held.
 
     Args:
-        plan: what to do.
-        steps: action id -> how; every action of the plan has one.
-        ledger: is told before and after each action.
-        tell: hears each entry too, e.g. to write it on the host.
-        at_once: actions that run side by side at most.
+        plan: The plan to execute.
+        steps: The step for each action ID of the plan.
+        ledger: Receives an entry before and after each action.
+        tell: Also receives each entry, e.g. to log it on the host.
+        at_once: Maximum number of concurrent actions.
 
     Raises:
-        ProvisionError: the only failure, or SeveralHostsError with all of them; what runs then has come to its end.
+        ProvisionError: The single failure, or SeveralHostsError. Raised after all running actions have finished.
     """
     if missing := [action.id for action in plan if action.id not in steps]:
         raise KeyError(f"no step for {', '.join(missing)}")
@@ -84,7 +81,7 @@ async def carry_out(
 
 
 async def _perform(action: Action, step: Step, ledger: Ledger, tell: Told) -> bool:
-    """Whether anything had to be done."""
+    """Perform an action unless it is already done, and return whether it was performed."""
     reach(f"before {action.id}")
     if await step.done():
         await tell(ledger.write("held-already", action=action.id, host=action.host, what=action.what))
@@ -96,9 +93,9 @@ async def _perform(action: Action, step: Step, ledger: Ledger, tell: Told) -> bo
         reach(f"did {action.id}")
         if not await step.done():
             raise ProvisionError(
-                f"{action.what}: it did not hold",
-                why="everything was done without an error, and what should follow from it is not there",
-                next_step="Run the same command again; `provision diagnose` collects what is known.",
+                f"{action.what}: the postcondition is not met",
+                why="the action reported no error but did not have the expected result",
+                next_step="Run the same command again. `provision diagnose` collects troubleshooting data.",
                 host=action.host,
             )
     except ProvisionError as error:

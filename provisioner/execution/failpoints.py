@@ -1,10 +1,10 @@
 """
-Places where tests end or hold a run: the environment's PROVISION_FAILPOINT, nothing when it is not set.
+Failpoints at which tests kill or pause a run. They are inactive unless PROVISION_FAILPOINT is set:
 
-    NAME=kill        end this process at once, as kill -9 does
-    NAME=pause       stop it (SIGSTOP); whoever set it wakes it
-    #N=kill          the same at the Nth place that is reached, whatever it is called
-    trace=FILE       write down every name that is reached
+    NAME=kill        kill this process with SIGKILL
+    NAME=pause       stop this process with SIGSTOP; the test resumes it
+    #N=kill          kill this process at the Nth failpoint, regardless of its name
+    trace=FILE       write the name of every failpoint reached to FILE
 """
 
 import os
@@ -44,6 +44,6 @@ _FAILPOINTS = _from_environment()
 
 
 def reach(name: str) -> None:
-    """Say that this place is reached."""
+    """Trigger the named failpoint."""
     if _FAILPOINTS is not None:
         _FAILPOINTS.reach(name)

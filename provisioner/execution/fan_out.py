@@ -1,7 +1,7 @@
 """
-Work over many hosts: every host gets to its end whatever happens to others, then all failures go up together.
+Run work on many hosts. Every host finishes regardless of the others, then all failures are raised together.
 
-A fleet is not a TaskGroup: one bad host must not cut the others off in the middle of a change.
+TaskGroup is not used, because one failing host must not cancel the others in the middle of a change.
 """
 
 import asyncio
@@ -13,16 +13,16 @@ from provisioner.errors import ConnectionLostError, ProvisionError
 from provisioner.execution.failpoints import reach
 
 HOSTS_AT_ONCE = 50
-"""More at once only queue for this machine's cores and the network."""
+"""Higher concurrency only queues for this machine's CPUs and network."""
 
 LOSSES = 3
-"""Lost connections that one piece of work survives."""
+"""Number of lost connections after which an operation is still retried."""
 
 ResultT = TypeVar("ResultT")
 
 
 class SeveralHostsError(ProvisionError):
-    """Several hosts failed. Its exit code is the one whose remedy comes first: unreachable, unfit, other."""
+    """Several hosts failed. The exit code is that of the error to fix first: unreachable, then unfit, then other."""
 
     def __init__(self, failures: Sequence[ProvisionError], hosts: int) -> None:
         super().__init__(
@@ -41,10 +41,10 @@ async def for_each(
     hosts: Sequence[HostSpec], do: Callable[[HostSpec], Awaitable[ResultT]], *, at_once: int = HOSTS_AT_ONCE
 ) -> Mapping[str, ResultT]:
     """
-    Run `do` on every host; returns host name -> result.
+    Run `do` on every host and return the results by host name.
 
     Raises:
-        ProvisionError: the only failure, or SeveralHostsError with all of them. A bug's exception goes up as it is.
+        ProvisionError: The single failure, or SeveralHostsError. Other exceptions propagate unchanged.
     """
     slots = asyncio.Semaphore(at_once)
     step = getattr(do, "__qualname__", "")
@@ -73,22 +73,22 @@ async def for_each(
 
 
 def raise_together(failures: Sequence[ProvisionError], hosts: int) -> NoReturn:
-    """Raises the only failure as it is, several as a SeveralHostsError. `hosts` is how many were tried."""
+    """Raise a single failure unchanged, or several as a SeveralHostsError. `hosts` is the number of hosts tried."""
     if len(failures) == 1:
         raise failures[0]
     raise SeveralHostsError(failures, hosts)
 
 
 def failures_in(error: ProvisionError) -> list[ProvisionError]:
-    """The errors of single hosts that make up an error of `for_each`."""
+    """Return the per-host errors contained in an error from `for_each`."""
     return list(error.failures) if isinstance(error, SeveralHostsError) else [error]
 
 
 async def despite_losses(do: Callable[[], Awaitable[None]], done: Callable[[], Awaitable[bool]]) -> None:
     """
-    Run `do`, and run it again when a connection was lost meanwhile and a look at the world says that it is not done.
+    Run `do`, and retry it if a connection was lost and `done` reports that it did not complete.
 
-    Raises ProvisionError, also when connections are lost again and again.
+    Raises ProvisionError, including when the connection is lost repeatedly.
     """
     for _ in range(LOSSES):
         try:
@@ -103,10 +103,7 @@ async def despite_losses(do: Callable[[], Awaitable[None]], done: Callable[[], A
 
 
 class Batcher:
-    """
-    Work that costs as much for many hosts as for one: who asks while it goes on waits, and is taken along the next time
-    with all others who do.
-    """
+    """Batch work that costs the same for many hosts as for one. Hosts submitted during a batch form the next batch."""
 
     def __init__(self, do: Callable[[Sequence[HostSpec]], Awaitable[object]]) -> None:
         self._do = do
@@ -115,7 +112,7 @@ class Batcher:
         self._turn = asyncio.Lock()
 
     async def take(self, host: HostSpec) -> None:
-        """Returns when it is done for the host. Raises what it failed with for this one, or for all."""
+        """Wait until the work is done for the host. Raises this host's error, or an error that affects all hosts."""
         self._waiting.append(host)
         if self._next is None:
             self._next = asyncio.create_task(self._go())

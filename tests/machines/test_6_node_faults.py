@@ -152,8 +152,14 @@ def test_a_node_that_no_master_hears(cluster: Operator) -> None:
         assert still["metadata"]["deletionTimestamp"]
 
     eventually(lambda: condition(cluster, NODE, "Ready") == "True", "the node is back", timeout=60)
-    eventually(lambda: [p["status"]["phase"] for p in pods(cluster, "once")
-                 if p["metadata"]["uid"] != only["metadata"]["uid"]] == ["Running"], "the one Pod has a successor", timeout=60)  # fmt: skip
+    eventually(
+        lambda: (
+            [p["status"]["phase"] for p in pods(cluster, "once") if p["metadata"]["uid"] != only["metadata"]["uid"]]
+            == ["Running"]
+        ),
+        "the one Pod has a successor",
+        timeout=60,
+    )
     eventually(lambda: len(pods(cluster, "moves")) == 2, "what was replaced is gone", timeout=60)
     eventually(lambda: not taints(cluster, NODE), "nothing is said against it")
 
