@@ -1,7 +1,7 @@
 """`federate …`: the federation operator's entry point."""
 
-from cluster.extras import require_extra
-from cluster.operator_files import run_command
+from cluster.cli_support.extras import require_extra
+from cluster.cli_support.operator_files import run_command
 from cluster.process.environment import set_up_process
 
 

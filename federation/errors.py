@@ -3,18 +3,11 @@ Errors that `federate` raises on purpose. Each says what failed, why, and what t
 without a traceback and ends with its exit code.
 """
 
+from cluster.cli_support.errors import CommandError
 
-class FederateError(Exception):
+
+class FederateError(CommandError):
     """`exit_code` 1: neither what was asked for, this host nor the network is named as the cause."""
-
-    exit_code = 1
-
-    def __init__(self, what: str, *, why: str, next_step: str) -> None:
-        super().__init__(what)
-        self.what, self.why, self.next_step = what, why, next_step
-
-    def __str__(self) -> str:
-        return f"{self.what}: {self.why.rstrip('.')}. {self.next_step}"
 
 
 class WrongInputError(FederateError):

@@ -1,6 +1,6 @@
 """`provision …`, also as `python -m provisioner`."""
 
-from cluster.extras import require_extra
+from cluster.cli_support.extras import require_extra
 
 
 def main() -> None:

@@ -13,7 +13,7 @@ from typing import Any
 import yaml
 
 from cluster import text_file
-from cluster.operator_files import home_folder
+from cluster.cli_support.operator_files import home_folder
 from cluster.process.atomic_file import write_atomically
 from cluster.settings import SERVERS_EXTENSION
 from provisioner.errors import ProvisionError

@@ -28,8 +28,9 @@ from typing import Any
 
 import click
 
-from cluster import home_layout, stored_formats
-from cluster.operator_files import state_folder
+from cluster import stored_formats
+from cluster.cli_support import home_layout
+from cluster.cli_support.operator_files import state_folder
 from inventory.model import LogSettings, ZoneSettings
 from inventory.sources.cloud import CloudSettings, GivenNetwork
 from provisioner.errors import ProvisionError

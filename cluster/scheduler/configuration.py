@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.apiserver.configuration.files import Fields, Reading, read
+from cluster.machinery.config_files import Fields, Reading, read
 from cluster.machinery.field_errors import duplicate, forbidden, invalid, required
 from cluster.scheduler.plugins.args import read_arguments
 from cluster.scheduler.plugins.registry import read_plugins

@@ -6,7 +6,7 @@ A command is imported when it is called. Whoever adds one adds a row here.
 
 import click
 
-from cluster.lazy_commands import LazyCommand, LazyGroup
+from cluster.cli_support.lazy_commands import LazyCommand, LazyGroup
 
 _CONTROL_PLANE, _MEMBERS, _OBJECTS = (f"federation.cli.{module}" for module in ("control_plane", "members", "objects"))
 COMMANDS = {

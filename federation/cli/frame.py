@@ -15,8 +15,8 @@ from typing import Any
 import click
 
 from cluster.api.printers.ages import human_duration
+from cluster.cli_support.operator_files import is_output_closed, refusal
 from cluster.machinery.timestamps import parse_time
-from cluster.operator_files import is_output_closed, refusal
 from federation.errors import FederateError
 
 JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, for scripts.")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from cluster.grafana.render import NEXT_STEP
+from cluster.cli_support.grafana.render import NEXT_STEP
 from federation.cli.frame import JSON, print_json, reported
 from federation.host.grafana import write_grafana_files
 from federation.host.home import chosen

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from cluster.grafana.login import make_token, provisioning
-from cluster.grafana.render import FEDERATION_BOARDS
+from cluster.cli_support.grafana.login import make_token, provisioning
+from cluster.cli_support.grafana.render import FEDERATION_BOARDS
 from cluster.machinery.status_errors import ApiError
 from cluster.process.atomic_file import write_atomically
 from federation.api.kinds import SYSTEM_NAMESPACE

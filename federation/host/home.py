@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster import home_layout
-from cluster.operator_files import state_folder
+from cluster.cli_support import home_layout
+from cluster.cli_support.operator_files import state_folder
 from cluster.process.atomic_file import write_atomically
 from cluster.stored_formats import FEDERATION, HOME, Content, Format, NewerFormatError, Parsed, marked, parsed
 from federation.dns.providers.choose import EMBEDDED, RFC2136, ROUTE53, ProviderOptions

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster.home_layout import FEDERATION_HOSTS
-from cluster.operator_files import state_folder
+from cluster.cli_support.home_layout import FEDERATION_HOSTS
+from cluster.cli_support.operator_files import state_folder
 from cluster.process.atomic_file import write_atomically
 from federation.errors import UnfitHostError, WrongInputError
 from federation.host.dns_provider import NO_FILES, ProviderFiles, settle_provider, zone_flags

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from cluster.extras import install_command
+from cluster.cli_support.extras import install_command
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
 
 Event = dict[str, Any]

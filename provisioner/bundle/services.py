@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from cluster.extras import install_command
+from cluster.cli_support.extras import install_command
 from provisioner.bundle.contents import HOST_PYTHON
 from provisioner.errors import ProvisionError
 

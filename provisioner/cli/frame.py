@@ -1,8 +1,8 @@
 """
-What every command of `provision` has in common: which cluster or federation, a run, and how it is reported.
+Code shared by all `provision` commands: selecting the cluster or federation, creating a run, and reporting.
 
-Exit codes: 0 done, 2 the description is wrong, 3 a host is unfit, 4 a host cannot be reached, 1 anything else;
-130 after Ctrl-C.
+Exit codes: 0 success, 2 invalid inventory, 3 a host does not meet the requirements, 4 a host is unreachable, 130
+interrupted by Ctrl-C, 1 any other error.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from click.core import ParameterSource
 from rich.console import Console
 
 from cluster import text_file
-from cluster.operator_files import is_output_closed, refusal
+from cluster.cli_support.operator_files import is_output_closed, refusal
 from cluster.shell_quoting import pasted
 from inventory.faults import DescriptionError
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
@@ -41,37 +41,38 @@ from provisioner.transports.login import SshAccess
 ResultT = TypeVar("ResultT")
 
 CLUSTER, FEDERATION = "cluster", "federation"
-PASSWORD_FILE = "HANSE_BECOME_PASSWORD_FILE"  # noqa: S105 - the variable that says where
-JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, one object a line, for scripts.")
+PASSWORD_FILE = "HANSE_BECOME_PASSWORD_FILE"  # noqa: S105 - a variable name, not a password
+JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, one object per line.")
 ASK_BECOME_PASS = click.option(
     "--ask-become-pass",
     is_flag=True,
-    help=f"Ask for the sudo password of the hosts. The file that ${PASSWORD_FILE} names has it without asking.",
+    help=f"Prompt for the hosts' sudo password. To avoid the prompt, set ${PASSWORD_FILE} to a file that contains it.",
 )
 FORGET_UNREACHABLE = click.option(
-    "--forget-unreachable", is_flag=True, help="Give up hosts that do not answer; they keep what they have."
+    "--forget-unreachable", is_flag=True, help="Skip unreachable hosts; nothing is removed from them."
 )
-PURGE = click.option(
-    "--purge", is_flag=True, help="Also the snapshots that are kept here, and the keys that open them."
-)
-YES = click.option("--yes", "sure", is_flag=True, help="Do not ask for the name first.")
+PURGE = click.option("--purge", is_flag=True, help="Also delete the local snapshots and their encryption keys.")
+YES = click.option("--yes", "sure", is_flag=True, help="Do not prompt for confirmation.")
 ACCEPT_NEW_HOST_KEYS = click.option(
-    "--accept-new-host-keys", is_flag=True, help="Trust the SSH keys of hosts that are new."
+    "--accept-new-host-keys", is_flag=True, help="Trust the SSH host keys of new hosts."
 )
 PROVIDER = click.option(
-    "--provider", type=click.Choice(["local", "static", "aws", "hetzner"]), default=None, help="Who makes the machines."
+    "--provider",
+    type=click.Choice(["local", "static", "aws", "hetzner"]),
+    default=None,
+    help="Provider of the machines.",
 )
-SKIP = click.option("--skip-check", "skipped", multiple=True, metavar="ID", help="Leave out one check of preflight.")
-DRY_RUN = click.option("--dry-run", is_flag=True, help="Print what would be done; change nothing.")
+SKIP = click.option("--skip-check", "skipped", multiple=True, metavar="ID", help="Skip a preflight check.")
+DRY_RUN = click.option("--dry-run", is_flag=True, help="Print the plan without changing anything.")
 
 
 def sudo_password(wanted: bool) -> str:
-    """Asked for at the terminal; empty when it is not wanted, or a file has it."""
+    """Prompt for the sudo password. Return "" if it is not requested or a password file is set."""
     return getpass.getpass("sudo password: ") if wanted and not os.environ.get(PASSWORD_FILE) else ""
 
 
 def password_in_file() -> str:
-    """What the file of $HANSE_BECOME_PASSWORD_FILE says; empty without one. Raises InventoryError."""
+    """Return the password in $HANSE_BECOME_PASSWORD_FILE, or "" if that is unset. Raises InventoryError."""
     path = os.environ.get(PASSWORD_FILE)
     if not path:
         return ""
@@ -80,37 +81,42 @@ def password_in_file() -> str:
             status = os.fstat(file.fileno())
             if stat.S_ISREG(status.st_mode) and status.st_mode & 0o077:
                 raise InventoryError(
-                    f"the sudo password in {path} is no secret",
+                    f"the sudo password file {path} is accessible to other users",
                     why=f"its mode is {status.st_mode & 0o777:o}",
-                    next_step=f"Run `{pasted('chmod', 600, path)}`; change the password if somebody may have read it.",
+                    next_step=f"Run `{pasted('chmod', 600, path)}`; change the password if another user may "
+                    f"have read it.",
                 )
             found = text_file.decode(file.read()).partition("\n")[0]
     except (OSError, text_file.TextError) as error:
         raise InventoryError(
-            f"${PASSWORD_FILE} names no file that can be read",
+            f"cannot read the file in ${PASSWORD_FILE}",
             why=str(error),
             next_step="Correct the variable, or unset it and use --ask-become-pass.",
         ) from error
     if not found:
         raise InventoryError(
-            f"there is no sudo password in {path}", why="its first line is empty", next_step="Write it there."
+            f"there is no sudo password in {path}",
+            why="its first line is empty",
+            next_step="Write the password on the first line.",
         )
     return found
 
 
 def kind_meant() -> str:
-    """FEDERATION below `provision federation`, CLUSTER elsewhere."""
+    """Return FEDERATION under `provision federation`, otherwise CLUSTER."""
     context = click.get_current_context(silent=True)
     return (context.obj if context else "") or CLUSTER
 
 
 def home_of(name: str) -> ClusterHome:
-    """Of what `kind_meant` says."""
+    """Return the state directory of the named cluster or federation, depending on the current command."""
     return ClusterHome(hanse_home(), name, kind=kind_meant())
 
 
 def home_described(name: str, inventory: Path | None, progress: Progress) -> tuple[ClusterHome, InventoryFile | None]:
-    """The home of what was typed or, where nothing was, of what an inventory names, told why; and that file."""
+    """
+    Return the state directory and the inventory file. Without a NAME argument, use the inventory's name and report it.
+    """
     file = read_inventory(inventory) if inventory is not None else None
     is_typed = click.get_current_context().get_parameter_source("name") is not ParameterSource.DEFAULT
     typed = name if is_typed else ""
@@ -128,30 +134,30 @@ def require_record(home: ClusterHome) -> ClusterRecord:
         raise InventoryError(
             f"there is no {home.kind} {home.name}",
             why=f"{home.kind}s in {hanse_home()}: {known}",
-            next_step=f"Make it with `provision {making} {home.name} --nodes 3`, or set HANSE_HOME.",
+            next_step=f"Create it with `provision {making} {home.name} --nodes 3`, or set HANSE_HOME.",
         )
     return record
 
 
 def read_cluster(home: ClusterHome) -> DescribedCluster:
-    """Raises InventoryError when there is none."""
+    """Load a recorded cluster. Raises InventoryError if it does not exist."""
     record = require_record(home)
     return DescribedCluster(describe_record(home, record), record)
 
 
 @dataclass(frozen=True, slots=True)
 class HowToReach:
-    """What the command line says about getting to hosts and what is asked of them there."""
+    """Command-line options for connecting to hosts and checking them."""
 
     accept_new_host_keys: bool = False
     password: str = ""
-    """sudo's."""
+    """The sudo password."""
     skipped: tuple[str, ...] = ()
-    """Ids of checks."""
+    """IDs of the preflight checks to skip."""
 
     @classmethod
     def asking(cls, ask_become_pass: bool, **more: Any) -> "HowToReach":
-        """With sudo's password from the terminal if it is wanted."""
+        """Create the options, prompting for the sudo password if requested."""
         return cls(password=sudo_password(ask_become_pass), **more)
 
 
@@ -162,7 +168,7 @@ def new_run(
     how: HowToReach,
     zone_keys: Mapping[str, bytes] | None = None,
 ) -> Run:
-    """Raises InventoryError for a check that there is none of."""
+    """Create a run. Raises InventoryError if a skipped check does not exist."""
     require_known(how.skipped)
     access = SshAccess(
         known_hosts=home.known_hosts,
@@ -182,7 +188,7 @@ def new_run(
 
 
 async def connected(run: Run, action: Coroutine[Any, Any, ResultT]) -> ResultT:
-    """The action, and then every connection closed, however it ended."""
+    """Run the action, then close all connections, even on failure."""
     try:
         return await action
     finally:
@@ -190,11 +196,11 @@ async def connected(run: Run, action: Coroutine[Any, Any, ResultT]) -> ResultT:
 
 
 def run_to_end(action: Coroutine[Any, Any, ResultT]) -> ResultT:
-    """Run an action; SIGTERM ends it as Ctrl-C does, with everything it opened closed."""
+    """Run an action. SIGTERM cancels it like Ctrl-C, so that it closes everything it opened."""
 
     async def guarded() -> ResultT:
         task = asyncio.current_task()
-        assert task is not None  # noqa: S101 - asyncio.run makes one
+        assert task is not None  # noqa: S101 - asyncio.run creates a task
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
         return await action
 
@@ -204,8 +210,9 @@ def run_to_end(action: Coroutine[Any, Any, ResultT]) -> ResultT:
 @contextlib.contextmanager
 def reported(as_json: bool) -> Iterator[Progress]:
     """
-    The right kind of progress, and errors turned into words and exit codes. Whoever reads our output may go, as `head`
-    does: then it is BrokenPipeError that is raised, and click ends without a word.
+    Provide a progress reporter, and convert errors to messages and exit codes.
+
+    If the reader of the output exits, as `head` does, raise BrokenPipeError, on which click exits silently.
     """
     code, closed = 0, False
     try:
@@ -222,22 +229,22 @@ def reported(as_json: bool) -> Iterator[Progress]:
         if not closed and None in refusals:
             raise
         for refused in dict.fromkeys(refusals) if not closed else ():
-            assert refused is not None  # noqa: S101 - just looked
+            assert refused is not None  # noqa: S101 - checked above
             _print_failure(ProvisionError(refused.what, why=refused.why, next_step=refused.next_step), as_json)
         code = 1
     except* (KeyboardInterrupt, asyncio.CancelledError):
         if not is_output_closed():
-            click.echo("Stopped. The same command goes on where it was.", err=True)
+            click.echo("Interrupted. Run the same command to resume.", err=True)
         code = 130
     if closed:
-        raise BrokenPipeError(errno.EPIPE, "nobody reads the output")
+        raise BrokenPipeError(errno.EPIPE, "the output pipe is closed")
     if code:
         raise click.exceptions.Exit(code)
 
 
 @dataclass(slots=True)
 class Work:
-    """One command on a cluster that exists: what it runs with, and how it says that it is done."""
+    """The context of one command on an existing cluster."""
 
     home: ClusterHome
     cluster: DescribedCluster
@@ -246,15 +253,15 @@ class Work:
     as_json: bool
 
     def run(self, cluster: DescribedCluster | None = None) -> Run:
-        """Of the cluster as it is recorded, unless another one is given. Raises InventoryError."""
+        """Create a run for `cluster`, by default the recorded one. Raises InventoryError."""
         return new_run(self.home, cluster or self.cluster, self.progress, self.how)
 
     def finish(self, run: Run, action: Coroutine[Any, Any, ResultT]) -> ResultT:
-        """What the action returns; its connections are closed, however it ended."""
+        """Run the action and return its result. Closes the run's connections, even on failure."""
         return run_to_end(connected(run, action))
 
     def say(self, text: str, **facts: Any) -> None:
-        """The last word: a sentence for people, or an event `done` that names what was worked on."""
+        """Print the final result: a sentence, or a JSON `done` event that names the cluster."""
         self.progress.end()
         if self.as_json:
             print_json({"event": "done", self.home.kind: self.home.name, **facts})
@@ -265,18 +272,18 @@ class Work:
 @contextlib.contextmanager
 def working_on(name: str, as_json: bool, how: HowToReach, *, changes: bool = True) -> Iterator[Work]:
     """
-    The frame of every command on a cluster that exists: errors become words and exit codes, there is a record, and
-    nobody else changes it meanwhile.
+    Set up a command on an existing cluster: convert errors to messages and exit codes, require the cluster record, and
+    take the lock.
 
     Args:
-        name: of the cluster, or federation.
-        as_json: how to say what happens.
-        how: to reach hosts.
-        changes: whether the lock is needed.
+        name: Name of the cluster or federation.
+        as_json: Whether to report in JSON.
+        how: Options for connecting to hosts.
+        changes: Whether the command needs the lock.
     """
     with reported(as_json) as progress:
         home = home_of(name)
-        require_record(home)  # the lock would make a folder for one that there is none of
+        require_record(home)  # otherwise the lock would create a directory for a nonexistent cluster
         with home.lock() if changes else contextlib.nullcontext():
             yield Work(home, read_cluster(home), progress, how, as_json)
 

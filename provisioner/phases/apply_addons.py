@@ -9,8 +9,8 @@ from typing import Any
 
 from cluster.api import resources
 from cluster.api.resources import Resource
+from cluster.cli_support.grafana.login import MAY_ASK
 from cluster.client.rest import ApiClient
-from cluster.grafana.login import MAY_ASK
 from cluster.machinery.status_errors import NotFound
 from inventory.model import ClusterSpec
 

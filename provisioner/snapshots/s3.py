@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from cluster.extras import install_command
+from cluster.cli_support.extras import install_command
 from cluster.snapshots.keep import Snapshot, parsed, surplus
 from provisioner.errors import InventoryError, ProvisionError
 

@@ -12,8 +12,8 @@ import time
 import psutil
 
 from cluster.api import resources
+from cluster.cli_support.grafana import render
 from cluster.client.rest import ApiClient
-from cluster.grafana import render
 from tests.bench import metrics_api
 from tests.bench.figures import Figures, process_cpu_seconds, resident_memory
 from tests.bench.local_cluster import LocalCluster

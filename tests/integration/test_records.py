@@ -9,7 +9,7 @@ from typing import Any
 import yaml
 
 import playbooks
-from cluster.grafana import render
+from cluster.cli_support.grafana import render
 from tests.integration.test_alerts import promtool as promtool
 from tests.unit.playbooks.test_monitoring_files import WRITES, rendered
 

@@ -3,7 +3,7 @@
 import re
 import time
 
-from cluster.grafana import render
+from cluster.cli_support.grafana import render
 from tests.machines.conftest import NAME, Operator
 from tests.machines.prometheus import seen, wait_for_all_pages
 

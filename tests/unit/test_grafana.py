@@ -5,8 +5,8 @@ import json
 import pytest
 import yaml
 
-from cluster.grafana.login import provisioning
-from cluster.grafana.render import FEDERATION_BOARDS, FOLDER, board
+from cluster.cli_support.grafana.login import provisioning
+from cluster.cli_support.grafana.render import FEDERATION_BOARDS, FOLDER, board
 
 
 @pytest.mark.parametrize("name", FEDERATION_BOARDS)

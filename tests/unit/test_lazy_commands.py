@@ -7,7 +7,7 @@ import click
 import pytest
 from click.testing import CliRunner
 
-from cluster.lazy_commands import LazyGroup
+from cluster.cli_support.lazy_commands import LazyGroup
 from federation.cli import federate
 from provisioner.cli import provision
 

@@ -9,8 +9,8 @@ import sys
 import pytest
 from click.testing import CliRunner
 
-from cluster import operator_files
-from cluster.operator_files import refusal
+from cluster.cli_support import operator_files
+from cluster.cli_support.operator_files import refusal
 from provisioner.cli import frame, provision
 
 TELL = """

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.apiserver.configuration.files import Fields, Reading, read, value_of
+from cluster.machinery.config_files import Fields, Reading, read, value_of
 from cluster.machinery.field_errors import duplicate, required
 
 API_VERSIONS = ("apiserver.config.k8s.io/v1",)

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from cluster.apiserver.admission.plugin import Plugin, Surroundings
-from cluster.apiserver.configuration.files import Fields, Reading
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
+from cluster.machinery.config_files import Fields, Reading
 from cluster.machinery.field_errors import invalid, not_supported
 from cluster.machinery.status_errors import TooManyRequests
 

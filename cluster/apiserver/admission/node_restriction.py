@@ -6,9 +6,9 @@ Source: kubernetes, plugin/pkg/admission/noderestriction. Blocks also what CVE-2
 """
 
 from cluster.api import resources
+from cluster.api.pod_references import containers_of
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.authorization.node import NODE_LEASE_NAMESPACE, node_name_of
-from cluster.apiserver.authorization.pod_references import containers_of
 from cluster.apiserver.requests import CREATE, DELETE, UPDATE, AdmissionRequest, metadata_of, refuse
 from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object

@@ -4,8 +4,8 @@ import asyncio
 import copy
 
 from cluster.api import resources
+from cluster.api.pod_references import containers_of
 from cluster.apiserver.admission.plugin import Plugin
-from cluster.apiserver.authorization.pod_references import containers_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, metadata_of, refuse
 from cluster.machinery import names
 from cluster.machinery.objects import Object

@@ -1,7 +1,7 @@
 """DenyServiceExternalIPs and AlwaysPullImages: off by default, asked for by hardening guides."""
 
+from cluster.api.pod_references import containers_of
 from cluster.apiserver.admission.plugin import Plugin, spec_of
-from cluster.apiserver.authorization.pod_references import containers_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
 
 

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 from typing import Any, NamedTuple
 
-from cluster.apiserver.configuration.files import Fields, Reading, parse
 from cluster.apiserver.requests import Attributes
+from cluster.machinery.config_files import Fields, Reading, parse
 from cluster.machinery.field_errors import FieldError, invalid, not_supported, required
 from cluster.machinery.names import dns_subdomain
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cluster.apiserver.authorization.webhook import DENY, NO_OPINION, AccessWebhookSettings
 from cluster.apiserver.configuration.durations import duration
-from cluster.apiserver.configuration.files import Fields, Reading, read
+from cluster.machinery.config_files import Fields, Reading, read
 from cluster.machinery.field_errors import duplicate, invalid, not_supported, required, too_many
 from cluster.machinery.names import dns_subdomain
 

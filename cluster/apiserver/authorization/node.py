@@ -10,8 +10,8 @@ Source: kubernetes, plugin/pkg/auth/authorizer/node.
 """
 
 from cluster.api import resources
+from cluster.api.pod_references import references_of
 from cluster.apiserver.authorization.ingress import IngressAuthorizer
-from cluster.apiserver.authorization.pod_references import references_of
 from cluster.apiserver.authorization.rbac import PolicyRule
 from cluster.apiserver.requests import Attributes, Decision, ObjectReader, UserInfo
 from cluster.machinery.objects import Object

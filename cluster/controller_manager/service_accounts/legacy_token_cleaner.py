@@ -11,7 +11,7 @@ import enum
 import logging
 
 from cluster.api import resources
-from cluster.apiserver.authorization.pod_references import references_of
+from cluster.api.pod_references import references_of
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.service_accounts.tokens import ACCOUNT, ACCOUNT_UID, SECRET_TYPE
 from cluster.machinery.objects import Key, Object, key_of

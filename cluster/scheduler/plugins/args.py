@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from cluster.api.node_terms import NodeTerm
-from cluster.apiserver.configuration.files import Fields, Reading
+from cluster.machinery.config_files import Fields, Reading
 from cluster.machinery.field_errors import FieldError, duplicate, forbidden, invalid, not_supported, required
 from cluster.machinery.names import qualified_name
 from cluster.scheduler.pod_terms import preferred_nodes, required_nodes

@@ -7,7 +7,7 @@ Pure. Source: apis/config/v1/default_plugins.go, framework/runtime/framework.go 
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cluster.apiserver.configuration.files import Fields, Reading
+from cluster.machinery.config_files import Fields, Reading
 from cluster.machinery.field_errors import duplicate, invalid, not_supported
 from cluster.scheduler.profile import FILTERS, WEIGHTS
 

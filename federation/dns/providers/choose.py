@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.extras import install_command
+from cluster.cli_support.extras import install_command
 from federation.dns.key_files import KeyFileError, TsigSecret, read_key_file
 from federation.dns.providers.provider import Provider
 from federation.dns.secondaries import read_secondary

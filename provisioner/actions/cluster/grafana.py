@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
+from cluster.cli_support.grafana.login import make_token, provisioning
+from cluster.cli_support.grafana.render import CLUSTER_BOARDS
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
-from cluster.grafana.login import make_token, provisioning
-from cluster.grafana.render import CLUSTER_BOARDS
 from cluster.machinery.status_errors import ApiError
 from cluster.process.atomic_file import write_atomically
 from provisioner.errors import HostUnreachableError, ProvisionError

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Iterator
 from typing import Any
 
-from cluster.extras import install_command
+from cluster.cli_support.extras import install_command
 from provisioner.errors import InventoryError
 from provisioner.machines.cloud.driver import (
     CapacityError,

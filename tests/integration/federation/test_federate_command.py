@@ -26,7 +26,7 @@ import psutil
 import pytest
 import yaml
 
-from cluster.grafana.render import FEDERATION_BOARDS
+from cluster.cli_support.grafana.render import FEDERATION_BOARDS
 from federation.dns.key_files import read_key_file
 from tests.integration.control_plane_processes import ROOT
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint

@@ -14,8 +14,8 @@ import aiohttp
 import pytest
 from yarl import URL
 
+from cluster.cli_support.grafana.login import make_token
 from cluster.client.rest import ApiClient
-from cluster.grafana.login import make_token
 from cluster.pki.service_account_key import make_service_account_key
 from federation.placement.not_propagated import LOCAL
 from tests.federations.proxy import PASS, REFUSE, Proxy

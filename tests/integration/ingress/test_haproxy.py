@@ -12,7 +12,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from cluster.grafana.render import board
+from cluster.cli_support.grafana.render import board
 from cluster.ingress.haproxy.keeper import BETWEEN_RELOADS
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
 from cluster.ingress.ingresses import put_together, read_ingress

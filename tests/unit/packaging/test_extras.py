@@ -8,7 +8,7 @@ import tomllib
 
 import pytest
 
-from cluster import extras
+from cluster.cli_support import extras
 
 ROOT = pathlib.Path(__file__).parents[3]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
@@ -26,9 +26,7 @@ def test_packages_of_an_extra_that_are_not_installed_are_named(monkeypatch: pyte
 
 def test_without_an_installation_nothing_is_asked_for() -> None:
     """As hosts have it: our packages in a folder, without their metadata."""
-    script = (
-        f"import sys; sys.path.insert(0, {str(ROOT)!r}); from cluster.extras import *; print(missing_packages('dev'))"
-    )
+    script = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from cluster.cli_support.extras import *; print(missing_packages('dev'))"
     done = subprocess.run([sys.executable, "-IS", "-c", script], capture_output=True, text=True, check=True)
     assert done.stdout == "[]\n"
 

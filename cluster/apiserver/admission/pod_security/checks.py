@@ -8,7 +8,7 @@ Used by `plugin.py`. Source: kubernetes, staging/src/k8s.io/pod-security-admissi
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
-from cluster.apiserver.authorization.pod_references import containers_of
+from cluster.api.pod_references import containers_of
 from cluster.machinery.objects import Object
 
 

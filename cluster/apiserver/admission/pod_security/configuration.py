@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.apiserver.admission.configuration import PluginConfiguration
-from cluster.apiserver.configuration.files import Reading
+from cluster.machinery.config_files import Reading
 from cluster.machinery.field_errors import duplicate, invalid, required
 from cluster.machinery.names import dns_label, dns_subdomain
 

@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 
 from cryptography import x509
 
-from cluster.apiserver.configuration.files import Fields, Reading, read
 from cluster.apiserver.flags.access_options import OidcFlags
+from cluster.machinery.config_files import Fields, Reading, read
 from cluster.machinery.field_errors import duplicate, invalid, required, too_many
 from cluster.machinery.names import dns_subdomain
 

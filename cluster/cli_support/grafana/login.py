@@ -7,8 +7,8 @@ from typing import Any
 import yaml
 
 from cluster.api import resources
+from cluster.cli_support.grafana import render
 from cluster.client.rest import ApiClient
-from cluster.grafana import render
 from cluster.machinery.objects import Object
 
 ACCOUNT = "hanse-grafana"

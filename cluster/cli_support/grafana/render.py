@@ -28,7 +28,7 @@ _NUMBER, _LINES = (4, 4), (12, 8)
 def described(name: str) -> dict[str, Any]:
     """A board as it is written down here."""
     found: dict[str, Any] = yaml.safe_load(
-        files("cluster.grafana").joinpath("boards", f"{name}.yaml").read_text("utf-8")
+        files("cluster.cli_support.grafana").joinpath("boards", f"{name}.yaml").read_text("utf-8")
     )
     return found
 

@@ -1,8 +1,8 @@
 """
-A click group that imports a command when somebody asks for it: `--help` and a typing error cost no import of SSH, HTTP
-or DNS, and a module of commands imports what it needs at its top, as any other module does.
+A click group that imports each command on first use.
 
-Called by the command lines of both products; it needs the extra `operator`.
+`--help` and mistyped commands then do not import the SSH, HTTP or DNS libraries, and command modules can still use
+top-level imports. Used by `provision` and `federate`; requires the `operator` extra.
 """
 
 import importlib
@@ -13,7 +13,7 @@ import click
 
 
 class LazyCommand(NamedTuple):
-    """Where a command is, and the sentence that `--help` of its group says about it."""
+    """The import path of a command and its summary in the group's `--help`."""
 
     where: str
     """`package.module:name`."""
@@ -21,7 +21,7 @@ class LazyCommand(NamedTuple):
 
 
 class _Commands(MutableMapping[str, click.Command]):
-    """A group's commands, for click and whoever else asks the group for them: to name one imports nothing."""
+    """A mapping of a group's commands. Listing the names imports nothing."""
 
     def __init__(self, lazy: Mapping[str, LazyCommand], imported: Mapping[str, click.Command]) -> None:
         self._lazy = lazy
@@ -31,7 +31,7 @@ class _Commands(MutableMapping[str, click.Command]):
         if name not in self._imported:
             module, _, attribute = self._lazy[name].where.partition(":")
             command = getattr(importlib.import_module(module), attribute)
-            assert isinstance(command, click.Command)  # noqa: S101 - the table says so, and a test holds it
+            assert isinstance(command, click.Command)  # noqa: S101 - a test checks the table
             self._imported[name] = command
         return self._imported[name]
 
@@ -49,7 +49,7 @@ class _Commands(MutableMapping[str, click.Command]):
 
 
 class LazyGroup(click.Group):
-    """Pass `lazy` beside what any group takes."""
+    """A `click.Group` with the additional argument `lazy`."""
 
     def __init__(self, *args: Any, lazy: Mapping[str, LazyCommand], **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -57,7 +57,7 @@ class LazyGroup(click.Group):
         self.commands = _Commands(lazy, self.commands)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """As click does it, with the sentences of the table: no command is imported to say what it is for."""
+        """Format the command list as click does, using the summaries in `lazy` so that no command is imported."""
         rows = []
         for name in self.list_commands(ctx):
             if name in self.lazy:

@@ -1,4 +1,4 @@
-"""What of an optional extra (`pip install "hanse[operator]"`) is not installed, and the command that brings it."""
+"""Find missing packages of an optional extra (`pip install "hanse[operator]"`) and the command to install them."""
 
 import importlib.metadata
 import re
@@ -7,7 +7,7 @@ _REQUIREMENT = re.compile(r"([\w.-]+).*;.*\bextra == ['\"]([\w.-]+)['\"]")
 
 
 def missing_packages(extra: str) -> list[str]:
-    """In the order of their declaration. None where Hanse runs without being installed, as on hosts."""
+    """Return the missing packages in declaration order. Empty if Hanse is not installed as a package, as on hosts."""
     try:
         declared = importlib.metadata.requires("hanse") or []
     except importlib.metadata.PackageNotFoundError:
@@ -17,12 +17,12 @@ def missing_packages(extra: str) -> list[str]:
 
 
 def install_command(extra: str) -> str:
-    """To be pasted into a shell: some of them expand brackets."""
+    """Return the pip command for an extra, quoted because some shells expand brackets."""
     return f'pip install "hanse[{extra}]"'
 
 
 def require_extra(extra: str, who: str) -> None:
-    """Call before what needs it is imported. Raises SystemExit with one line, for programs."""
+    """Exit with a one-line message if the extra is not installed. Call this before importing its packages."""
     if missing_packages(extra):
         raise SystemExit(f"{who} needs more packages: {install_command(extra)}")
 

@@ -1,0 +1,1 @@
+"""Code that the `provision` and `federate` command lines share. No cluster service imports it."""
