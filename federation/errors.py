@@ -1,28 +1,28 @@
 """
-Errors that `federate` raises on purpose. Each says what failed, why, and what to do next; the command line prints it
-without a traceback and ends with its exit code.
+Expected errors of `federate`. Each states what failed, why, and the next step. The command line prints it without a
+traceback and exits with its exit code.
 """
 
 from cluster.cli_support.errors import CommandError
 
 
 class FederateError(CommandError):
-    """`exit_code` 1: neither what was asked for, this host nor the network is named as the cause."""
+    """Base class. Exit code 1 means that the cause is not the input, this host or the network."""
 
 
 class WrongInputError(FederateError):
-    """Remedy: ask for something else; nothing was changed."""
+    """The input is invalid. Nothing was changed."""
 
     exit_code = 2
 
 
 class UnfitHostError(FederateError):
-    """This host lacks something, or has something in the way."""
+    """This host is missing a requirement or has a conflict."""
 
     exit_code = 3
 
 
 class UnreachableError(FederateError):
-    """No answer. Remedy: wait, or start it."""
+    """A server did not respond. Wait for it or start it."""
 
     exit_code = 4

@@ -1,28 +1,28 @@
-"""`federate dns`: what the federation's names answer."""
+"""`federate dns`: inspect the federation's DNS records."""
 
 import asyncio
 import dataclasses
 
 import click
 
-from federation.cli.frame import FEDERATION, JSON, print_json, reported
+from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
 from federation.host import control_plane, home as homes
 from federation.host.dns_plan import dns_plan as planned
 
 
 @click.group()
 def dns() -> None:
-    """What the federation's names answer."""
+    """Inspect the federation's DNS records."""
 
 
 @dns.command("plan")
 @FEDERATION
 @JSON
 def dns_plan(federation: str | None, as_json: bool) -> None:
-    """What would be changed in the zone, from what to what, and why. Reads only."""
+    """Show pending changes to the DNS zone and the reason for each. Changes nothing."""
 
-    with reported(as_json):
-        steps = asyncio.run(planned(homes.chosen(federation)))
+    with report_errors(as_json):
+        steps = asyncio.run(planned(homes.select_home(federation)))
         if as_json:
             print_json({"steps": [dataclasses.asdict(step) for step in steps]})
             return
@@ -32,17 +32,17 @@ def dns_plan(federation: str | None, as_json: bool) -> None:
                 for line in lines:
                     click.echo(f"         {sign} {line}")
         if not steps:
-            click.echo("Nothing: the zone answers what it shall.")
+            click.echo("No changes: the zone is up to date.")
 
 
 @dns.command("status")
 @FEDERATION
 @JSON
 def dns_status(federation: str | None, as_json: bool) -> None:
-    """Every name, its targets, and what is wrong with it. Reads only."""
+    """List all DNS records with their targets and errors. Changes nothing."""
 
-    with reported(as_json):
-        records = asyncio.run(control_plane.dns_records(homes.chosen(federation)))
+    with report_errors(as_json):
+        records = asyncio.run(control_plane.dns_records(homes.select_home(federation)))
         if as_json:
             print_json({"records": records})
             return
@@ -50,7 +50,7 @@ def dns_status(federation: str | None, as_json: bool) -> None:
             targets = ", ".join(
                 f"{t['value']} ({t['cluster']})" if "cluster" in t else t["value"] for t in one["targets"]
             )
-            state = "; ".join([*(["serves its last answer"] if one["stale"] else []), *one["faults"]])
+            state = "; ".join([*(["stale: serving last known targets"] if one["stale"] else []), *one["faults"]])
             click.echo(f"{one['name']} {one['ttl']} {one['type']} {targets}{f'  [{state}]' if state else ''}")
         if not records:
-            click.echo("No names: no Service is served by a member yet.")
+            click.echo("No DNS records: no member cluster serves a Service yet.")

@@ -1,8 +1,8 @@
 """
-What every command of `federate` has in common: its options, and how its end is reported.
+Options, error handling and output formatting shared by all `federate` commands.
 
-Exit codes: 0 done, 2 what was asked for is wrong, 3 this host is unfit, 4 something cannot be reached, 1 anything
-else; 130 after Ctrl-C.
+Exit codes: 0 success, 2 invalid input, 3 this host does not meet the requirements, 4 something is unreachable, 130
+interrupted by Ctrl-C, 1 any other error.
 """
 
 import asyncio
@@ -20,12 +20,12 @@ from cluster.machinery.timestamps import parse_time
 from federation.errors import FederateError
 
 JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, for scripts.")
-FEDERATION = click.option("--federation", default=None, help="Which federation, when this host has several.")
+FEDERATION = click.option("--federation", default=None, help="Federation name, if this host has more than one.")
 
 
 @contextlib.contextmanager
-def reported(as_json: bool) -> Iterator[None]:
-    """Errors turned into words and exit codes."""
+def report_errors(as_json: bool) -> Iterator[None]:
+    """Convert exceptions to error messages and exit codes."""
     code = 0
     try:
         yield
@@ -39,18 +39,18 @@ def reported(as_json: bool) -> Iterator[None]:
     except OSError as error:
         refused = None if is_output_closed() else refusal(error)
         if refused is None:
-            raise  # click ends without a word where nobody reads its output any more
+            raise  # click exits silently when the output pipe is closed
         click.echo(f"Error: {FederateError(refused.what, why=refused.why, next_step=refused.next_step)}", err=True)
         code = 1
     except (KeyboardInterrupt, asyncio.CancelledError):
-        click.echo("Stopped. The same command goes on where it was.", err=True)
+        click.echo("Interrupted. Run the same command again to resume.", err=True)
         code = 130
     if code:
         raise click.exceptions.Exit(code)
 
 
 def age(time: str, now: dt.datetime) -> str:
-    """Between an RFC 3339 time and now, as kubectl writes it: `4m`, `3h12m`; empty where there is no time."""
+    """Format the interval between an RFC 3339 time and now like kubectl (`4m`, `3h12m`). Empty if `time` is empty."""
     return human_duration(abs((now - parse_time(time)).total_seconds())) if time else ""
 
 
@@ -59,7 +59,7 @@ def print_json(value: Any) -> None:
 
 
 def aligned(rows: Sequence[Sequence[str]]) -> Iterator[str]:
-    """Rows as lines whose columns stand below each other; what would move the cursor is shown as its code."""
+    """Format rows as aligned columns, escaping non-printable characters."""
     shown = [["".join(c if c.isprintable() else f"\\x{ord(c):02x}" for c in cell) for cell in row] for row in rows]
     widths = [max(len(row[at]) for row in shown) for at in range(len(shown[0]))]
     for row in shown:

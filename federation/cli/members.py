@@ -1,14 +1,14 @@
-"""Clusters as members: they come, are spared, and leave."""
+"""Commands that register, cordon, taint and unregister member clusters."""
 
 import asyncio
 from pathlib import Path
 
 import click
 
-from federation.cli.frame import FEDERATION, JSON, print_json, reported
+from federation.cli.frame import FEDERATION, JSON, print_json, report_errors
 from federation.errors import WrongInputError
 from federation.host import cordon as sparing, home as homes, members
-from federation.host.members import Invited
+from federation.host.members import InviteResult
 from federation.membership.agent_manifest import own_image
 from federation.membership.member_dns import advice
 
@@ -20,25 +20,25 @@ from federation.membership.member_dns import advice
     "config",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
     default=None,
-    help="A login at the cluster that may make ServiceAccounts and ClusterRoles.",
+    help="Kubeconfig for the cluster, with permission to create ServiceAccounts and ClusterRoles.",
 )
 @click.option(
-    "--context", default=None, help="Context of that kubeconfig (default its current one), or of those in $KUBECONFIG."
+    "--context", default=None, help="Context in --kubeconfig (default: its current context), or in $KUBECONFIG."
 )
-@click.option("--pull", is_flag=True, help="The federation does not reach the cluster: an agent in it connects to us.")
-@click.option("--configure-dns", is_flag=True, help="Let the cluster's DNS resolve names of the federation.")
+@click.option("--pull", is_flag=True, help="Use pull mode: an agent in the cluster connects to the federation.")
+@click.option("--configure-dns", is_flag=True, help="Configure cluster DNS to resolve federation names.")
 @click.option(
     "--dns-server",
     "dns_servers",
     multiple=True,
     metavar="ADDRESS[:PORT]",
-    help="With --configure-dns: a name server of the zone that the cluster reaches; may be repeated.",
+    help="With --configure-dns: zone name server reachable from the cluster; may be repeated.",
 )
 @click.option(
     "--image",
     default=None,
-    help="With --pull: image of the agent (default that of this version, which clusters of ours have); "
-    "--image= leaves the Deployment out, and the agent runs elsewhere.",
+    help="With --pull: agent image (default: this version's, preloaded on Hanse clusters); "
+    "--image= omits the Deployment so that you can run the agent elsewhere.",
 )
 @FEDERATION
 @JSON
@@ -53,33 +53,33 @@ def join(
     federation: str | None,
     as_json: bool,
 ) -> None:
-    """Make a cluster a member. Safe to repeat, which also renews its login or its agent's invitation."""
+    """Register a member cluster. Running it again renews the credentials or the agent's bootstrap token."""
 
-    with reported(as_json):
+    with report_errors(as_json):
         if pull:
             chosen = own_image() if image is None else image
-            home = homes.chosen(federation)
-            names = members.names_of(home, dns_servers) if configure_dns else None
+            home = homes.select_home(federation)
+            names = members.member_dns_settings(home, dns_servers) if configure_dns else None
             invited = asyncio.run(members.invite(home, cluster, config, context, chosen))
-            _tell_invited(invited, chosen, as_json)
+            _print_invitation(invited, chosen, as_json)
             if configure_dns:
-                click.echo("With --pull, --configure-dns changes nothing: the cluster's DNS is told by hand,", err=True)
+                click.echo("--configure-dns has no effect with --pull. Configure cluster DNS manually:", err=True)
             for line in advice(names)[1:] if names else ():
                 click.echo(line, err=True)
             return
         if config is None and context is None:
             raise WrongInputError(
                 f"cluster {cluster} cannot join",
-                why="there is no --kubeconfig, nor a --context of those in $KUBECONFIG",
-                next_step="Give one, or --pull when the cluster can reach the federation and not the other way.",
+                why="neither --kubeconfig nor --context was specified",
+                next_step="Specify one, or use --pull if the federation cannot connect to the cluster.",
             )
-        home = homes.chosen(federation)
-        names = members.names_of(home, dns_servers)
+        home = homes.select_home(federation)
+        names = members.member_dns_settings(home, dns_servers)
         if configure_dns and names is None:
             raise WrongInputError(
-                "which servers answer for the zone is not known here",
-                why="the federation listens on any address, or the zone is Amazon's",
-                next_step="Give --dns-server=ADDRESS[:PORT] for each.",
+                "cannot determine the zone's name servers",
+                why="the federation listens on a wildcard address, or the zone is hosted in Route 53",
+                next_step="Specify --dns-server=ADDRESS[:PORT] for each name server.",
             )
         joined = asyncio.run(members.join(home, cluster, config, context))
         server = joined["spec"]["serverAddressByClientCIDRs"][0]["serverAddress"]
@@ -91,16 +91,18 @@ def join(
             return
         click.echo(f"Cluster {cluster} at {server} is a member.")
         if phase != "Ready":
-            click.echo(f"It is {phase} so far, and gets nothing before it is Ready: `federate status` follows it.")
+            click.echo(f"It is {phase} and receives no objects until it is Ready. Check with `federate status`.")
         if where:
-            click.echo(f"Its DNS resolves names of the federation: see the ConfigMap {where}.")
+            click.echo(f"Cluster DNS now resolves federation names: see ConfigMap {where}.")
             if names and all(address.startswith("127.") for address, _ in names.servers):
-                click.echo("The zone's name server listens on loopback, where no other host reaches it (--dns-server).")
+                click.echo(
+                    "The zone's name server listens on loopback and is unreachable from other hosts (--dns-server)."
+                )
         for line in advice(names) if names and not where else ():
             click.echo(line)
 
 
-def _tell_invited(invited: "Invited", image: str, as_json: bool) -> None:
+def _print_invitation(invited: "Invited", image: str, as_json: bool) -> None:
     if as_json:
         print_json(
             {
@@ -113,16 +115,20 @@ def _tell_invited(invited: "Invited", image: str, as_json: bool) -> None:
             }
         )
         return
-    click.echo(f"Cluster {invited.cluster} is invited; for a day its agent can get its certificate.")
+    click.echo(f"Cluster {invited.cluster} is registered in pull mode. Its bootstrap token is valid for 24 hours.")
     if not invited.applied:
         click.echo(f"  kubectl --context CLUSTER apply -f {invited.manifest}")
     if image:
-        click.echo(f"The agent's image is {image}. Nodes of clusters that Hanse provisioned have it; for others, put")
-        click.echo("/opt/hanse/current/images/federation-agent.tar of such a node into a registry (--image=).")
+        click.echo(f"The agent image is {image}. It is preloaded on Hanse clusters. For other clusters, push")
+        click.echo("/opt/hanse/current/images/federation-agent.tar from a Hanse node to a registry (--image=).")
     if image and invited.on_loopback:
-        click.echo("The federation listens on loopback, where no Pod reaches it: init --bind-address.", err=True)
+        click.echo(
+            "The federation listens on loopback and is unreachable from Pods. Use init --bind-address.", err=True
+        )
     if not image:
-        click.echo("The manifest has no Deployment (--image). On a host that reaches both, with the token file there:")
+        click.echo(
+            "The manifest has no Deployment (--image). Run this on a host that has the token file and reaches both APIs:"
+        )
         click.echo(f"  python -m federation.agent --kubeconfig=FILE {' '.join(invited.arguments)}")
 
 
@@ -131,7 +137,7 @@ def _tell_invited(invited: "Invited", image: str, as_json: bool) -> None:
 @FEDERATION
 @JSON
 def cordon(cluster: str, federation: str | None, as_json: bool) -> None:
-    """Place nothing new on a cluster. What it has stays, and is kept up to date."""
+    """Mark a member cluster as unschedulable. Existing objects stay and are still updated."""
     _cordon(cluster, federation, as_json, wanted=True)
 
 
@@ -140,14 +146,14 @@ def cordon(cluster: str, federation: str | None, as_json: bool) -> None:
 @FEDERATION
 @JSON
 def uncordon(cluster: str, federation: str | None, as_json: bool) -> None:
-    """Let a cluster be chosen again."""
+    """Mark a member cluster as schedulable."""
     _cordon(cluster, federation, as_json, wanted=False)
 
 
 def _cordon(cluster: str, federation: str | None, as_json: bool, *, wanted: bool) -> None:
 
-    with reported(as_json):
-        new = asyncio.run(sparing.cordon(homes.chosen(federation), cluster, wanted=wanted))
+    with report_errors(as_json):
+        new = asyncio.run(sparing.cordon(homes.select_home(federation), cluster, wanted=wanted))
         if as_json:
             print_json({"cluster": cluster, "cordoned": wanted, "changed": new})
             return
@@ -163,15 +169,15 @@ def _cordon(cluster: str, federation: str | None, as_json: bool, *, wanted: bool
 @JSON
 def taint(cluster: str, taints: tuple[str, ...], federation: str | None, as_json: bool) -> None:
     """
-    Put taints on a cluster, or take them away (a dash behind).
+    Add or remove taints on a member cluster. A trailing dash removes a taint.
 
-    NoSchedule lets nothing new come that does not tolerate it; NoExecute takes away what is there, too, each replica
-    once another cluster runs it.
+    NoSchedule blocks new objects that do not tolerate the taint. NoExecute also evicts existing objects; each replica
+    is removed after its replacement is running in another cluster.
     """
 
-    with reported(as_json):
+    with report_errors(as_json):
         changes = sparing.read_changes(taints)
-        found = asyncio.run(sparing.taint(homes.chosen(federation), cluster, changes))
+        found = asyncio.run(sparing.taint(homes.select_home(federation), cluster, changes))
         if as_json:
             print_json({"cluster": cluster, "taints": found})
             return
@@ -182,14 +188,14 @@ def taint(cluster: str, taints: tuple[str, ...], federation: str | None, as_json
 
 @click.command()
 @click.argument("cluster")
-@click.option("--force", is_flag=True, help="Forget a cluster that does not answer.")
+@click.option("--force", is_flag=True, help="Unregister the cluster even if it is unreachable.")
 @FEDERATION
 @JSON
 def leave(cluster: str, force: bool, federation: str | None, as_json: bool) -> None:
-    """Let a cluster go. It keeps its workloads; the federation's login in it is removed."""
+    """Unregister a member cluster. Its workloads are kept, and the federation's credentials are removed from it."""
 
-    with reported(as_json):
-        left = asyncio.run(members.leave(homes.chosen(federation), cluster, force=force))
+    with report_errors(as_json):
+        left = asyncio.run(members.leave(homes.select_home(federation), cluster, force=force))
         if as_json:
             print_json({"cluster": cluster, "left": True, "remains": left.remains, "keeps": left.keeps})
             return

@@ -1,4 +1,4 @@
-"""Objects across clusters: what members have, and how the federation comes to hold and move it."""
+"""Commands that list, promote, move and rebalance objects across member clusters."""
 
 import asyncio
 from collections.abc import Callable
@@ -6,10 +6,10 @@ from typing import Any, TypeVar
 
 import click
 
-from federation.cli.frame import FEDERATION, JSON, aligned, print_json, reported
+from federation.cli.frame import FEDERATION, JSON, aligned, print_json, report_errors
 from federation.host import home as homes, migrations
 from federation.host.fleet import fleet
-from federation.host.objects import Asked, Found, get as across
+from federation.host.objects import Query, QueryResult, get as across
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -18,20 +18,20 @@ F = TypeVar("F", bound=Callable[..., Any])
 @click.argument("kind")
 @click.argument("name", default="")
 @click.option("-n", "--namespace", default="default", show_default=True, help="Namespace of the objects.")
-@click.option("-A", "--all-namespaces", is_flag=True, help="Of all namespaces.")
+@click.option("-A", "--all-namespaces", is_flag=True, help="List objects in all namespaces.")
 @click.option("-l", "--selector", default="", help="Label selector.")
-@click.option("--cluster", "clusters", multiple=True, help="Only this cluster; can be given several times.")
+@click.option("--cluster", "clusters", multiple=True, help="Query only this cluster; may be repeated.")
 @FEDERATION
 @JSON
 def get(kind: str, name: str, clusters: tuple[str, ...], federation: str | None, as_json: bool, **given: Any) -> None:
-    """What the members have: objects of a KIND across clusters. A member that does not answer is a warning."""
+    """List objects of a KIND across member clusters. An unreachable member causes a warning."""
 
-    async def ask() -> Found:
-        async with fleet(homes.chosen(federation), clusters) as members:
-            return await across(members, Asked(kind, name, **given), as_table=not as_json)
+    async def query() -> QueryResult:
+        async with fleet(homes.select_home(federation), clusters) as members:
+            return await across(members, Query(kind, name, **given), as_table=not as_json)
 
-    with reported(as_json):
-        found = asyncio.run(ask())
+    with report_errors(as_json):
+        found = asyncio.run(query())
         if as_json:
             print_json({"items": found.items, "warnings": found.warnings})
             return
@@ -43,12 +43,12 @@ def get(kind: str, name: str, clusters: tuple[str, ...], federation: str | None,
 
 @click.group()
 def migrate() -> None:
-    """Bring a cluster's objects in, and move them to another cluster."""
+    """Promote objects to the federation, or move them between clusters."""
 
 
 OBJECTS = click.argument("objects", nargs=-1, required=True, metavar="KIND/NAME...")
 NAMESPACE = click.option("-n", "--namespace", default="default", show_default=True, help="Namespace of the objects.")
-DRY_RUN = click.option("--dry-run", is_flag=True, help="Say what would be done, and change nothing.")
+DRY_RUN = click.option("--dry-run", is_flag=True, help="Print the plan without making changes.")
 
 
 def _timeout(default: int, words: str) -> Callable[[F], F]:
@@ -59,7 +59,7 @@ def _timeout(default: int, words: str) -> Callable[[F], F]:
 
 @migrate.command()
 @OBJECTS
-@click.option("--cluster", required=True, help="The member in which they run.")
+@click.option("--cluster", required=True, help="Member cluster that has the objects.")
 @NAMESPACE
 @DRY_RUN
 @click.option(
@@ -69,38 +69,46 @@ def _timeout(default: int, words: str) -> Callable[[F], F]:
 @JSON
 def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_json: bool, **given: Any) -> None:
     """
-    Make objects of a member the federation's. Their Pods go on running.
+    Promote objects in a member cluster to the federation. Their Pods keep running.
 
-    What they need comes along: the namespace, ConfigMaps, Secrets, ServiceAccounts, claims, and Services of their Pods.
+    Dependencies are promoted too: the namespace, ConfigMaps, Secrets, ServiceAccounts, PersistentVolumeClaims, and
+    Services that select the Pods.
     """
 
-    with reported(as_json):
-        done = asyncio.run(migrations.promote(homes.chosen(federation), objects, cluster, say=_say(as_json), **given))
+    with report_errors(as_json):
+        done = asyncio.run(
+            migrations.promote(homes.select_home(federation), objects, cluster, say=_printer(as_json), **given)
+        )
         if as_json:
             print_json(done)
 
 
 @migrate.command()
 @OBJECTS
-@click.option("--from", "source", required=True, help="The cluster that they leave.")
-@click.option("--to", "target", required=True, help="The cluster that gets them.")
-@click.option("--leave-data", is_flag=True, help="Move although PersistentVolumeClaims keep their data where they are.")
+@click.option("--from", "source", required=True, help="Source cluster.")
+@click.option("--to", "target", required=True, help="Target cluster.")
+@click.option("--leave-data", is_flag=True, help="Move even though PersistentVolumeClaim data is not copied.")
 @NAMESPACE
 @DRY_RUN
 @click.option(
-    "--timeout", "seconds", type=click.IntRange(1, 3600), default=300, show_default=True, help="Seconds for each step."
+    "--timeout",
+    "seconds",
+    type=click.IntRange(1, 3600),
+    default=300,
+    show_default=True,
+    help="Seconds to wait for each step.",
 )
 @FEDERATION
 @JSON
 def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **given: Any) -> None:
     """
-    Move objects of the federation to another cluster. The new copy is ready before the old one goes.
+    Move federated objects to another cluster. The old copy is deleted after the new one is ready.
 
-    What was promoted together moves together. When the new cluster is not ready in time, all is put back.
+    Objects that were promoted together move together. If the target is not ready in time, the move is rolled back.
     """
 
-    with reported(as_json):
-        done = asyncio.run(migrations.move(homes.chosen(federation), objects, say=_say(as_json), **given))
+    with report_errors(as_json):
+        done = asyncio.run(migrations.move(homes.select_home(federation), objects, say=_printer(as_json), **given))
         if as_json:
             print_json(done)
 
@@ -108,21 +116,21 @@ def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **give
 @click.command()
 @OBJECTS
 @NAMESPACE
-@_timeout(60, "Seconds until all are decided.")
+@_timeout(60, "Seconds to wait for rescheduling.")
 @FEDERATION
 @JSON
 def rebalance(objects: tuple[str, ...], federation: str | None, as_json: bool, **given: Any) -> None:
     """
-    Place objects anew, by their policies and the room there is now.
+    Reschedule objects by their policies and current capacity.
 
-    What runs may be moved by that; new copies are ready before old ones go.
+    Running workloads may move. Old copies are deleted after the new ones are ready.
     """
 
-    with reported(as_json):
-        done = asyncio.run(migrations.rebalance(homes.chosen(federation), objects, say=_say(as_json), **given))
+    with report_errors(as_json):
+        done = asyncio.run(migrations.rebalance(homes.select_home(federation), objects, say=_printer(as_json), **given))
         if as_json:
             print_json(done)
 
 
-def _say(as_json: bool) -> Callable[[str], None]:
+def _printer(as_json: bool) -> Callable[[str], None]:
     return lambda line: click.echo(line, err=as_json)

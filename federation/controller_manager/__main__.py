@@ -1,8 +1,8 @@
 """
-The federation's controller manager: `python -m federation.controller_manager --kubeconfig=F [--leader-elect=false]`.
+The federation controller manager: `python -m federation.controller_manager --kubeconfig=F [--leader-elect=false]`.
 
-Knows its members: health, facts, the login in each, and certificates of agents where it is given a CA to sign with.
-Writes into them what is placed there, and keeps the names of federated Services (--dns-zone).
+Tracks the health, capacity and credentials of member clusters, and signs agent certificates if a CA is configured.
+Propagates placed objects to members and publishes DNS records for federated Services (--dns-zone).
 """
 
 import argparse
@@ -18,36 +18,36 @@ from federation.dns.key_files import KeyFileError
 from federation.dns.providers.choose import EMBEDDED, PROVIDERS, OptionsError, ProviderOptions, check_options
 
 LIFETIME = 90 * 86400.0
-"""Seconds: as long as certificates of a cluster."""
+"""Default agent certificate lifetime in seconds, the same as for cluster certificates."""
 
 
 def parse(argv: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="federation-controller-manager", description="Looks after the members of a federation.", allow_abbrev=False
+        prog="federation-controller-manager", description="Run the federation controllers.", allow_abbrev=False
     )
     add_component_flags(parser, lease="federation-controller-manager", port=0)
-    parser.add_argument("--federation-name", default="federation", help="part of every name of a Service")
-    parser.add_argument("--dns-zone", default="", help="zone of the federation's names; empty: there are none")
-    parser.add_argument("--dns-provider", choices=PROVIDERS, default=EMBEDDED, help="who serves the zone")
+    parser.add_argument("--federation-name", default="federation", help="federation name, used in Service DNS names")
+    parser.add_argument("--dns-zone", default="", help="DNS zone for federated Services; empty disables DNS")
+    parser.add_argument("--dns-provider", choices=PROVIDERS, default=EMBEDDED, help="DNS provider of the zone")
     parser.add_argument(
         "--dns-server",
         action="append",
         default=[],
         metavar="ADDRESS[:PORT]",
-        help="rfc2136: a name server of the zone, its primary first; may be repeated",
+        help="rfc2136: name server of the zone, primary first; may be repeated",
     )
-    parser.add_argument("--dns-key-file", type=Path, help="rfc2136: the TSIG key, as tsig-keygen writes it")
-    parser.add_argument("--dns-zone-id", default="", help="route53: the hosted zone; by default the one of that name")
-    parser.add_argument("--dns-private-zone", action="store_true", help="route53: the private one of that name")
+    parser.add_argument("--dns-key-file", type=Path, help="rfc2136: TSIG key file in tsig-keygen format")
+    parser.add_argument("--dns-zone-id", default="", help="route53: hosted zone ID (default: look it up by name)")
+    parser.add_argument("--dns-private-zone", action="store_true", help="route53: use the private hosted zone")
     parser.add_argument(
-        "--dns-credentials-file", type=Path, help="route53: credentials as AWS tools have them; by default boto3's own"
+        "--dns-credentials-file", type=Path, help="route53: AWS credentials file (default: boto3's credential chain)"
     )
-    add_bool(parser, "--multicluster-services", True, "members import Services that others export (ServiceExport)")
-    sign = parser.add_argument_group("certificates of members' agents")
-    sign.add_argument("--cluster-signing-cert-file", type=Path, help="the CA that the apiserver knows clients by")
-    sign.add_argument("--cluster-signing-key-file", type=Path, help="its key; without both no agent is let in")
+    add_bool(parser, "--multicluster-services", True, "enable the Multi-Cluster Services API (ServiceExport)")
+    sign = parser.add_argument_group("agent certificate signing")
+    sign.add_argument("--cluster-signing-cert-file", type=Path, help="client CA certificate of the API server")
+    sign.add_argument("--cluster-signing-key-file", type=Path, help="CA key; both are required to admit agents")
     sign.add_argument(
-        "--cluster-signing-duration", type=go_duration, default=LIFETIME, help="the longest they are good"
+        "--cluster-signing-duration", type=go_duration, default=LIFETIME, help="maximum certificate lifetime"
     )
     parser.set_defaults(leader_elect_resource_namespace="federation-system")
     return parse_flags(parser, argv)
@@ -72,9 +72,9 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 1
 
     async def lead(client: ApiClient) -> None:
-        # only a leader needs them
-        from federation.controllers.admit_agents import AdmitAgents, Signer
-        from federation.controllers.dns.controller import DnsOptions, keep_names
+        # Imported late because only the leader needs these modules.
+        from federation.controllers.admit_agents import AgentCertificateController, Signer
+        from federation.controllers.dns.controller import DnsOptions, run_dns_controller
         from federation.controllers.import_services import ImportServices
         from federation.controllers.keep_remedies import KeepRemedies
         from federation.controllers.propagation import run_propagation
@@ -94,14 +94,14 @@ def main(argv: Sequence[str] | None = None) -> int:
             if options.dns_zone:
                 epoch = epochs[-1] if epochs else None
                 dns = DnsOptions(options.federation_name, options.dns_zone, provider, epoch)
-                tasks.create_task(keep_names(client, members, dns), name="names")
+                tasks.create_task(run_dns_controller(client, members, dns), name="names")
             if options.cluster_signing_cert_file and options.cluster_signing_key_file:
                 signer = Signer(
                     options.cluster_signing_cert_file,
                     options.cluster_signing_key_file,
                     dt.timedelta(seconds=options.cluster_signing_duration),
                 )
-                tasks.create_task(AdmitAgents(client, members.clusters, signer).run(), name="agents")
+                tasks.create_task(AgentCertificateController(client, members.clusters, signer).run(), name="agents")
 
     return run_component(options, "federation-controller-manager", lead, elected=epochs.append)
 

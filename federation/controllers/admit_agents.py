@@ -1,8 +1,8 @@
 """
-Gives agents of pull-mode members their certificates, and takes away what is left of invitations and members that went.
+Issues certificates to the agents of pull-mode members, and cleans up stale bootstrap tokens and heartbeat Leases.
 
-One request at a time, with everything read when it is decided: two agents that claim one identity cannot both get it.
-Not here    which requests are good (federation.membership.agent_requests); signing (cluster.pki.issue).
+Requests are processed one at a time from live reads, so two agents cannot both claim the same identity. Requests are
+validated in federation.membership.agent_requests and signed by cluster.pki.issue.
 """
 
 import asyncio
@@ -27,29 +27,29 @@ from cluster.pki.signing_request import SigningRequest, decode_request_field, re
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
 from federation.membership import agents, bootstrap_tokens
-from federation.membership.agent_requests import Verdict, judge
+from federation.membership.agent_requests import Verdict, review_request
 
 log = logging.getLogger(__name__)
 
 REQUESTS = resources.named("certificatesigningrequests.certificates.k8s.io")
-SHORTEST = dt.timedelta(minutes=10)
-KEPT = dt.timedelta(minutes=10)
-"""How long an answered request stays to be looked at."""
+MIN_LIFETIME = dt.timedelta(minutes=10)
+REQUEST_RETENTION = dt.timedelta(minutes=10)
+"""How long a completed request is kept for inspection."""
 SWEEP_SECONDS = 60.0
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Signer:
-    """The CA that the federation's apiserver knows clients by."""
+    """The client CA of the federation API server."""
 
     certificate: Path
     key: Path
     lifetime: dt.timedelta
-    """Of certificates whose requests do not ask for less."""
+    """Certificate lifetime, unless the request specifies a shorter one."""
 
 
-class AdmitAgents:
-    """`run` in a task. `clusters` is somebody else's informer of Clusters, which runs."""
+class AgentCertificateController:
+    """Approves and signs agent CertificateSigningRequests. The caller runs the `clusters` informer."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class AdmitAgents:
         self._requests.add_handler(add, lambda _old, new: add(new))
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._requests.run(), name="agents' requests")
             tasks.create_task(self._controller.run(), name="agents' certificates")
@@ -76,37 +76,37 @@ class AdmitAgents:
             await self._requests.wait_synced()
             while True:
                 try:
-                    await self._sweep()
+                    await self._clean_up()
                 except ApiError as error:
-                    log.warning("what is left of members that went stays for now: %s", error)
+                    log.warning("cannot clean up after removed members: %s", error)
                 await asyncio.sleep(SWEEP_SECONDS)
 
     async def _reconcile(self, key: Key) -> None:
         csr = self._requests.get(key)
-        if csr is None or _is_answered(csr):
+        if csr is None or _is_completed(csr):
             return
         try:
             request = read_signing_request(decode_request_field(csr["spec"].get("request")))
         except PkiError as error:
-            await self._answer(csr, Verdict(False, str(error)))
+            await self._record_verdict(csr, Verdict(False, str(error)))
             return
         name = request.content.common_name.removeprefix(agents.USER_PREFIX)
         known = (await self._client.list(CLUSTERS)).get("items") or []
         cluster = next((one for one in known if one["metadata"]["name"] == name), None)
         token = await self._token(csr)
-        verdict = judge(csr, request, cluster, token, known)
+        verdict = review_request(csr, request, cluster, token, known)
         if not verdict.approved or cluster is None:
-            await self._answer(csr, verdict)
+            await self._record_verdict(csr, verdict)
             return
-        await self._settle(cluster, verdict)
+        await self._record_identity(cluster, verdict)
         if not _condition(csr, "Approved"):
-            csr = await self._answer(csr, verdict)
+            csr = await self._record_verdict(csr, verdict)
         await self._sign(csr, request, cluster)
         if token is not None:
-            await self._note_use(token)
+            await self._record_token_use(token)
 
     async def _token(self, csr: Object) -> Object | None:
-        """The Secret that the requester's token is in; None for other requesters, and once it is gone or over."""
+        """Return the Secret of the requester's bootstrap token, or None if there is none or it has expired."""
         wanted = bootstrap_tokens.secret_of_user(csr["spec"].get("username") or "")
         if not wanted or agents.BOOTSTRAPPERS not in (csr["spec"].get("groups") or ()):
             return None
@@ -114,19 +114,21 @@ class AdmitAgents:
             secret = await self._client.get(resources.SECRETS, wanted, namespace=bootstrap_tokens.NAMESPACE)
         except NotFound:
             return None
-        return None if bootstrap_tokens.is_over(secret, self._now()) else secret
+        return None if bootstrap_tokens.is_expired(secret, self._now()) else secret
 
-    async def _note_use(self, token: Object) -> None:
-        """For whoever looks at tokens; nothing hangs on it."""
+    async def _record_token_use(self, token: Object) -> None:
+        """Record when the token was used. The annotation is informational only."""
         change = {"metadata": {"annotations": {bootstrap_tokens.USED: format_time(self._now())}}}
         try:
             name = token["metadata"]["name"]
             await self._client.patch(resources.SECRETS, name, change, namespace=bootstrap_tokens.NAMESPACE)
         except NotFound:
-            log.debug("token %s ended meanwhile", name)
+            log.debug("token %s was already deleted", name)
 
-    async def _settle(self, cluster: Object, verdict: Verdict) -> None:
-        """What the agent says about its cluster, once, into the Cluster: from then on no other can be it."""
+    async def _record_identity(self, cluster: Object, verdict: Verdict) -> None:
+        """
+        Store the identity and address that the agent reports in the Cluster, once, so no other cluster can claim it.
+        """
         spec: Object = {}
         if verdict.identity:
             spec["uid"] = verdict.identity
@@ -138,7 +140,7 @@ class AdmitAgents:
             metadata = {"resourceVersion": cluster["metadata"]["resourceVersion"]}
             await self._client.patch(CLUSTERS, cluster["metadata"]["name"], {"metadata": metadata, "spec": spec})
 
-    async def _answer(self, csr: Object, verdict: Verdict) -> Object:
+    async def _record_verdict(self, csr: Object, verdict: Verdict) -> Object:
         kind, reason = ("Approved", "MemberAgent") if verdict.approved else ("Denied", "NotThisMember")
         log.info("request %s: %s: %s", csr["metadata"]["name"], kind.lower(), verdict.why)
         stamp = format_time(self._now())
@@ -155,31 +157,31 @@ class AdmitAgents:
         return await self._client.update(REQUESTS, changed, subresource="approval")
 
     async def _sign(self, csr: Object, request: SigningRequest, cluster: Object) -> None:
-        # Read each time: the CA may be replaced under us, and requests are rare.
+        # Load the CA for every request: it may be rotated, and requests are rare.
         authority = load_authority(self._signer.certificate.read_bytes(), self._signer.key.read_bytes())
         groups = (agents.GROUP, agents.uid_group(cluster["metadata"]["uid"]))
         content = dataclasses.replace(request.content, organizations=groups, usages=(Usage.CLIENT,))
         asked = csr["spec"].get("expirationSeconds")
         longest = self._signer.lifetime
-        lifetime = min(longest, max(SHORTEST, dt.timedelta(seconds=float(asked)))) if asked else longest
+        lifetime = min(longest, max(MIN_LIFETIME, dt.timedelta(seconds=float(asked)))) if asked else longest
         pem = issue_certificate(authority, content, request.public_key, now=self._now(), lifetime=lifetime)
         changed = copy_object(csr)
         changed["status"]["certificate"] = base64.b64encode(pem).decode()
         await self._client.update(REQUESTS, changed, subresource="status")
 
-    # What is left over.
+    # Cleanup.
 
-    async def _sweep(self) -> None:
+    async def _clean_up(self) -> None:
         now = self._now()
         for csr in self._requests.list():
-            if _is_answered(csr) and parse_time(csr["metadata"]["creationTimestamp"]) + KEPT < now:
+            if _is_completed(csr) and parse_time(csr["metadata"]["creationTimestamp"]) + REQUEST_RETENTION < now:
                 await self._delete(REQUESTS, csr)
         clusters = (await self._client.list(CLUSTERS)).get("items") or []
         present = {(one["metadata"]["name"], one["metadata"]["uid"]) for one in clusters}
         selector, namespace = bootstrap_tokens.LABEL, bootstrap_tokens.NAMESPACE
         tokens = await self._client.list(resources.SECRETS, namespace=namespace, label_selector=selector)
         for secret in tokens.get("items") or ():
-            if bootstrap_tokens.is_over(secret, now) or bootstrap_tokens.granted(secret) not in present:
+            if bootstrap_tokens.is_expired(secret, now) or bootstrap_tokens.token_cluster(secret) not in present:
                 await self._delete(resources.SECRETS, secret)
         names = {agents.lease_name(name) for name, _uid in present}
         for lease in (await self._client.list(resources.LEASES, namespace=SYSTEM_NAMESPACE)).get("items") or ():
@@ -194,12 +196,12 @@ class AdmitAgents:
                 resource, metadata["name"], namespace=metadata.get("namespace", ""), options=options
             )
         except NotFound:
-            log.debug("%s %s is gone already", resource.kind, metadata["name"])
+            log.debug("%s %s was already deleted", resource.kind, metadata["name"])
 
 
 def _condition(csr: Object, kind: str) -> bool:
     return any(one.get("type") == kind for one in (csr.get("status") or {}).get("conditions") or ())
 
 
-def _is_answered(csr: Object) -> bool:
+def _is_completed(csr: Object) -> bool:
     return bool((csr.get("status") or {}).get("certificate")) or _condition(csr, "Denied")

@@ -1,4 +1,4 @@
-"""What a Placement says of one cluster. Pure."""
+"""Pure functions that extract one cluster's part of a Placement."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -11,15 +11,15 @@ from federation.placement.record import assignment_of, paths_of
 APPLIED, PENDING, CONFLICT, FAILED, DELETING, GONE = "Applied", "Pending", "Conflict", "Failed", "Deleting", "Gone"
 """Placement.status.clusters[].state."""
 DELETED = "Deleted"
-"""Why of a tombstone whose template was deleted before our eyes: somebody asked for it."""
+"""Tombstone reason for a template whose deletion was observed, and therefore requested by a user."""
 
 
 @dataclass(frozen=True, slots=True)
-class Tombstone:
-    """A copy that is to go."""
+class PendingDeletion:
+    """A pending deletion of a copy in one member cluster."""
 
     uid: str
-    """Of the template."""
+    """UID of the resource template."""
     propagation: str = "Background"
     why: str = DELETED
 
@@ -29,19 +29,19 @@ class ClusterAssignment:
     """One cluster's part of one Placement."""
 
     home: Key
-    """Of the Placement; without a namespace that of a ClusterPlacement."""
+    """Key of the Placement, or of the ClusterPlacement if it has no namespace."""
     uid: str
-    """Of the template that was planned for."""
+    """UID of the resource template that the plan was computed for."""
     generation: int | None = None
-    """Its generation; None for kinds that count none."""
+    """Generation of that template, or None if the kind has no generation."""
     assignment: Assignment | None = None
     evicting: bool = False
-    """The copy stays as it is until its replacement is there."""
-    tombstones: tuple[Tombstone, ...] = ()
+    """The copy is left unchanged until its replacement is ready."""
+    tombstones: tuple[PendingDeletion, ...] = ()
     overwrite: bool = False
     suspended: bool = False
     paths: KindPaths = NO_PATHS
-    """Of the rule for its kind."""
+    """Field paths from the KindRule for the template's kind."""
 
     @property
     def empty(self) -> bool:
@@ -56,7 +56,7 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
         home=key_of(placement),
         uid=template.get("uid") or "",
         generation=template.get("generation"),
-        # Without its words: they are no reason to look at the copy again.
+        # Drop the explanation, so that a changed message does not trigger a sync.
         assignment=replace(assignment_of(given), why="") if given is not None else None,
         evicting=_named(spec.get("evicting"), cluster) is not None,
         tombstones=tombstones_of(placement, cluster),
@@ -66,23 +66,23 @@ def cluster_assignment(placement: Object, cluster: str) -> ClusterAssignment:
     )
 
 
-def tombstones_of(placement: Object, cluster: str) -> tuple[Tombstone, ...]:
+def tombstones_of(placement: Object, cluster: str) -> tuple[PendingDeletion, ...]:
     return tuple(
-        Tombstone(one.get("uid") or "", one.get("propagation") or "Background", one.get("why") or "Missing")
+        PendingDeletion(one.get("uid") or "", one.get("propagation") or "Background", one.get("why") or "Missing")
         for one in placement["spec"].get("tombstones") or ()
         if one["cluster"] == cluster
     )
 
 
 def clusters_of(placement: Object) -> set[str]:
-    """Every cluster that it names: to have a copy, to keep one for now, or to lose it."""
+    """Return every cluster that is assigned, evicting or has a tombstone in the Placement."""
     spec = placement["spec"]
     named = {one["name"] for part in ("clusters", "evicting") for one in spec.get(part) or ()}
     return named | {one["cluster"] for one in spec.get("tombstones") or ()}
 
 
-def names(placement: Object, cluster: str) -> bool:
-    """Whether the cluster is among `clusters_of`: for who looks through all Placements."""
+def references_cluster(placement: Object, cluster: str) -> bool:
+    """Return whether the cluster is in `clusters_of`, without building the set."""
     spec = placement["spec"]
     return (
         _named(spec.get("clusters"), cluster) is not None

@@ -27,7 +27,7 @@ from federation.dns_server.transfer import (
     size_of,
 )
 from federation.dns_server.tsig import KeyRing, Refused, Verified, find_tsig
-from federation.dns_server.zone import APEX_TTL, FederationZone, Tailored
+from federation.dns_server.zone import APEX_TTL, DynamicAnswer, FederationZone
 
 log = logging.getLogger(__name__)
 
@@ -139,7 +139,7 @@ class FederationResponder:
         if isinstance(found, Answer):
             answer, tailored = found, False
         else:
-            answer, tailored = self._choose(found, source, subnet), found.by_place
+            answer, tailored = self._choose(found, source, subnet), found.by_network
         if subnet is not None:
             query = replace(query, opt=subnet.option(tailored=tailored))
         if taken:
@@ -190,8 +190,8 @@ class FederationResponder:
             self._quiet_until = now + WARN_EACH
             log.warning(text, *values)
 
-    def _choose(self, tailored: Tailored, source: str, subnet: ClientSubnet | None) -> Answer:
-        if not tailored.by_place:
+    def _choose(self, tailored: DynamicAnswer, source: str, subnet: ClientSubnet | None) -> Answer:
+        if not tailored.by_network:
             return tailored.choose(None)
         return tailored.choose(subnet.address if subnet else ip_address(source))
 

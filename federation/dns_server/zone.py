@@ -1,8 +1,7 @@
 """
-The federation's zone in memory: DNSRecordSets in, compiled answers out. No I/O.
+The federation's in-memory DNS zone: compiles DNSRecordSets into responses. No I/O.
 
-A name is held by one DNSRecordSet; when two claim it, the first by namespace and name answers.
-Called by   federation.dns_server.service (changes) and federation.dns_server.responder (questions).
+Each name belongs to one DNSRecordSet. If two claim it, the first by namespace and name wins.
 """
 
 import random
@@ -22,7 +21,7 @@ MAX_CHAIN = 8
 NEGATIVE_TTL = 5  # seconds
 APEX_TTL = 60  # seconds
 SECONDARY_TIMES = (60, 15, 604_800)
-"""Seconds: secondaries look again, try again, and answer without us. NOTIFY makes the first two rarely matter."""
+"""SOA refresh, retry and expire times in seconds. With NOTIFY the first two rarely matter."""
 
 Address = IPv4Address | IPv6Address
 
@@ -35,32 +34,32 @@ class Value(NamedTuple):
 
 
 Values = dict[int, list[Value]]
-"""Type -> values at one name."""
+"""Values of one name, by record type."""
 
 
-class Tailored:
-    """An answer that depends on who asks, or on chance: one compiled answer a choice."""
+class DynamicAnswer:
+    """A response that depends on the client address or on weights. Each choice is compiled once."""
 
     def __init__(
         self, name: bytes, prefix: Sequence[Record], owner: bytes, rtype: int, values: Sequence[Value]
     ) -> None:
         self._name, self._prefix, self._owner, self._type = name, list(prefix), owner, rtype
         self._values = values
-        self.by_place = any(value.networks for value in values)
+        self.by_network = any(value.networks for value in values)
         self._weighted = any(value.weight is not None for value in values)
         self._compiled: dict[tuple[int, ...], Answer] = {}
         self._groups: dict[tuple[int, ...], list[int]] = {}
 
     def choose(self, client: Address | None) -> Answer:
-        """The answer for this client; None: its address is not known."""
-        near = self._near(client)
+        """Return the response for a client, whose address is None if unknown."""
+        near = self._nearest(client)
         if self._weighted:
             group = tuple(near)
             weights = self._groups.get(group)
             if weights is None:
                 weights = self._groups[group] = [self._values[index].weight or 0 for index in group]
             if any(weights):
-                near = random.choices(near, weights)  # noqa: S311  (spreads load, guards nothing)
+                near = random.choices(near, weights)  # noqa: S311 - load balancing, not security
         key = tuple(near)
         answer = self._compiled.get(key)
         if answer is None:
@@ -68,10 +67,10 @@ class Tailored:
             answer = self._compiled[key] = Answer(self._name, Rcode.NOERROR, [*self._prefix, *found], recursive=False)
         return answer
 
-    def _near(self, client: Address | None) -> list[int]:
-        """Values of the narrowest network that the client is in, else those for everywhere, else all."""
+    def _nearest(self, client: Address | None) -> list[int]:
+        """Return the values for the client's most specific network, else those without networks, else all."""
         everyone = list(range(len(self._values)))
-        if not self.by_place:
+        if not self.by_network:
             return everyone
         best, found = -1, list[int]()
         for index, value in enumerate(self._values):
@@ -84,25 +83,27 @@ class Tailored:
 
 class FederationZone:
     """
+    The zone's records and serial number.
+
     Args:
-        domain: `example.com`.
-        servers: name -> addresses of the zone's name servers; the first is the primary.
-        epoch: added to versions to make serial numbers, so that a federation that is made anew goes on from the old.
+         domain: `example.com`.
+         servers: addresses of the zone's name servers by name; the first is the primary.
+         epoch: added to versions to form serial numbers, so that they keep increasing in a recreated federation.
     """
 
     def __init__(self, domain: str, servers: dict[str, list[str]], epoch: int = 0) -> None:
         self.domain = domain.rstrip(".").lower()
         self.apex = encode_name(domain)
         self.synced = False
-        """Until every record is known once, a missing name proves nothing: SERVFAIL."""
+        """False until all records are loaded. Until then queries get SERVFAIL, because absence proves nothing."""
         self.epoch = epoch
         self.history = History()
         self._counted = epoch
-        """The serial before it is cut to 32 bits."""
+        """The serial before truncation to 32 bits."""
         self._transfer: list[Record] | None = None
-        self._tell: list[Callable[[], None]] = []
+        self._listeners: list[Callable[[], None]] = []
         self._names: OwnedNames[Values] = OwnedNames()
-        self._compiled: dict[bytes, Answer | Tailored] = {}
+        self._compiled: dict[bytes, Answer | DynamicAnswer] = {}
         own: dict[bytes, Values] = {self.apex: {Type.NS: []}}
         for server, addresses in servers.items():
             name = encode_name(server)
@@ -120,15 +121,15 @@ class FederationZone:
         return self._counted & MASK
 
     def on_serial(self, call: Callable[[], None]) -> None:
-        """`call` hears of every new serial of a complete zone."""
-        self._tell.append(call)
+        """Register a callback for every serial change after the initial sync."""
+        self._listeners.append(call)
 
     def put(self, owner: Key, records: Iterable[RecordSet] | None, version: int = 0) -> bool:
         """
-        Replace what one DNSRecordSet says; None removes it. Records outside the zone are left away. Changed?
+        Replace the records of one DNSRecordSet (None removes them) and return whether anything changed.
 
-        Args:
-            version: the store's, of the change. Serials follow it: all servers of a zone agree, over restarts too.
+        Records outside the zone are ignored. `version` is the resource version of the change. Serials derive from it,
+        so all servers of a zone agree, even across restarts.
         """
         values = None if records is None else self._values(records)
         old = self._names.of(owner)
@@ -139,19 +140,19 @@ class FederationZone:
         self._names.put(owner, values)
         self._compiled.clear()
         if self.synced:
-            self._note(before, self._plain(names), version)
+            self._record_change(before, self._plain(names), version)
         return True
 
     def complete(self, version: int) -> None:
-        """Everything is known as of this version; from here on, changes are kept for those who follow the zone."""
+        """Mark the zone as synced at this version. Later changes are recorded for incremental transfers."""
         self.synced = True
         self._advance(version, at_least=0)
         self._compiled.clear()
-        for call in self._tell:
+        for call in self._listeners:
             call()
 
-    def _note(self, before: Sequence[Record], after: Sequence[Record], version: int) -> None:
-        """Put down a change of what is transferred; another choice between the same addresses is none."""
+    def _record_change(self, before: Sequence[Record], after: Sequence[Record], version: int) -> None:
+        """Record a change to the transferable records. Changes only to weights or networks are ignored."""
         was, is_now = set(before), set(after)
         if was == is_now:
             return
@@ -161,7 +162,7 @@ class FederationZone:
         deleted = tuple(record for record in before if record not in is_now)
         added = tuple(record for record in after if record not in was)
         self.history.add(Change(serial, self.serial, (old, *deleted), (self.soa(APEX_TTL), *added)))
-        for call in self._tell:
+        for call in self._listeners:
             call()
 
     def _advance(self, version: int, *, at_least: int) -> None:
@@ -178,7 +179,7 @@ class FederationZone:
                 name = encode_name(record.name)
                 values = [value for target in record.targets if (value := _value(rtype, record.ttl, target))]
             except ValueError:
-                continue  # an object that somebody wrote by hand; its other records are served
+                continue  # skip an invalid, manually written record and serve the others
             if values and is_below(name, self.apex) and name != self.apex:
                 found.setdefault(name, {})[rtype] = values
         return found
@@ -190,11 +191,11 @@ class FederationZone:
     def forget_compiled(self) -> None:
         self._compiled.clear()
 
-    def compiled(self, key: bytes) -> Answer | Tailored | None:
-        """The answer to a question (lower-cased section) that was asked before."""
+    def compiled(self, key: bytes) -> Answer | DynamicAnswer | None:
+        """Return the cached response for a lower-cased question section, if any."""
         return self._compiled.get(key)
 
-    def answer(self, name: bytes, qtype: int, key: bytes) -> Answer | Tailored:
+    def answer(self, name: bytes, qtype: int, key: bytes) -> Answer | DynamicAnswer:
         if not is_below(name, self.apex):
             return Answer(name, Rcode.REFUSED, authoritative=False, recursive=False)
         if not self.synced:
@@ -204,7 +205,7 @@ class FederationZone:
         answer = self._compiled[key] = self._compile(name, qtype)
         return answer
 
-    def _compile(self, name: bytes, qtype: int) -> Answer | Tailored:
+    def _compile(self, name: bytes, qtype: int) -> Answer | DynamicAnswer:
         answers: list[Record] = []
         current, values = name, self._at(name)
         while values and qtype not in (Type.CNAME, Type.ANY) and Type.CNAME in values and len(answers) < MAX_CHAIN:
@@ -226,7 +227,7 @@ class FederationZone:
         if not found:
             return Answer(name, Rcode.NOERROR, answers, [self.soa(NEGATIVE_TTL)], recursive=False)
         if any(value.networks or value.weight is not None for value in found):
-            return Tailored(name, answers, current, qtype, found)
+            return DynamicAnswer(name, answers, current, qtype, found)
         records = [Record(current, qtype, value.ttl, value.rdata) for value in found]
         glue = self._glue(found) if qtype == Type.NS else []
         return Answer(name, Rcode.NOERROR, [*answers, *records], (), glue, recursive=False)
@@ -248,13 +249,13 @@ class FederationZone:
         return Record(self.apex, Type.SOA, ttl, rdata)
 
     def records(self) -> list[Record]:
-        """Everything, for a transfer: SOA first; chance and place left away. The list is shared: leave it as it is."""
+        """Return all records for a transfer, SOA first, without weights or networks. Do not modify the shared list."""
         if self._transfer is None:
             self._transfer = [self.soa(APEX_TTL), *self._plain(sorted(self._names))]
         return self._transfer
 
     def _plain(self, names: Iterable[bytes]) -> list[Record]:
-        """What a server without our choices answers: of each type all values that could be chosen."""
+        """Return the records for secondaries, which cannot choose: every selectable value of each type."""
         return [
             Record(name, rtype, value.ttl, value.rdata)
             for name in names
@@ -264,18 +265,18 @@ class FederationZone:
 
 
 def _one_kind(values: Values) -> Iterable[tuple[int, Sequence[Value]]]:
-    """Beside a CNAME nothing else may stand, nor a second one: a secondary would refuse the zone."""
+    """Keep only the first CNAME if there is one. Secondaries reject a zone with other records at the same name."""
     return [(Type.CNAME, values[Type.CNAME][:1])] if Type.CNAME in values else sorted(values.items())
 
 
 def _choosable(values: Sequence[Value]) -> Iterable[Value]:
-    """Without those that have weight 0, unless all have; each address once."""
+    """Return the distinct values, excluding those with weight 0 unless all have it."""
     some = [value for value in values if value.weight != 0] or values
     return {value.rdata: value for value in some}.values()
 
 
 def _value(rtype: int, ttl: int, target: Target) -> Value | None:
-    """Raises ValueError for what is no address, name or network."""
+    """Convert a target. Raises ValueError for an invalid address, name or network."""
     networks = tuple(ip_network(network, strict=False) for network in target.networks)
     if rtype == Type.CNAME:
         return Value(encode_name(target.value), ttl, None, ())

@@ -1,1 +1,1 @@
-"""A federation's services on this host: made, started, watched over and removed."""
+"""Creates, starts, inspects and removes a federation's services from the operator's host."""

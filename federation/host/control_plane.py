@@ -1,7 +1,7 @@
 """
-Make, start, stop, look at and remove a federation's control plane on this host.
+Creates, starts, stops, inspects and removes a federation control plane on this host.
 
-`init` may be killed anywhere and run again: what is there is kept, what died is started.
+`init` can be interrupted at any point and run again: it keeps existing state and starts stopped services.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from federation.api.kinds import definitions
 from federation.dns.key_files import KeyFileError
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
 from federation.host import hosts
-from federation.host.dns_provider import NO_FILES, ProviderFiles, settle_provider
+from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
 from federation.host.home import Description, Home
 from federation.host.processes import Processes
 from federation.host.services import APISERVER, SERVICES, expected, prepare, processes, url
@@ -34,22 +34,20 @@ SETTLE_SECONDS = 1.5
 
 async def init(home: Home, wanted: Description, files: ProviderFiles = NO_FILES) -> tuple[list[str], Sequence[str]]:
     """
-    Make it, or bring back what died. Returns the names of services that had to be started, and doubts about its DNS.
+    Create the control plane or restart failed services. Return the started services and DNS warnings.
 
-    Args:
-        files: to take over, for a zone elsewhere.
-
-    Raises WrongInputError when it exists with another zone or store, UnfitHostError, FederateError.
+    `files` holds the credentials of an external DNS provider, which are copied. Raises WrongInputError if the
+    federation exists with a different zone or data directory; also UnfitHostError and FederateError.
     """
     present = home.read()
     if present is not None and _difference(present, wanted):
         raise WrongInputError(
-            f"federation {home.name} exists and is another one",
+            f"federation {home.name} already exists with a different configuration",
             why=_difference(present, wanted),
-            next_step=f"Leave these options out, or `federate destroy {home.name}` first.",
+            next_step=f"Omit these options, or run `federate destroy {home.name}` first.",
         )
     try:
-        doubts = await settle_provider(home, present, wanted, files)
+        warnings = await configure_provider(home, present, wanted, files)
         home.write(wanted)
         services = prepare(home, wanted)
     except (OSError, PkiError, KeyFileError) as error:
@@ -65,23 +63,23 @@ async def init(home: Home, wanted: Description, files: ProviderFiles = NO_FILES)
             if running.start(service):
                 started.append(service.name)
         except OSError as error:
-            raise UnfitHostError(f"cannot start {service.name}", why=str(error), next_step="Run it again.") from error
+            raise UnfitHostError(f"cannot start {service.name}", why=str(error), next_step="Try again.") from error
         if service.name == APISERVER:
             await _wait_ready(home, wanted, running)
     await check_alive(running, [name for name in started if name != APISERVER])
-    return started, doubts
+    return started, warnings
 
 
 async def check_alive(running: Processes, names: Sequence[str]) -> None:
-    """What ends does so at once, for a flag or a file that is wrong. Raises FederateError for it."""
+    """Raise FederateError if a service exits right after starting, as it does for an invalid flag or file."""
     if not names:
         return
     await asyncio.sleep(SETTLE_SECONDS)
     for name in names:
         if running.running(name) is None:
             raise FederateError(
-                f"{name} ended right after its start",
-                why=running.last_words(name),
+                f"{name} exited right after starting",
+                why=running.last_log_line(name),
                 next_step=f"See {running.log(name)}, then run the same command again.",
             )
 
@@ -101,39 +99,39 @@ async def _wait_ready(home: Home, description: Description, running: Processes) 
                     return
             if running.running(APISERVER) is None:
                 raise UnfitHostError(
-                    f"the apiserver of federation {home.name} ended",
-                    why=running.last_words(APISERVER),
-                    next_step=f"See {running.log(APISERVER)}; a port that is taken can be changed by --secure-port.",
+                    f"the API server of federation {home.name} exited",
+                    why=running.last_log_line(APISERVER),
+                    next_step=f"See {running.log(APISERVER)}. If the port is in use, change it with --secure-port.",
                 )
             if time.monotonic() > deadline:
                 raise UnreachableError(
                     f"{url(description)} was not ready within {START_SECONDS:.0f} s",
-                    why=running.last_words(APISERVER),
+                    why=running.last_log_line(APISERVER),
                     next_step="Run the same command again.",
                 )
             await asyncio.sleep(0.1)
 
 
 def client(home: Home) -> ApiClient:
-    """The administrator's. Raises FederateError."""
+    """Return an API client with the administrator's credentials. Raises FederateError."""
     try:
         return ApiClient.from_kubeconfig(home.kubeconfig, user_agent="federate")
     except KubeconfigError as error:
         raise FederateError(
             f"cannot use the kubeconfig of federation {home.name}",
             why=str(error),
-            next_step=f"`federate init {home.name}` with its options writes it again.",
+            next_step=f"Run `federate init {home.name}` with the original options to recreate it.",
         ) from error
 
 
 def stop(home: Home) -> list[str]:
-    """Names of services that ran."""
+    """Stop all services and return the names of those that were running."""
     running = processes(home)
     return [name for name in SERVICES if running.stop(name)]
 
 
 def destroy(home: Home) -> None:
-    """Stop it and remove what was made: keys, store, logs and the description, which goes last."""
+    """Stop the services and delete the keys, store, logs and, last, the configuration."""
     description = home.require()
     stop(home)
     data = Path(description.data_dir)
@@ -144,19 +142,19 @@ def destroy(home: Home) -> None:
         raise FederateError(
             f"cannot remove the store of federation {home.name}",
             why=str(error),
-            next_step="Clear the way and run it again.",
+            next_step="Fix the error and run the command again.",
         ) from error
     home.forget(keep=data)
 
 
-# What there is.
+# Status.
 
 
 async def status(home: Home) -> dict[str, Any]:
     """
-    Members, placements, DNS, and the services of this host or the hosts it has, as JSON can hold them.
+    Return the status of members, placements, DNS, and local services or hosts as JSON-compatible data.
 
-    Raises UnreachableError when the apiserver does not answer.
+    Raises UnreachableError if the API server does not respond.
     """
     description = home.require()
     found: dict[str, Any] = {
@@ -177,7 +175,7 @@ async def status(home: Home) -> dict[str, Any]:
                 *(_list(api, kind) for kind in ("Cluster", "Placement", "ClusterPlacement", "DNSRecordSet"))
             )
     except (ApiError, TimeoutError) as error:
-        raise silent(home, description, error) from error
+        raise unreachable_error(home, description, error) from error
     found["clusters"] = [_cluster(one) for one in clusters]
     states = (one.get("state", "Pending") for placement in (*placements, *wide) for one in _states(placement))
     counted = Counter(states)
@@ -219,42 +217,42 @@ def _cluster(cluster: Object) -> dict[str, Any]:
 
 
 def _since(status: Object) -> str:
-    """When the cluster began or ceased to be Ready; empty where nobody has asked it yet."""
+    """Return when the Ready condition last changed, or an empty string if the cluster has not been probed."""
     conditions = status.get("conditions") or ()
     return next((str(one.get("lastTransitionTime") or "") for one in conditions if one["type"] == "Ready"), "")
 
 
 def _states(placement: Object) -> Iterable[Object]:
-    """By cluster; those that are wanted and not yet reported count as pending."""
+    """Return the state in each cluster. Assigned clusters without a status count as pending."""
     reported = {one["name"]: one for one in (placement.get("status") or {}).get("clusters") or []}
     wanted = [one["name"] for one in (placement.get("spec") or {}).get("clusters") or []]
     return [*reported.values(), *({"name": name} for name in wanted if name not in reported)]
 
 
 def _dns(record_sets: Sequence[Object]) -> dict[str, int]:
-    """How many there are, how many serve an old answer because every new one looks dead, how many cannot be written."""
+    """Count record sets, records, record sets that are stale, and record sets that cannot be published."""
     records = [(one.get("spec") or {}).get("records") or [] for one in record_sets]
     return {
         "recordSets": len(record_sets),
         "records": sum(len(some) for some in records),
         "stale": sum(any(record.get("stale") for record in some) for some in records),
-        "failing": sum(bool(_faults(one)) for one in record_sets),
+        "failing": sum(bool(_errors(one)) for one in record_sets),
     }
 
 
-def _faults(record_set: Object) -> list[str]:
+def _errors(record_set: Object) -> list[str]:
     conditions = (record_set.get("status") or {}).get("conditions") or []
     return [str(one.get("message") or one["type"]) for one in conditions if one.get("status") == "False"]
 
 
 async def dns_records(home: Home) -> list[dict[str, Any]]:
-    """Every name of the federation, what it answers, and what is wrong with it. Raises UnreachableError."""
+    """Return every DNS record with its targets and errors. Raises UnreachableError."""
     description = home.require()
     try:
         async with asyncio.timeout(10), client(home) as api:
             record_sets = await _list(api, "DNSRecordSet")
     except (ApiError, TimeoutError) as error:
-        raise silent(home, description, error) from error
+        raise unreachable_error(home, description, error) from error
     return [
         {
             "name": record["name"],
@@ -266,16 +264,16 @@ async def dns_records(home: Home) -> list[dict[str, Any]]:
             ],
             "stale": bool(record.get("stale")),
             "of": f"{one['metadata']['namespace']}/{one['metadata']['name']}",
-            "faults": _faults(one),
+            "faults": _errors(one),
         }
         for one in record_sets
         for record in (one.get("spec") or {}).get("records") or []
     ]
 
 
-def silent(home: Home, description: Description, fault: Exception) -> UnreachableError:
+def unreachable_error(home: Home, description: Description, fault: Exception) -> UnreachableError:
     return UnreachableError(
-        f"federation {home.name} does not answer at {url(description)}",
-        why=str(fault) or "it took too long",
-        next_step=f"`federate init {home.name}` starts what died.",
+        f"federation {home.name} is unreachable at {url(description)}",
+        why=str(fault) or "the request timed out",
+        next_step=f"Run `federate init {home.name}` to restart failed services.",
     )

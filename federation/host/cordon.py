@@ -1,4 +1,4 @@
-"""Members that are to get nothing new, or nothing at all: cordons and taints, as the command line asks for them."""
+"""Cordons and taints member clusters for the command line."""
 
 import datetime
 from collections.abc import Callable, Sequence
@@ -17,7 +17,7 @@ TRIES = 5
 
 
 async def cordon(home: Home, name: str, *, wanted: bool) -> bool:
-    """Whether that is new. Raises FederateError."""
+    """Cordon or uncordon a cluster and return whether that changed it. Raises FederateError."""
 
     def change(spec: Object) -> Object:
         return {} if bool(spec.get("unschedulable")) == wanted else {"unschedulable": wanted or None}
@@ -27,19 +27,19 @@ async def cordon(home: Home, name: str, *, wanted: bool) -> bool:
 
 
 def read_changes(texts: Sequence[str]) -> list[Change]:
-    """Raises WrongInputError."""
+    """Parse taint arguments. Raises WrongInputError."""
     try:
         return [read_change(one) for one in texts]
     except ValueError as error:
         raise WrongInputError(
-            "that is no taint",
+            "invalid taint",
             why=str(error),
-            next_step="Write it as in maintenance=tonight:NoExecute, or maintenance- to take it away.",
+            next_step="Use the form maintenance=tonight:NoExecute, or maintenance- to remove a taint.",
         ) from error
 
 
 async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
-    """The taints that the cluster has then, in words. Raises FederateError."""
+    """Apply the changes and return the cluster's resulting taints as strings. Raises FederateError."""
 
     def change(spec: Object) -> Object:
         before = spec.get("taints") or []
@@ -48,8 +48,8 @@ async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
             keys = ", ".join(sorted({one.key for one in missing}))
             raise WrongInputError(
                 f"cluster {name} has no such taint",
-                why=f"it has none with the key {keys}",
-                next_step="`federate status --json` lists them.",
+                why=f"no taint has the key {keys}",
+                next_step="List the taints with `federate status --json`.",
             )
         return {"taints": changed(before, changes, format_time(datetime.datetime.now(datetime.UTC)))}
 
@@ -58,24 +58,24 @@ async def taint(home: Home, name: str, changes: Sequence[Change]) -> list[str]:
 
 
 async def _patch(home: Home, name: str, change: Callable[[Object], Object]) -> tuple[Object, Object]:
-    """The cluster's spec before and after; a change by somebody else meanwhile is taken in."""
+    """Patch the Cluster, retrying on conflict, and return its spec before and after."""
     home.require()
     async with client(home) as federation:
         try:
             return await _patched(federation, name, change)
         except NotFound as error:
             raise WrongInputError(
-                f"there is no cluster {name}",
-                why="it is no member of this federation",
-                next_step="`federate status` lists them.",
+                f"cluster {name} not found",
+                why="it is not a member of this federation",
+                next_step="List the members with `federate status`.",
             ) from error
         except Conflict as error:
             raise FederateError(
-                f"cluster {name} was not changed", why="somebody else changes it all the time", next_step="Try again."
+                f"cluster {name} was not changed", why="another client keeps modifying it", next_step="Try again."
             ) from error
         except ApiError as error:
             raise UnreachableError(
-                f"cluster {name} was not changed", why=str(error), next_step="`federate status` tells what runs."
+                f"cluster {name} was not changed", why=str(error), next_step="Check `federate status`."
             ) from error
 
 

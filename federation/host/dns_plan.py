@@ -1,7 +1,7 @@
 """
-What the federation's names shall answer, what they do answer, and what would be changed for it. Reads only.
+Compares the desired DNS records with the published ones and lists the changes. Read-only.
 
-A zone elsewhere is asked by its provider; of the federation's own, its name server.
+An external zone is read through its provider, and the embedded zone by querying its name server.
 """
 
 import asyncio
@@ -30,40 +30,40 @@ from federation.errors import UnreachableError
 from federation.host import control_plane
 from federation.host.home import Description, Home
 
-ASK_SECONDS = 2.0
-AT_ONCE = 32
+QUERY_TIMEOUT = 2.0
+CONCURRENCY = 32
 Wanted = dict[str, tuple[Group, str]]
-"""Name -> what it shall answer, and of which Service."""
+"""The desired records and the owning Service, by DNS name."""
 
 
 async def dns_plan(home: Home) -> list[Step]:
-    """Raises UnreachableError, FederateError."""
+    """Return the pending changes to the zone. Raises UnreachableError or FederateError."""
     description = home.require()
     async with control_plane.client(home) as api:
         try:
             async with asyncio.timeout(10):
                 uid, wanted = await _wanted(api)
         except (ApiError, TimeoutError) as error:
-            raise control_plane.silent(home, description, error) from error
+            raise control_plane.unreachable_error(home, description, error) from error
     try:
         if description.dns_provider == EMBEDDED:
-            observed = await _observed_here(description, uid, wanted)
+            observed = await _observe_embedded_zone(description, uid, wanted)
             groups = {name: _values(group) for name, (group, _) in wanted.items()}
         else:
             provider = provider_of(home.provider(description), uid, None)
             if provider is None:
-                raise ProviderError(f"there is no DNS provider {description.dns_provider}")
+                raise ProviderError(f"unknown DNS provider {description.dns_provider}")
             observed = await provider.observe(wanted)
             groups = {name: provider.express(group) for name, (group, _) in wanted.items()}
     except (ProviderError, OptionsError, KeyFileError) as error:
         raise UnreachableError(
-            f"zone {description.dns_zone} cannot be read", why=str(error), next_step="Mend that and ask again."
+            f"cannot read zone {description.dns_zone}", why=str(error), next_step="Fix the error and try again."
         ) from error
     return sorted(_steps(groups, observed, wanted, uid), key=lambda step: step.name)
 
 
 def _steps(groups: Mapping[str, Group], observed: Mapping[str, Observed], wanted: Wanted, uid: str) -> Iterator[Step]:
-    """A Service at a time, as the controller goes about it."""
+    """Plan one Service at a time, as the controller does."""
     for obj in {obj for _, obj in wanted.values()}:
         own = [name for name, (_, of) in wanted.items() if of == obj]
         desired = {name: Desired(groups[name], obj) for name in own}
@@ -72,7 +72,7 @@ def _steps(groups: Mapping[str, Group], observed: Mapping[str, Observed], wanted
 
 
 async def _wanted(api: ApiClient) -> tuple[str, Wanted]:
-    """The federation's uid, and every name that was ever written down; names of Services that are gone are empty."""
+    """Return the federation UID and all recorded names. Names of deleted Services have no records."""
     namespace, sets, services = await asyncio.gather(
         api.get(resources.NAMESPACES, "kube-system"), api.list(DNS_RECORD_SETS), api.list(resources.SERVICES)
     )
@@ -96,15 +96,15 @@ def _values(group: Group) -> Group:
     }
 
 
-async def _observed_here(description: Description, uid: str, wanted: Wanted) -> Mapping[str, Observed]:
-    """Raises ProviderError."""
-    slots = asyncio.Semaphore(AT_ONCE)
+async def _observe_embedded_zone(description: Description, uid: str, wanted: Wanted) -> Mapping[str, Observed]:
+    """Query the embedded name server for the desired names. Raises ProviderError."""
+    slots = asyncio.Semaphore(CONCURRENCY)
 
     async def one(name: str, group: Group, obj: str) -> Observed:
         found: Group = {}
         for rtype in group or ("A", "AAAA", "CNAME"):
             async with slots:
-                ttl, values = await _ask(description, name, rtype)
+                ttl, values = await _query(description, name, rtype)
             record = group.get(rtype)
             if record is not None and record.ttl == ttl and _may_answer(record, values):
                 found[rtype] = _values(group)[rtype]
@@ -117,32 +117,32 @@ async def _observed_here(description: Description, uid: str, wanted: Wanted) -> 
 
 
 def _may_answer(record: RecordSet, values: Sequence[str]) -> bool:
-    """Weights and places choose a part of what there is."""
+    """Return whether a response matches the record. With weights or networks, a subset of the targets matches."""
     every = {target.value for target in record.targets}
     chosen = any(target.weight is not None or target.networks for target in record.targets)
     return bool(values) and (set(values) <= every if chosen else set(values) == every)
 
 
 def _name_servers(description: Description) -> list[tuple[str, int]]:
-    """Where the federation's own are."""
+    """Return the addresses of the embedded name servers."""
     if description.on_hosts:
         return [(address, DNS_PORT) for address in description.name_servers]
     where = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(description.bind_address, description.bind_address)  # noqa: S104
     return [(where, description.dns_port)]
 
 
-async def _ask(description: Description, name: str, rtype: str) -> tuple[int, list[str]]:
-    """Of the first that answers. Raises ProviderError."""
+async def _query(description: Description, name: str, rtype: str) -> tuple[int, list[str]]:
+    """Return the TTL and values from the first name server that responds. Raises ProviderError."""
     query = dns.message.make_query(name, rtype, flags=0)
-    silent = []
+    errors = []
     for where, port in _name_servers(description):
         try:
-            answer = await dns.asyncquery.tcp(query, where, ASK_SECONDS, port)
+            answer = await dns.asyncquery.tcp(query, where, QUERY_TIMEOUT, port)
             break
         except (OSError, EOFError, dns.exception.DNSException) as error:
-            silent.append(f"the name server at {where} port {port} does not answer: {error}")
+            errors.append(f"the name server at {where} port {port} does not respond: {error}")
     else:
-        why = "; ".join(silent) or f"where its name servers are is not known: run `federate init {description.name}`"
+        why = "; ".join(errors) or f"its name servers are unknown: run `federate init {description.name}`"
         raise ProviderError(why)
     wanted = dns.name.from_text(name)
     found = [one for one in answer.answer if one.name == wanted and one.rdtype == dns.rdatatype.from_text(rtype)]

@@ -1,6 +1,4 @@
-"""
-The zone's provider as the command line sees it: what was given for it is checked before anything is started.
-"""
+"""Validates the DNS provider options of the command line before any service starts."""
 
 import dataclasses
 from collections.abc import Mapping, Sequence
@@ -15,32 +13,33 @@ from federation.dns.providers.provider import ProviderError
 from federation.errors import UnreachableError, WrongInputError
 from federation.host.home import Description, Home
 
-OF_PROVIDERS: Mapping[str, Any] = {"dns_servers": (), "dns_zone_id": "", "dns_private_zone": False}
-"""Fields of a description that say something of its provider, and what they are without one."""
+PROVIDER_DEFAULTS: Mapping[str, Any] = {"dns_servers": (), "dns_zone_id": "", "dns_private_zone": False}
+"""Provider-specific configuration fields and their defaults."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProviderFiles:
-    """What was given for the provider in files; they are copied. None: as before."""
+    """Credential files for the provider, which are copied. None keeps the existing file."""
 
     key: Path | None = None
-    """rfc2136: TSIG."""
+    """TSIG key for rfc2136."""
     credentials: Path | None = None
-    """route53."""
+    """AWS credentials for route53."""
 
 
 NO_FILES = ProviderFiles()
 
 
-async def settle_provider(
+async def configure_provider(
     home: Home, present: Description | None, wanted: Description, files: ProviderFiles
 ) -> Sequence[str]:
     """
-    Check the provider, ask it when it is new or different, and keep its files. Returns doubts, in words.
+    Validate the provider, test it if it is new or changed, and copy its files. Return warnings.
 
-    A provider that was asked before is not asked again: a federation has to start while the world's DNS is down.
-    Other hosts may reach a zone that this one does not, so for them that is a doubt.
-    Raises WrongInputError, UnreachableError, OSError.
+    An unchanged provider is not tested again, because the federation must be able to start during a DNS outage. For
+    dedicated hosts a failed test is only a warning: they may reach a zone that this host cannot.
+
+    Raises WrongInputError, UnreachableError or OSError.
     """
     options = home.provider(wanted)
     if files.key is not None:
@@ -52,32 +51,32 @@ async def settle_provider(
         provider = provider_of(options, federation="", epoch=None)
     except (OptionsError, KeyFileError) as error:
         raise WrongInputError(
-            f"federation {home.name} cannot publish its names",
+            f"federation {home.name} cannot publish DNS records",
             why=str(error),
-            next_step="`federate init --help` tells what each provider needs.",
+            next_step="See `federate init --help` for each provider's options.",
         ) from error
-    doubts: Sequence[str] = ()
+    warnings: Sequence[str] = ()
     same = present is not None and _dns(present) == _dns(wanted) and files == NO_FILES
     if provider is not None and not same:
         try:
-            doubts = await provider.check()
+            warnings = await provider.check()
         except ProviderError as error:
             if not wanted.on_hosts:
                 raise UnreachableError(
-                    f"zone {wanted.dns_zone} cannot be changed",
+                    f"cannot update zone {wanted.dns_zone}",
                     why=str(error),
-                    next_step="Mend that and run the same command again; nothing was started.",
+                    next_step="Fix the error and run the same command again; nothing was started.",
                 ) from error
-            doubts = [f"zone {wanted.dns_zone} cannot be changed from here: {error}"]
+            warnings = [f"cannot update zone {wanted.dns_zone} from this host: {error}"]
     for given, kept in ((files.key, home.dns_key), (files.credentials, home.dns_credentials)):
         if given is not None:
             home.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_atomically(kept, given.read_bytes())
-    return doubts
+    return warnings
 
 
 def provider_flags(home: Home, description: Description) -> list[str]:
-    """Of the controller manager, and of the provisioner for hosts. Secrets are in files."""
+    """Return the provider flags for the controller manager or the provisioner. Secrets are passed as files."""
     if description.dns_provider == EMBEDDED:
         return []
     options = home.provider(description)
@@ -91,9 +90,9 @@ def provider_flags(home: Home, description: Description) -> list[str]:
 
 def zone_flags(home: Home, description: Description) -> list[str]:
     """
-    Everything that the provisioner has to know of the zone, each time anew: what is left away there is not so any more.
+    Return the complete set of zone flags for the provisioner, which unsets any omitted option.
 
-    Makes the key of zone transfers when there are secondaries and none yet. Raises OSError.
+    Generates the zone transfer key if there are secondaries and no key exists. Raises OSError.
     """
     if description.dns_provider != EMBEDDED:
         return provider_flags(home, description)

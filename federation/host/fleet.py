@@ -1,4 +1,4 @@
-"""The members as the operator's commands reach them: with the federation's own logins, from this host."""
+"""Clients for the member clusters, used by operator commands on this host with the federation's credentials."""
 
 import contextlib
 from collections.abc import AsyncIterator, Collection, Mapping
@@ -24,34 +24,34 @@ class Fleet:
     federation: ApiClient
     clusters: Mapping[str, Object]
     members: Mapping[str, Member]
-    """Those that can be asked."""
-    faults: Mapping[str, str] = field(default_factory=dict)
-    """Why the others cannot."""
+    """Members for which a client could be created."""
+    errors: Mapping[str, str] = field(default_factory=dict)
+    """The error for each other member."""
 
     def member(self, name: str) -> Member:
-        """Raises WrongInputError for one that is no member, UnreachableError for one that cannot be asked."""
+        """Return a member's client. Raises WrongInputError if it is unknown, UnreachableError if it is unusable."""
         if name in self.members:
             return self.members[name]
-        if name in self.faults:
+        if name in self.errors:
             raise UnreachableError(
-                f"cluster {name} cannot be asked",
-                why=self.faults[name],
-                next_step="`federate status` tells its health.",
+                f"cannot connect to cluster {name}",
+                why=self.errors[name],
+                next_step="Check its health with `federate status`.",
             )
         raise _no_member(name)
 
 
 def _no_member(name: str) -> WrongInputError:
     return WrongInputError(
-        f"there is no cluster {name}",
-        why="it is no member of this federation",
-        next_step="`federate status` lists them.",
+        f"cluster {name} not found",
+        why="it is not a member of this federation",
+        next_step="List the members with `federate status`.",
     )
 
 
 @contextlib.asynccontextmanager
 async def fleet(home: Home, only: Collection[str] = ()) -> AsyncIterator[Fleet]:
-    """All members, or those that are named. Raises FederateError."""
+    """Open clients for all members, or for those in `only`. Raises FederateError."""
     description = home.require()
     async with contextlib.AsyncExitStack() as stack:
         federation = await stack.enter_async_context(client(home))
@@ -63,19 +63,19 @@ async def fleet(home: Home, only: Collection[str] = ()) -> AsyncIterator[Fleet]:
             for name in only:
                 if name not in clusters:
                     raise _no_member(name)
-            found, faults = {}, {}
+            found, errors = {}, {}
             for name in sorted(only or clusters):
                 try:
                     found[name] = clients.member(clusters[name], await _secret(federation, clusters[name]))
                 except MemberError as error:
-                    faults[name] = str(error)
+                    errors[name] = str(error)
         except (ApiError, TimeoutError) as error:
             raise UnreachableError(
-                f"federation {home.name} does not answer at {url(description)}",
-                why=str(error) or "it took too long",
-                next_step=f"`federate init {home.name}` starts what died.",
+                f"federation {home.name} is unreachable at {url(description)}",
+                why=str(error) or "the request timed out",
+                next_step=f"Run `federate init {home.name}` to restart failed services.",
             ) from error
-        yield Fleet(federation, clusters, found, faults)
+        yield Fleet(federation, clusters, found, errors)
 
 
 async def _secret(federation: ApiClient, cluster: Object) -> Object | None:

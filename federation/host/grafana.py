@@ -1,4 +1,4 @@
-"""What a Grafana of yours needs to show all members on one board: a data source with a login, and boards."""
+"""Writes Grafana provisioning files for all member clusters: a data source with a token, and dashboards."""
 
 from pathlib import Path
 
@@ -23,9 +23,9 @@ async def write_grafana_files(home: Home, folder: Path, days: int) -> None:
             authority = api.config.ca_data
     except (ApiError, TimeoutError) as error:
         raise UnreachableError(
-            f"federation {home.name} gives no login for Grafana",
+            f"cannot create a Grafana token for federation {home.name}",
             why=str(error),
-            next_step=f"`federate init {home.name}` starts what died.",
+            next_step=f"Run `federate init {home.name}` to restart failed services.",
         ) from error
     for path, text in provisioning(home.name, address, authority.decode(), token, FEDERATION_BOARDS).items():
         write_atomically(folder / path, text.encode())

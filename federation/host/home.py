@@ -1,7 +1,7 @@
 """
-What the operator's host knows of a federation: `$HANSE_HOME/federations/NAME`, for its owner alone.
+A federation's state directory on the operator's host: `$HANSE_HOME/federations/NAME`, private to its owner.
 
-`federation.json` is the description; it is written before anything else, so that whatever exists can be removed.
+`federation.json` holds the configuration. It is written first, so that a partial federation can always be destroyed.
 """
 
 import contextlib
@@ -28,34 +28,34 @@ _LABEL = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """What `federate init` was asked for."""
+    """The stored options of `federate init`."""
 
     name: str
     dns_zone: str
     dns_provider: str = EMBEDDED
     dns_servers: tuple[str, ...] = ()
-    """Of the provider rfc2136: the zone's name servers, its primary first."""
+    """For rfc2136: the zone's name servers, primary first."""
     dns_zone_id: str = ""
-    """Of the provider route53: the hosted zone; empty: the one that is called as the zone is."""
+    """For route53: the hosted zone ID. If empty, the zone is looked up by name."""
     dns_private_zone: bool = False
-    """Of the provider route53: of zones of that name, the private one."""
+    """For route53: select the private zone with that name."""
     data_dir: str = ""
-    """Absolute; holds the store."""
+    """Absolute path of the store's directory."""
     bind_address: str = "127.0.0.1"
     secure_port: int = 7443
     dns_port: int = 10053
     metrics_port: int = 0
-    """Of the controllers, over HTTPS and for whom the federation lets; 0: none."""
+    """HTTPS port for controller metrics, which require authorization. 0 disables it."""
     dns_secondaries: str = ""
-    """With commas between them; see federation.dns.secondaries."""
+    """Comma-separated; see federation.dns.secondaries."""
     dns_transfer_key_file: str = ""
-    """Absolute; empty: one in the federation's folder, made when there is a secondary."""
+    """Absolute path. If empty, a key is generated in the state directory when there is a secondary."""
     provider: str = ""
-    """Who makes the hosts that serve it, local or static. Empty: this host serves it, by background processes."""
+    """Provider of the dedicated hosts, such as local or static. If empty, services run in the background here."""
     server: str = ""
-    """URL of the API on such hosts, once they were laid down."""
+    """API URL on the dedicated hosts, set after installation."""
     name_servers: tuple[str, ...] = ()
-    """Addresses of such hosts, where they serve the zone: at port 53."""
+    """Addresses of the dedicated hosts, which serve the zone on port 53."""
 
     @property
     def on_hosts(self) -> bool:
@@ -63,39 +63,41 @@ class Description:
 
 
 def check_name(name: str) -> None:
-    """Raises WrongInputError."""
+    """Raise WrongInputError unless the name is a DNS label."""
     if not _LABEL.fullmatch(name):
         raise WrongInputError(
-            f"{name!r} is no name for a federation",
+            f"{name!r} is not a valid federation name",
             why="it becomes part of DNS names",
             next_step="Use up to 63 lower-case letters, digits and hyphens.",
         )
 
 
 def checked_zone(zone: str) -> str:
-    """In lower case and without the last dot. Raises WrongInputError."""
+    """Return the zone in lower case without the trailing dot. Raises WrongInputError."""
     found = zone.lower().removesuffix(".")
     if len(found) > 200 or found.count(".") < 1 or not all(_LABEL.fullmatch(part) for part in found.split(".")):
         raise WrongInputError(
-            f"{zone!r} is no DNS zone",
-            why="a zone is labels with dots between them",
-            next_step="Name one that is delegated to this federation, as in --dns-zone=fed.example.com.",
+            f"{zone!r} is not a valid DNS zone",
+            why="a zone consists of dot-separated labels",
+            next_step="Specify a zone delegated to this federation, for example --dns-zone=fed.example.com.",
         )
     return found
 
 
 def check_address(address: str) -> None:
-    """Raises WrongInputError."""
+    """Raise WrongInputError unless the string is an IP address."""
     try:
         ipaddress.ip_address(address)
     except ValueError as error:
         raise WrongInputError(
-            f"{address!r} is no address", why=str(error), next_step="Give one of this host's, as in 10.0.0.5."
+            f"{address!r} is not a valid IP address",
+            why=str(error),
+            next_step="Specify an address of this host, for example 10.0.0.5.",
         ) from error
 
 
 def federations_folder() -> Path:
-    """Below $HANSE_HOME, else ~/.hanse."""
+    """Return the federations directory under $HANSE_HOME (default ~/.hanse)."""
     return state_folder() / "federations"
 
 
@@ -105,21 +107,21 @@ def names() -> list[str]:
 
 
 def checked_secondaries(texts: Iterable[str]) -> str:
-    """Raises WrongInputError."""
+    """Validate the secondaries and join them with commas. Raises WrongInputError."""
     wanted = [text for text in texts if text]
     for text in wanted:
         try:
             read_secondary(text)
         except ValueError as error:
             raise WrongInputError(
-                "that is no DNS secondary", why=str(error), next_step="Give the address of each, or '' for none."
+                "invalid DNS secondary", why=str(error), next_step="Specify each one's address, or '' for none."
             ) from error
     return ",".join(wanted)
 
 
 @dataclass(frozen=True, slots=True)
 class Home:
-    """One federation's folder."""
+    """The state directory of one federation."""
 
     name: str
 
@@ -132,23 +134,23 @@ class Home:
         return self.path / "kubeconfig"
 
     def transfer_key(self, description: Description) -> Path | None:
-        """Where the key of zone transfers is; None: there is none."""
+        """Return the path of the zone transfer key, or None if there is none."""
         if description.dns_transfer_key_file:
             return Path(description.dns_transfer_key_file)
         return self.path / "dns-transfer.key" if description.dns_secondaries else None
 
     @property
     def dns_key(self) -> Path:
-        """Of the provider rfc2136: a copy of the TSIG key that was given."""
+        """The copied TSIG key for rfc2136."""
         return self.path / "dns.key"
 
     @property
     def dns_credentials(self) -> Path:
-        """Of the provider route53: a copy of the credentials that were given."""
+        """The copied credentials for route53."""
         return self.path / "dns-credentials"
 
     def provider(self, description: Description) -> ProviderOptions:
-        """With the files that this provider has."""
+        """Return the DNS provider options, including the stored credential files."""
         kind = description.dns_provider
         key = self.dns_key if kind == RFC2136 and self.dns_key.exists() else None
         credentials = self.dns_credentials if kind == ROUTE53 and self.dns_credentials.exists() else None
@@ -163,23 +165,23 @@ class Home:
         )
 
     def read(self) -> Description | None:
-        """None when there is no such federation. Raises FederateError for a description that was damaged."""
+        """Return the configuration, or None if there is none. Raises FederateError if it is corrupt."""
         _read(federations_folder().with_name(home_layout.FILE), HOME, dict, next_step=home_layout.CURE)
         return _read(
             self.path / "federation.json",
             FEDERATION,
-            _description_of,
-            next_step="Restore it, or remove the folder and init again.",
+            _parse_config,
+            next_step="Restore it, or remove the directory and run `federate init` again.",
         )
 
     def require(self) -> Description:
-        """Raises WrongInputError when there is none."""
+        """Return the configuration. Raises WrongInputError if the federation does not exist."""
         found = self.read()
         if found is None:
             raise WrongInputError(
-                f"there is no federation {self.name}",
+                f"federation {self.name} not found",
                 why=f"federations in {federations_folder()}: {', '.join(names()) or 'none'}",
-                next_step=f"Make it with `federate init {self.name} --dns-zone ZONE`, or set HANSE_HOME.",
+                next_step=f"Create it with `federate init {self.name} --dns-zone ZONE`, or set HANSE_HOME.",
             )
         return found
 
@@ -191,31 +193,28 @@ class Home:
 
     def forget(self, *, keep: Path | None = None) -> None:
         """
-        Remove the folder; the description goes last, so that until then it can be destroyed again.
+        Remove the state directory. The configuration is removed last, so that an interrupted destroy can be repeated.
 
-        Args:
-            keep: a folder of somebody else's that may lie in here.
-
-        Raises FederateError.
+        `keep` is a user-supplied subdirectory that is removed only if empty. Raises FederateError.
         """
         try:
             for part in [path for path in self.path.iterdir() if path.name != "federation.json" and path != keep]:
                 shutil.rmtree(part) if part.is_dir() and not part.is_symlink() else part.unlink()
             if keep is not None:
                 with contextlib.suppress(OSError):
-                    keep.rmdir()  # unless somebody else keeps something there
+                    keep.rmdir()  # fails if it contains the user's files
             (self.path / "federation.json").unlink(missing_ok=True)
             self.path.rmdir()
         except OSError as error:
             raise FederateError(
                 f"cannot remove all of federation {self.name}",
                 why=str(error),
-                next_step="Clear the way and run it again.",
+                next_step="Fix the error and run the command again.",
             ) from error
 
     @contextlib.contextmanager
     def lock(self) -> Iterator[None]:
-        """One run at a time; it dies with its holder. Raises FederateError."""
+        """Hold an exclusive lock that is released when the process exits. Raises FederateError if it is taken."""
         folder = federations_folder()
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         with (folder / f".{self.name}.lock").open("a") as file:
@@ -225,13 +224,13 @@ class Home:
                 raise FederateError(
                     f"federation {self.name} is being changed by another run",
                     why=f"it holds {file.name}",
-                    next_step="Wait until it ends, then run again.",
+                    next_step="Wait for it to finish, then try again.",
                 ) from error
             yield
 
 
 def _read(path: Path, format_: Format, parse: Callable[[Content], Parsed], *, next_step: str) -> Parsed | None:
-    """None when there is no such file. Raises FederateError for one that is damaged, or too new."""
+    """Parse a file, or return None if it is missing. Raises FederateError if it is corrupt or too new."""
     try:
         return parsed(format_, json.loads(path.read_bytes()), str(path), parse)
     except FileNotFoundError:
@@ -242,21 +241,21 @@ def _read(path: Path, format_: Format, parse: Callable[[Content], Parsed], *, ne
         raise FederateError(f"cannot read {path}", why=str(error), next_step=next_step) from error
 
 
-def _description_of(fields: Content) -> Description:
+def _parse_config(fields: Content) -> Description:
     lists = {key: tuple(value) for key, value in fields.items() if isinstance(value, list)}
     return Description(**{**fields, **lists})
 
 
-def chosen(name: str | None) -> Home:
-    """The one that is named, or the only one. Raises WrongInputError."""
+def select_home(name: str | None) -> Home:
+    """Return the named federation, or the only one. Raises WrongInputError."""
     if name:
         check_name(name)
         return Home(name)
     found = names()
     if len(found) != 1:
         raise WrongInputError(
-            "which federation is meant is not clear" if found else "there is no federation",
+            "more than one federation exists" if found else "no federation exists",
             why=f"federations in {federations_folder()}: {', '.join(found) or 'none'}",
-            next_step="Name one with --federation." if found else "Make one with `federate init NAME --dns-zone ZONE`.",
+            next_step="Select one with --federation." if found else "Run `federate init NAME --dns-zone ZONE`.",
         )
     return Home(found[0])

@@ -1,6 +1,4 @@
-"""
-A federation on hosts of its own: the provisioner lays it down and takes it away, this remembers that it is there.
-"""
+"""A federation on dedicated hosts. The provisioner installs and removes it; this module records its state."""
 
 import asyncio
 import dataclasses
@@ -13,25 +11,25 @@ from cluster.cli_support.home_layout import FEDERATION_HOSTS
 from cluster.cli_support.operator_files import state_folder
 from cluster.process.atomic_file import write_atomically
 from federation.errors import UnfitHostError, WrongInputError
-from federation.host.dns_provider import NO_FILES, ProviderFiles, settle_provider, zone_flags
+from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider, zone_flags
 from federation.host.home import Description, Home
-from federation.host.provisioning import Tell, provision
+from federation.host.provisioning import ProgressCallback, provision
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HostOptions:
-    """What `federate init` was told about hosts; what is empty stays as it is."""
+    """The host options of `federate init`. Empty values keep the current setting."""
 
     provider: str = ""
     nodes: int | None = None
-    """How many machines are made."""
+    """Number of machines to create."""
     hosts: str = ""
-    """Addresses with commas between them."""
+    """Comma-separated addresses."""
     inventory: Path | None = None
     accept_new_host_keys: bool = False
     ask_become_pass: bool = False
     cloud: tuple[str, ...] = ()
-    """Flags that say where in a cloud, and on what."""
+    """Cloud flags such as the region and instance type."""
 
     @property
     def given(self) -> bool:
@@ -42,7 +40,7 @@ class HostOptions:
         return self.provider or ("static" if self.hosts or self.inventory else "local")
 
     def arguments(self) -> list[str]:
-        """The provisioner's flags, which are called the same."""
+        """Return the equivalent provisioner flags, which have the same names."""
         found = [f"--provider={self.chosen_provider}"] if self.given else []
         found += [f"--nodes={self.nodes}"] if self.nodes is not None else []
         found += [f"--hosts={self.hosts}"] if self.hosts else []
@@ -52,36 +50,36 @@ class HostOptions:
         return found + (["--ask-become-pass"] if self.ask_become_pass else [])
 
 
-class Laid(NamedTuple):
-    """A federation on its hosts."""
+class InstallResult(NamedTuple):
+    """The result of installing a federation on its hosts."""
 
     description: Description
     changes: int
-    """How much had to be done."""
-    doubts: Sequence[str]
-    """About its DNS, in words."""
+    """Number of changes made."""
+    warnings: Sequence[str]
+    """DNS warnings."""
 
 
-def init(home: Home, wanted: Description, options: HostOptions, tell: Tell, files: ProviderFiles = NO_FILES) -> Laid:
+def init(
+    home: Home, wanted: Description, options: HostOptions, tell: ProgressCallback, files: ProviderFiles = NO_FILES
+) -> InstallResult:
     """
-    Lay it down, or bring back what differs.
+    Install the federation on its hosts, or correct any drift.
 
-    Args:
-        files: to take over, for a zone elsewhere.
-
-    Raises WrongInputError, and leaves nothing when there was nothing; FederateError.
+    `files` holds the credentials of an external DNS provider, which are copied. Raises FederateError. After a
+    WrongInputError, a new federation leaves no state behind.
     """
     present = home.read()
     if present is not None and not present.on_hosts:
         raise WrongInputError(
             f"federation {home.name} runs on this host",
-            why="it cannot move to others",
-            next_step=f"Leave these options out, or `federate destroy {home.name}` first.",
+            why="it cannot be moved to other hosts",
+            next_step=f"Omit these options, or run `federate destroy {home.name}` first.",
         )
     if present is None:
-        home.write(wanted)  # so that whatever is made from now on can be removed
+        home.write(wanted)  # first, so that `destroy` can remove anything created later
     try:
-        doubts = asyncio.run(settle_provider(home, present, wanted, files))
+        warnings = asyncio.run(configure_provider(home, present, wanted, files))
         zone = [f"--dns-zone={wanted.dns_zone}", *zone_flags(home, wanted)]
         done = provision(["init", home.name, *zone, *options.arguments()], tell)
     except WrongInputError:
@@ -96,42 +94,42 @@ def init(home: Home, wanted: Description, options: HostOptions, tell: Tell, file
     write_atomically(home.kubeconfig, Path(done["kubeconfig"]).read_bytes())
     if described != present:
         home.write(described)
-    return Laid(described, int(done["changes"]), doubts)
+    return InstallResult(described, int(done["changes"]), warnings)
 
 
-def stop(home: Home, tell: Tell, more: Sequence[str] = ()) -> list[str]:
-    """`host: service` for each that ran."""
+def stop(home: Home, tell: ProgressCallback, more: Sequence[str] = ()) -> list[str]:
+    """Stop the services and return `host: service` for each one that was running."""
     stopped: list[str] = provision(["stop", home.name, *more], tell)["stopped"]
     return stopped
 
 
-def destroy(home: Home, tell: Tell, more: Sequence[str] = ()) -> None:
-    """Take it off its hosts, then forget it."""
+def destroy(home: Home, tell: ProgressCallback, more: Sequence[str] = ()) -> None:
+    """Uninstall the federation from its hosts, then remove its local state."""
     try:
         provision(["destroy", home.name, *more], tell)
     except WrongInputError:
-        if _has_hosts(home):  # it lacks a password, or a cloud's credentials
+        if _has_hosts(home):  # a password or cloud credentials are missing
             raise
-        tell("no host was ever laid down for it")
+        tell("the federation was never installed on a host")
     home.forget()
 
 
 def _has_hosts(home: Home) -> bool:
-    """Whether the provisioner knows of any: it forgets them when they are clean, or gone."""
+    """Return whether the provisioner has any hosts on record. It drops them once they are cleaned or deleted."""
     return (state_folder() / FEDERATION_HOSTS / home.name / "cluster.json").exists()
 
 
 def states(home: Home) -> list[dict[str, Any]]:
-    """Each host: name, address, and what is wrong with it. Reads only."""
+    """Return the name, address and problems of each host. Read-only."""
     return [
-        {"name": host["name"], "address": host["address"], "faults": _faults(host)}
+        {"name": host["name"], "address": host["address"], "faults": _problems(host)}
         for host in provision(["status", home.name], lambda _: None)["hosts"]
     ]
 
 
-def _faults(host: dict[str, Any]) -> list[str]:
+def _problems(host: dict[str, Any]) -> list[str]:
     if host["reachable"]:
         return [host["reachable"]]
-    found = [f"{unit} does not run" for unit in host["idle_units"]]
+    found = [f"{unit} is not running" for unit in host["idle_units"]]
     found += ["etcd is not healthy"] if host["etcd"] == "unhealthy" else []
     return found + ([f"apiserver: {host['apiserver']}"] if host["apiserver"] not in ("", "ready") else [])

@@ -1,4 +1,4 @@
-"""What a user calls a kind (`deploy`, `deployments.apps`, `Deployment`) and the resource that is meant."""
+"""Resolves a kind as typed by the user (`deploy`, `deployments.apps`, `Deployment`) to an API resource."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -12,7 +12,7 @@ _KNOWN = {(one.group, one.kind): one for one in ALL}
 
 
 async def served(client: ApiClient) -> list[Resource]:
-    """All that an API serves, with the short names that are known of built-in kinds. Raises ApiError."""
+    """Return all served resources, adding the short names of built-in kinds. Raises ApiError."""
     found, _missing = await preferred_resources(client)
     return [_with_names(one) for one in found]
 
@@ -25,14 +25,14 @@ def _with_names(resource: Resource) -> Resource:
 
 
 def find_kind(text: str, resources: Iterable[Resource]) -> Resource:
-    """The first that is called so, with or without its group. Raises WrongInputError."""
+    """Return the first resource with this name, with or without its group. Raises WrongInputError."""
     name, _, group = text.lower().partition(".")
     for one in resources:
         names = {one.plural, one.singular, one.kind.lower(), *one.short_names}
         if name in names and (not group or group in (one.group, f"{one.version}.{one.group}")):
             return one
     raise WrongInputError(
-        f"there is no kind {text!r}",
-        why="the federation serves none of this name",
-        next_step="`kubectl api-resources` at the federation lists them.",
+        f"unknown kind {text!r}",
+        why="the federation serves no resource with this name",
+        next_step="Run `kubectl api-resources` against the federation to list them.",
     )

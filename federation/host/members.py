@@ -1,6 +1,4 @@
-"""
-Members as the command line asks for them: errors of the federation's own turned into what to do about them.
-"""
+"""Membership operations for the command line. Converts internal errors to errors with a next step."""
 
 import datetime as dt
 import shutil
@@ -20,20 +18,20 @@ from federation.dns.secondaries import read_secondary
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
 from federation.host.control_plane import client
 from federation.host.home import Home
-from federation.host.member_login import is_loopback, log_in, reachable_from_hosts
+from federation.host.member_kubeconfig import is_loopback, load_member_config, reachable_from_hosts
 from federation.membership import invite as inviting, join as joining, leave as leaving
 from federation.membership.agent_manifest import agent_objects, arguments, manifest
 from federation.membership.bootstrap_tokens import LIFETIME
 from federation.membership.corefile import MemberDnsError, Names
 from federation.membership.member_dns import configure
 
-READY_WAIT = 15.0  # seconds that joining takes at most beyond the joining itself
+READY_WAIT = 15.0  # maximum seconds to wait for Ready after joining
 
 
 async def join(home: Home, name: str, kubeconfig: Path | None, context: str | None) -> Object:
-    """The Cluster, which is Ready unless that takes long. Raises FederateError."""
+    """Register a cluster and return its Cluster, waiting briefly for it to become Ready. Raises FederateError."""
     on_hosts = home.require().on_hosts
-    config = await log_in(name, kubeconfig, context)
+    config = await load_member_config(name, kubeconfig, context)
     if on_hosts:
         config = await reachable_from_hosts(name, config)
     async with client(home) as federation:
@@ -41,26 +39,26 @@ async def join(home: Home, name: str, kubeconfig: Path | None, context: str | No
             await joining.join(federation, name, config)
         except joining.JoinError as error:
             raise FederateError(
-                f"cluster {name} is no member", why=str(error), next_step="Mend that, and join again; nothing is left."
+                f"cluster {name} could not join",
+                why=str(error),
+                next_step="Fix the error and join again; all changes were rolled back.",
             ) from error
         try:
             return await joining.wait_ready(federation, name, READY_WAIT)
         except ApiError as error:
             raise UnreachableError(
-                f"cluster {name} is a member, but whether it is Ready is not known",
+                f"cluster {name} is a member, but its readiness is unknown",
                 why=str(error),
-                next_step="`federate status` tells.",
+                next_step="Check `federate status`.",
             ) from error
 
 
-def names_of(home: Home, servers: Sequence[str]) -> Names | None:
+def member_dns_settings(home: Home, servers: Sequence[str]) -> Names | None:
     """
-    What members shall resolve. None: no name server is known that others could ask.
+    Return the DNS settings for members, or None if no usable name server is known.
 
-    Args:
-        servers: of the zone; empty: the federation's own, and its secondaries.
-
-    Raises WrongInputError.
+    `servers` are the zone's name servers. The default is the federation's own servers and their secondaries. Raises
+    WrongInputError.
     """
     description = home.require()
     own = list(description.name_servers)
@@ -76,36 +74,38 @@ def names_of(home: Home, servers: Sequence[str]) -> Names | None:
         return Names(home.name, description.dns_zone, tuple((one.address, one.port) for one in usable))
     except (ValueError, MemberDnsError) as error:
         raise WrongInputError(
-            "that is no name server for members", why=str(error), next_step="Give --dns-server=ADDRESS[:PORT], IPv4."
+            "invalid name server for members",
+            why=str(error),
+            next_step="Specify --dns-server=ADDRESS[:PORT] with an IPv4 address.",
         ) from error
 
 
 async def configure_dns(name: str, kubeconfig: Path | None, context: str | None, names: Names) -> str:
-    """The ConfigMap that was changed. Raises FederateError; the cluster is a member whatever happens here."""
-    async with ApiClient(await log_in(name, kubeconfig, context), user_agent=joining.USER_AGENT) as member:
+    """Configure cluster DNS and return the changed ConfigMap. On FederateError the cluster remains a member."""
+    async with ApiClient(await load_member_config(name, kubeconfig, context), user_agent=joining.USER_AGENT) as member:
         try:
             return await configure(member, names)
         except (ApiError, MemberDnsError) as error:
             raise FederateError(
                 f"cluster {name} is a member, but its DNS was not changed",
                 why=str(error),
-                next_step="Mend that, and join again with --configure-dns.",
+                next_step="Fix the error and join again with --configure-dns.",
             ) from error
 
 
 @dataclass(frozen=True, slots=True)
-class Invited:
-    """How a cluster was invited; no secret is in it."""
+class InviteResult:
+    """The result of registering a pull-mode cluster. Contains no secrets."""
 
     cluster: str
     manifest: Path
     token: Path
     arguments: list[str]
-    """Of the agent, where it is started by hand."""
+    """Agent flags, for starting the agent manually."""
     applied: bool
-    """Whether the manifest is in the member already."""
+    """Whether the manifest has been applied to the member."""
     on_loopback: bool = False
-    """Whether the federation can be reached from its own host alone."""
+    """Whether the federation is reachable only from its own host."""
 
 
 async def invite(
@@ -116,24 +116,26 @@ async def invite(
     image: str,
     *,
     lifetime: dt.timedelta = LIFETIME,
-) -> Invited:
+) -> InviteResult:
     """
-    Pull mode: the invitation lies in private files below the federation's home.
+    Register a pull-mode cluster and write its token and manifest to private files in the state directory.
 
-    With a kubeconfig it is put into the member, too. Raises FederateError.
+    If a kubeconfig is given, the manifest is also applied to the member. Raises FederateError.
     """
     home.require()
-    config = await log_in(name, kubeconfig, context) if kubeconfig is not None or context else None
+    config = await load_member_config(name, kubeconfig, context) if kubeconfig is not None or context else None
     async with client(home) as federation:
         try:
             made = await inviting.invite(federation, name, member=config, lifetime=lifetime)
         except joining.JoinError as error:
             raise FederateError(
-                f"cluster {name} is not invited", why=str(error), next_step="Mend that, and join again."
+                f"cannot register cluster {name} in pull mode",
+                why=str(error),
+                next_step="Fix the error and join again.",
             ) from error
     objects = agent_objects(made, image)
     folder = _invitation(home, name)
-    invited = Invited(
+    invited = InviteResult(
         name,
         folder / "agent.yaml",
         folder / "token",
@@ -153,31 +155,31 @@ async def invite(
 
 
 async def _apply(name: str, config: ClientConfig, objects: Sequence[tuple[Resource, Object]]) -> None:
-    """Raises FederateError."""
+    """Apply the agent's objects to the member. Raises FederateError."""
     async with ApiClient(config, user_agent=joining.USER_AGENT) as member:
         try:
             for resource, obj in objects:
                 await member.apply(resource, obj, field_manager="federate")
         except ApiError as error:
             raise FederateError(
-                f"cluster {name} is invited, and does not have its agent yet",
+                f"cluster {name} is registered, but its agent could not be installed",
                 why=str(error),
-                next_step="Mend that, and join again.",
+                next_step="Fix the error and join again.",
             ) from error
 
 
 @dataclass(frozen=True, slots=True)
-class Left:
-    """In sentences."""
+class LeaveResult:
+    """Messages about the state of a cluster after it left."""
 
     remains: list[str]
-    """What could not be taken back in the cluster."""
+    """Cleanup that could not be done in the cluster."""
     keeps: list[str]
-    """What it keeps on purpose."""
+    """Objects that the cluster keeps by design."""
 
 
-async def leave(home: Home, name: str, *, force: bool) -> Left:
-    """Raises FederateError."""
+async def leave(home: Home, name: str, *, force: bool) -> LeaveResult:
+    """Unregister a member cluster. Raises FederateError."""
     home.require()
     keeps: list[str] = []
     async with client(home) as federation:
@@ -185,7 +187,9 @@ async def leave(home: Home, name: str, *, force: bool) -> Left:
             remains = await leaving.leave(federation, name, force=force, called=home.name, keeps=keeps.append)
         except NotFound as error:
             raise WrongInputError(
-                f"cluster {name} cannot leave", why="there is no such member", next_step="`federate status` lists them."
+                f"cluster {name} cannot leave",
+                why="it is not a member",
+                next_step="List the members with `federate status`.",
             ) from error
         except leaving.LeaveError as error:
             raise UnreachableError(
@@ -193,10 +197,10 @@ async def leave(home: Home, name: str, *, force: bool) -> Left:
             ) from error
         except ApiError as error:
             raise UnreachableError(
-                f"cluster {name} cannot leave", why=str(error), next_step="`federate status` tells what runs."
+                f"cluster {name} cannot leave", why=str(error), next_step="Check `federate status`."
             ) from error
-    shutil.rmtree(_invitation(home, name), ignore_errors=True)  # it is worth nothing any more
-    return Left(remains, keeps)
+    shutil.rmtree(_invitation(home, name), ignore_errors=True)  # the token is no longer valid
+    return LeaveResult(remains, keeps)
 
 
 def _invitation(home: Home, name: str) -> Path:

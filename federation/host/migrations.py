@@ -1,4 +1,4 @@
-"""`federate migrate`: promotions and moves as the command line asks for them, and what to do when they are refused."""
+"""Runs promotions, moves and rebalancing for the command line, and converts their errors."""
 
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
@@ -23,11 +23,11 @@ Say = Callable[[str], None]
 async def promote(
     home: Home, objects: Sequence[str], cluster: str, *, namespace: str, dry_run: bool, seconds: int, say: Say
 ) -> dict[str, Any]:
-    """What was (or would be) promoted. Raises FederateError."""
+    """Promote objects and return a summary, also for a dry run. Raises FederateError."""
     async with fleet(home, (cluster,)) as members:
-        with _explained(f"nothing of {cluster} was promoted"):
+        with _convert_errors(f"nothing was promoted from {cluster}"):
             promoter = Promoter(members.federation, cluster, members.member(cluster).client, say)
-            plan = await promoter.plan(await _named(members, objects), namespace)
+            plan = await promoter.plan(await _resolve_objects(members, objects), namespace)
             for line in plan.lines() if dry_run else ():
                 say(line)
             if not dry_run:
@@ -47,14 +47,14 @@ async def move(
     seconds: int,
     say: Say,
 ) -> dict[str, Any]:
-    """What was (or would be) moved. Raises FederateError."""
+    """Move objects and return a summary, also for a dry run. Raises FederateError."""
     async with fleet(home, (source, target)) as members:
-        with _explained(f"nothing was moved from {source} to {target}"):
+        with _convert_errors(f"nothing was moved from {source} to {target}"):
             phase = (members.clusters[target].get("status") or {}).get("phase") or "Pending"
             if phase != "Ready":
                 raise Refused(f"{target} is {phase}")
             mover = Mover(members.federation, say)
-            named = await _named(members, objects)
+            named = await _resolve_objects(members, objects)
             plan = await mover.plan(named, namespace, source, target, leave_data=leave_data)
             for line in plan.lines() if dry_run else ():
                 say(line)
@@ -65,9 +65,9 @@ async def move(
 
 
 async def rebalance(home: Home, objects: Sequence[str], *, namespace: str, seconds: int, say: Say) -> dict[str, Any]:
-    """Where objects were and where they will be. Raises FederateError."""
+    """Reschedule objects and return their old and new placements. Raises FederateError."""
     async with client(home) as federation:
-        with _explained("not all of it was placed anew"):
+        with _convert_errors("not all objects were rescheduled"):
             named = await _kinds_and_names(federation, objects)
             try:
                 done = await place_anew(federation, named, namespace, seconds)
@@ -78,32 +78,34 @@ async def rebalance(home: Home, objects: Sequence[str], *, namespace: str, secon
         return {"objects": [{"object": str(one.ref), "before": one.before, "after": one.after} for one in done]}
 
 
-async def _named(members: Fleet, objects: Sequence[str]) -> list[tuple[Resource, str]]:
-    """Raises WrongInputError."""
+async def _resolve_objects(members: Fleet, objects: Sequence[str]) -> list[tuple[Resource, str]]:
+    """Resolve KIND/NAME arguments against the federation API. Raises WrongInputError."""
     return await _kinds_and_names(members.federation, objects)
 
 
 async def _kinds_and_names(federation: ApiClient, objects: Sequence[str]) -> list[tuple[Resource, str]]:
-    """Raises WrongInputError."""
+    """Parse KIND/NAME arguments. Raises WrongInputError."""
     kinds = await served(federation)
     found = []
     for one in objects:
         kind, slash, name = one.partition("/")
         if not slash or not name or "/" in name:
             raise WrongInputError(
-                f"{one!r} names no object", why="it is not of the form KIND/NAME", next_step="Write deployment/web."
+                f"invalid object reference {one!r}",
+                why="expected KIND/NAME",
+                next_step="Use a form such as deployment/web.",
             )
         found.append((find_kind(kind, kinds), name))
     return list(dict.fromkeys(found))
 
 
 @contextlib.contextmanager
-def _explained(what: str) -> Iterator[None]:
+def _convert_errors(what: str) -> Iterator[None]:
     try:
         yield
     except Refused as error:
-        raise FederateError(what, why=str(error), next_step="Mend that, and run the same command again.") from error
+        raise FederateError(what, why=str(error), next_step="Fix the error and run the same command again.") from error
     except (ApiError, TimeoutError) as error:
         raise UnreachableError(
-            what, why=str(error) or "it took too long", next_step="Run the same command again; it goes on where it was."
+            what, why=str(error) or "the request timed out", next_step="Run the same command again to resume."
         ) from error

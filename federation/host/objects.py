@@ -1,4 +1,4 @@
-"""Objects across clusters, for `federate get`: what each member has under a kind, and who did not answer."""
+"""Implements `federate get`: lists objects in each member cluster and reports members that do not respond."""
 
 import asyncio
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ from federation.placement.rendering.render import MANAGED
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class Query:
     kind: str
     name: str = ""
     namespace: str = "default"
@@ -28,26 +28,27 @@ class Asked:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class QueryResult:
     columns: tuple[str, ...]
     rows: tuple[tuple[str, ...], ...]
     items: tuple[Object, ...]
-    """Marked with their clusters; empty where a table was wanted."""
+    """The objects, labelled with their cluster. Empty if a table was requested."""
     warnings: tuple[str, ...]
 
 
-async def get(fleet: Fleet, asked: Asked, *, as_table: bool) -> Found:
+async def get(fleet: Fleet, asked: Query, *, as_table: bool) -> QueryResult:
     """
-    Raises WrongInputError for a kind that nobody serves and a name that no member has, UnreachableError when no member
-    answers.
+    Query all members.
+
+    Raises WrongInputError for an unknown kind or a name that no member has, and UnreachableError if no member responds.
     """
     resource = await _resource(fleet, asked.kind)
     namespace = "" if asked.all_namespaces and not asked.name else asked.namespace
     path = resource.path(namespace, asked.name)
     params = {"labelSelector": asked.selector} if asked.selector else {}
     form = accept(View(TABLE if as_table else OBJECT), many=not asked.name)
-    warnings = [str(UnansweredError(name, why)) for name, why in fleet.faults.items()]
-    answers: list[tuple[str, Object]] = []
+    warnings = [str(UnansweredError(name, why)) for name, why in fleet.errors.items()]
+    responses: list[tuple[str, Object]] = []
     absent: list[str] = []
 
     async def one(member: Member) -> tuple[str, Object] | None:
@@ -63,15 +64,15 @@ async def get(fleet: Fleet, asked: Asked, *, as_table: bool) -> Found:
         return None
 
     results = await asyncio.gather(*(one(member) for member in fleet.members.values()))
-    answers += [answer for answer in results if answer is not None]
-    _check(asked, resource, fleet, bool(answers), absent, warnings)
+    responses += [answer for answer in results if answer is not None]
+    _check(asked, resource, fleet, bool(responses), absent, warnings)
     if as_table:
-        return _table(answers, warnings, show_namespace=asked.all_namespaces and resource.namespaced)
-    return Found((), (), tuple(_items(resource, answers)), tuple(warnings))
+        return _table(responses, warnings, show_namespace=asked.all_namespaces and resource.namespaced)
+    return QueryResult((), (), tuple(_items(resource, responses)), tuple(warnings))
 
 
 async def _resource(fleet: Fleet, kind: str) -> Resource:
-    """Of the federation, or else of the first member that serves it: not every kind of theirs is federated."""
+    """Resolve a kind at the federation, or else at the first member that serves it, since not all are federated."""
     try:
         return find_kind(kind, await served(fleet.federation))
     except WrongInputError:
@@ -85,49 +86,51 @@ async def _resource(fleet: Fleet, kind: str) -> Resource:
 
 
 def _check(
-    asked: Asked, resource: Resource, fleet: Fleet, answered: bool, absent: Sequence[str], warnings: Sequence[str]
+    query: Query, resource: Resource, fleet: Fleet, answered: bool, absent: Sequence[str], warnings: Sequence[str]
 ) -> None:
-    if answered or (fleet.members and len(absent) == len(fleet.members) and not asked.name):
+    if answered or (fleet.members and len(absent) == len(fleet.members) and not query.name):
         return
-    if asked.name and absent:
+    if query.name and absent:
         raise WrongInputError(
-            f'no cluster that answers has {resource.qualified} "{asked.name}"',
-            why="; ".join(warnings) or f"asked were {', '.join(sorted(absent))}",
-            next_step="Look for its namespace with --all-namespaces.",
+            f'no reachable cluster has {resource.qualified} "{query.name}"',
+            why="; ".join(warnings) or f"queried {', '.join(sorted(absent))}",
+            next_step="Find its namespace with --all-namespaces.",
         )
     if not fleet.clusters:
         raise WrongInputError(
-            "there is nothing to ask", why="the federation has no members", next_step="`federate join` makes one."
+            "no clusters to query", why="the federation has no members", next_step="Add one with `federate join`."
         )
     raise UnreachableError(
-        "no cluster answers", why="; ".join(warnings), next_step="`federate status` tells their health."
+        "no cluster is reachable", why="; ".join(warnings), next_step="Check their health with `federate status`."
     )
 
 
-def _items(resource: Resource, answers: Sequence[tuple[str, Object]]) -> list[Object]:
+def _items(resource: Resource, responses: Sequence[tuple[str, Object]]) -> list[Object]:
     head = {"apiVersion": resource.api_version, "kind": resource.kind}
     found = []
-    for cluster, answer in answers:
+    for cluster, answer in responses:
         listed = answer["items"] if isinstance(answer.get("items"), list) else [answer]
         found += [cluster_label.mark({**head, **item}, cluster) for item in listed]
     return found
 
 
-def _table(answers: Sequence[tuple[str, Object]], warnings: Sequence[str], *, show_namespace: bool) -> Found:
+def _table(responses: Sequence[tuple[str, Object]], warnings: Sequence[str], *, show_namespace: bool) -> QueryResult:
     columns = cluster_label.Columns()
     taken: list[Object] = []
-    for cluster, answer in answers:
+    for cluster, answer in responses:
         taken += columns.take(answer, cluster, cluster_label.column_names(answer))
     shown = [at for at, column in enumerate(columns.definitions) if not column.get("priority")]
     names = [str(columns.definitions[at].get("name")) for at in shown]
     head = (*(("NAMESPACE",) if show_namespace else ()), *(name.upper() for name in names), "FEDERATED")
-    return Found(head, tuple(_row(row, shown, show_namespace=show_namespace) for row in taken), (), tuple(warnings))
+    return QueryResult(
+        head, tuple(_row(row, shown, show_namespace=show_namespace) for row in taken), (), tuple(warnings)
+    )
 
 
 def _row(row: Object, shown: Sequence[int], *, show_namespace: bool) -> tuple[str, ...]:
     cells: list[Any] = row["cells"]
     metadata = (row.get("object") or {}).get("metadata") or {}
-    ours = (metadata.get("labels") or {}).get(MANAGED) == "true"
+    managed = (metadata.get("labels") or {}).get(MANAGED) == "true"
     namespace = (str(metadata.get("namespace") or ""),) if show_namespace else ()
     picked = (cells[at] if at < len(cells) else None for at in shown)
-    return (*namespace, *("" if cell is None else str(cell) for cell in picked), "yes" if ours else "no")
+    return (*namespace, *("" if cell is None else str(cell) for cell in picked), "yes" if managed else "no")

@@ -1,7 +1,7 @@
 """
-Background processes that outlive the command that started them, found again by pid and start time.
+Background processes that outlive the command that started them, identified by PID and start time.
 
-A pid alone is not trusted: after a crash or a reboot it may be somebody else's.
+A PID alone is not enough, because it may be reused after a crash or a reboot.
 """
 
 import json
@@ -17,12 +17,12 @@ from cluster.process.atomic_file import write_atomically
 
 STOP_SECONDS = 15.0
 _CLOCK_SECONDS = 1.0
-"""How exact a start time is over a change of the clock."""
+"""Tolerance for comparing start times, which shift when the clock is adjusted."""
 
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """One process."""
+    """The name and command line of a background process."""
 
     name: str
     argv: tuple[str, ...]
@@ -30,12 +30,12 @@ class Service:
 
 @dataclass(frozen=True, slots=True)
 class Processes:
-    """Those whose records lie in one folder."""
+    """The processes whose PID files are in one directory."""
 
     folder: Path
 
     def running(self, name: str) -> "psutil.Process | None":
-        """The recorded process, when it is still that one."""
+        """Return the recorded process if it is still running."""
         try:
             record = json.loads((self.folder / f"{name}.pid").read_text())
             process = psutil.Process(int(record["pid"]))
@@ -48,15 +48,15 @@ class Processes:
     def log(self, name: str) -> Path:
         return self.folder / f"{name}.log"
 
-    def last_words(self, name: str) -> str:
+    def last_log_line(self, name: str) -> str:
         try:
             lines = self.log(name).read_text(errors="replace").strip().splitlines()
         except FileNotFoundError:
-            return "it left no log"
-        return lines[-1] if lines else "it said nothing"
+            return "no log file exists"
+        return lines[-1] if lines else "the log is empty"
 
     def start(self, service: Service) -> bool:
-        """Unless it runs, with these arguments. Returns whether it had to be started. Raises OSError."""
+        """Start the service unless it already runs with these arguments. Return whether it started. Raises OSError."""
         present = self.running(service.name)
         if present is not None:
             if self._argv(service.name) == list(service.argv):
@@ -69,7 +69,7 @@ class Processes:
             )
         record = {"pid": child.pid, "started": _started(child.pid), "argv": service.argv}
         write_atomically(self.folder / f"{service.name}.pid", json.dumps(record).encode())
-        child.returncode = 0  # it is not ours to wait for
+        child.returncode = 0  # the child is detached and is never waited for
         return True
 
     def _argv(self, name: str) -> Sequence[str]:
@@ -77,7 +77,7 @@ class Processes:
         return found
 
     def stop(self, name: str) -> bool:
-        """Ask it to end, and make it when it does not. Returns whether it ran."""
+        """Terminate the process, and kill it after a timeout. Return whether it was running."""
         process = self.running(name)
         if process is not None:
             try:

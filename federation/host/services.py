@@ -1,6 +1,4 @@
-"""
-A federation's services on one host, with an embedded store: their keys, arguments and order. Pure but for `prepare`.
-"""
+"""Keys, arguments and start order of a single-host federation with an embedded store. Only `prepare` writes files."""
 
 import base64
 import importlib.util
@@ -20,19 +18,19 @@ from federation.membership.invite import INFO_PATH
 
 ADMIN, CONTROLLER_MANAGER, DNS_SERVER = "admin", "federation-controller-manager", "federation-dns"
 USERS = dict.fromkeys((ADMIN, CONTROLLER_MANAGER, DNS_SERVER), "system:masters")
-"""By user, its group: the services write whatever kinds users have, so nothing less would do."""
+"""The group of each user. The services write objects of any kind, so they need full access."""
 APISERVER = "apiserver"
 SERVICES = (DNS_SERVICE := "dns-server", "controller-manager", APISERVER)
-"""In the order in which they stop."""
+"""Services in shutdown order."""
 _SERVICE_ADDRESS = "10.96.0.1"
-"""In the certificate, where nobody asks for it: there is no Service network."""
+"""Included in the certificate but unused, because a federation has no Service network."""
 AUTHENTICATION = "authentication.json"
-_OPEN = {
+_ANONYMOUS_ACCESS = {
     "apiVersion": "apiserver.config.k8s.io/v1",
     "kind": "AuthenticationConfiguration",
     "anonymous": {"enabled": True, "conditions": [{"path": INFO_PATH}]},
 }
-"""Who has no login yet may look at the federation's CA, and at nothing else."""
+"""Anonymous clients may read only the federation's CA."""
 
 
 def context_name(name: str) -> str:
@@ -56,16 +54,16 @@ def processes(home: Home) -> Processes:
 
 def prepare(home: Home, description: Description) -> list[Service]:
     """
-    Keys and kubeconfigs, made once; then the services in the order of their start.
+    Create the keys and kubeconfigs if necessary, and return the services in start order.
 
-    Raises OSError, PkiError, KeyFileError.
+    Raises OSError, PkiError or KeyFileError.
     """
     data = Path(description.data_dir)
     data.mkdir(mode=0o700, parents=True, exist_ok=True)
     identity = ensure_identity(
         home.path, addresses=(_reachable(description.bind_address),), service_address=_SERVICE_ADDRESS, users=USERS
     )
-    write_atomically(home.path / AUTHENTICATION, json.dumps(_OPEN).encode() + b"\n")
+    write_atomically(home.path / AUTHENTICATION, json.dumps(_ANONYMOUS_ACCESS).encode() + b"\n")
     for user, file in _kubeconfigs(home).items():
         write_atomically(file, _kubeconfig(description, identity, user))
     if key := home.transfer_key(description):
@@ -80,7 +78,7 @@ def _kubeconfigs(home: Home) -> dict[str, Path]:
 
 
 def services(home: Home, description: Description, identity: Identity) -> list[Service]:
-    """Those that this build has."""
+    """Return the configured services that are installed."""
     python, files = (sys.executable, "-P", "-m"), _kubeconfigs(home)
     store = quote(str(Path(description.data_dir) / "store.db"))
     found = [
@@ -111,7 +109,7 @@ def services(home: Home, description: Description, identity: Identity) -> list[S
             *([f"--transfer-key-file={key}"] if (key := home.transfer_key(description)) else []),
         )),
     ]  # fmt: skip
-    return [service for service in found if service.name in expected(description) and _is_there(service.argv[3])]
+    return [service for service in found if service.name in expected(description) and _is_installed(service.argv[3])]
 
 
 def _metrics_flags(description: Description, identity: Identity) -> list[str]:
@@ -127,12 +125,12 @@ def _metrics_flags(description: Description, identity: Identity) -> list[str]:
 
 
 def expected(description: Description) -> list[str]:
-    """Names in the order of their start; a zone that somebody else serves needs no name server here."""
+    """Return the service names in start order. The DNS server is omitted for an external DNS provider."""
     embedded = description.dns_provider == EMBEDDED
     return [name for name in reversed(SERVICES) if embedded or name != DNS_SERVICE]
 
 
-def _is_there(module: str) -> bool:
+def _is_installed(module: str) -> bool:
     try:
         return importlib.util.find_spec(f"{module}.__main__") is not None
     except ModuleNotFoundError:

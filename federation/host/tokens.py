@@ -1,4 +1,4 @@
-"""Bootstrap tokens of agents, for `federate token`: which there are, for whom, until when, used or not; never which."""
+"""Lists and revokes agent bootstrap tokens for `federate token`. Token secrets are never returned."""
 
 import base64
 import binascii
@@ -14,25 +14,25 @@ from federation.errors import UnreachableError, WrongInputError
 from federation.host.control_plane import client
 from federation.host.home import Home
 from federation.membership.agents import is_pull
-from federation.membership.bootstrap_tokens import ID, LABEL, NAMESPACE, USED, granted, is_over, secret_name
+from federation.membership.bootstrap_tokens import ID, LABEL, NAMESPACE, USED, is_expired, secret_name, token_cluster
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """What may be shown of one."""
+    """The non-secret attributes of a bootstrap token."""
 
     id: str
     cluster: str
     expires: str
-    """RFC 3339; empty when its end cannot be read, and then it is over."""
+    """RFC 3339. Empty if the expiry is unreadable, in which case the token counts as expired."""
     used: str
-    """When an agent last got a certificate for it; empty: never."""
+    """When an agent last obtained a certificate with the token. Empty if never."""
     state: str
-    """`valid`, `expired`, or `orphaned`: its Cluster has left, and it lets nobody in."""
+    """`valid`, `expired`, or `orphaned` (its Cluster has left, so the token is unusable)."""
 
 
 async def tokens(home: Home) -> list[Token]:
-    """By cluster, the soonest end first. Raises FederateError."""
+    """Return the tokens sorted by cluster, then by expiry. Raises FederateError."""
     home.require()
     now = dt.datetime.now(dt.UTC)
     async with client(home) as federation:
@@ -48,17 +48,17 @@ async def tokens(home: Home) -> list[Token]:
 
 async def revoke(home: Home, which: str) -> list[str]:
     """
-    By a token's id, or all of a cluster by its name; what was revoked. Agents keep the certificates that they have.
+    Revoke a token by ID, or all tokens of a cluster by name, and return the revoked IDs.
 
-    Raises FederateError.
+    Agents keep their existing certificates. Raises FederateError.
     """
     known = await tokens(home)
     chosen = [one.id for one in known if which in (one.id, one.cluster)]
     if not chosen:
         raise WrongInputError(
-            f"there is no token {which}",
-            why="neither an id nor a cluster with tokens is called so",
-            next_step="`federate token list` shows them.",
+            f"token {which} not found",
+            why="it is neither a token ID nor a cluster that has tokens",
+            next_step="List the tokens with `federate token list`.",
         )
     async with client(home) as federation:
         for token_id in chosen:
@@ -67,7 +67,7 @@ async def revoke(home: Home, which: str) -> list[str]:
 
 
 async def require_pull(home: Home, cluster: str) -> None:
-    """Raises FederateError unless it is a member in pull mode: others have no use for a token."""
+    """Raise FederateError unless the cluster is a pull-mode member. Only those use tokens."""
     async with client(home) as federation:
         try:
             found: Object | None = await federation.get(CLUSTERS, cluster)
@@ -77,9 +77,9 @@ async def require_pull(home: Home, cluster: str) -> None:
             raise _unreachable(home, error) from error
     if found is None or not is_pull(found):
         raise WrongInputError(
-            f"cluster {cluster} can have no token",
-            why="it is no member in pull mode",
-            next_step=f"`federate join {cluster} --pull` invites it.",
+            f"cannot create a token for cluster {cluster}",
+            why="it is not a pull-mode member",
+            next_step=f"Register it with `federate join {cluster} --pull`.",
         )
 
 
@@ -87,15 +87,15 @@ async def _delete(home: Home, federation: ApiClient, token_id: str) -> None:
     try:
         await federation.delete(resources.SECRETS, secret_name(token_id), namespace=NAMESPACE)
     except NotFound:
-        return  # it ended just now
+        return  # already deleted
     except ApiError as error:
         raise _unreachable(home, error) from error
 
 
 def _shown(secret: Object, present: set[tuple[str, str]], now: dt.datetime) -> Token:
     annotations = secret["metadata"].get("annotations") or {}
-    cluster, uid = granted(secret)
-    state = "orphaned" if (cluster, uid) not in present else "expired" if is_over(secret, now) else "valid"
+    cluster, uid = token_cluster(secret)
+    state = "orphaned" if (cluster, uid) not in present else "expired" if is_expired(secret, now) else "valid"
     used = str(annotations.get(USED) or "")
     return Token(_text(secret, ID), cluster, _text(secret, "expiration"), used, state)
 
@@ -109,5 +109,5 @@ def _text(secret: Object, field: str) -> str:
 
 def _unreachable(home: Home, fault: ApiError) -> UnreachableError:
     return UnreachableError(
-        f"federation {home.name} does not answer", why=str(fault), next_step="`federate status` tells what runs."
+        f"federation {home.name} is unreachable", why=str(fault), next_step="Check `federate status`."
     )

@@ -1,7 +1,7 @@
 """
-What a cluster needs for the agent to run in it, as objects for `kubectl apply`. Pure.
+Builds the objects that run the agent in a member cluster, for `kubectl apply`. Pure.
 
-Leaving takes the Namespace away and with it, by owner references that the agent sets, the cluster-wide rest.
+Leaving deletes the Namespace. The cluster-scoped objects follow through owner references that the agent sets.
 """
 
 import importlib.metadata
@@ -17,13 +17,13 @@ from federation.membership.tokens import MEMBER_LABEL
 
 AGENT = "federation-agent"
 IMAGE = "hanse.local/federation-agent"
-"""On every node of a cluster that Hanse provisioned; its tag is the version of that release."""
+"""Preloaded on every node that Hanse provisions, tagged with the release version."""
 BOOTSTRAP = "federation-agent-bootstrap"
-"""The Secret with the token; the agent's own certificate is in another one."""
+"""The Secret with the bootstrap token. The agent's certificate is in a separate Secret."""
 
 
 def own_image() -> str:
-    """Of the version that runs here."""
+    """Return the agent image for the running version."""
     return f"{IMAGE}:{importlib.metadata.version('hanse')}"
 
 
@@ -32,7 +32,7 @@ _MOUNTED = "/etc/federation-agent"
 
 
 def agent_objects(invitation: Invitation, image: str = "") -> list[tuple[Resource, Object]]:
-    """In the order in which they are made. Without an image there is no Deployment: the agent runs elsewhere."""
+    """Return the objects in creation order. Without an image the Deployment is omitted."""
     labels = {MEMBER_LABEL: "federation"}
     inside = {"namespace": SYSTEM_NAMESPACE, "labels": labels}
     subject = {"kind": "ServiceAccount", "name": AGENT, "namespace": SYSTEM_NAMESPACE}
@@ -88,11 +88,11 @@ def _deployment(invitation: Invitation, image: str) -> Object:
             "seccompProfile": {"type": "RuntimeDefault"},
         },
     }
-    # Owner and group can read it, nobody else; the token is nothing once the certificate is there.
+    # Readable only by owner and group. The token is not needed once the agent has a certificate.
     bootstrap = {"name": "bootstrap", "secret": {"secretName": BOOTSTRAP, "optional": True, "defaultMode": 0o440}}
     return {
         "replicas": 1,
-        "strategy": {"type": "Recreate"},  # two agents would be one member twice
+        "strategy": {"type": "Recreate"},  # two agents must never run for one member
         "selector": {"matchLabels": labels},
         "template": {
             "metadata": {"labels": labels},
@@ -108,7 +108,7 @@ def _deployment(invitation: Invitation, image: str) -> Object:
 
 
 def arguments(invitation: Invitation, token_file: str) -> list[str]:
-    """The agent's flags; no secret is among them."""
+    """Return the agent's flags. They contain no secrets."""
     return [
         f"--cluster={invitation.cluster}",
         f"--federation-server={invitation.server}",
@@ -118,7 +118,7 @@ def arguments(invitation: Invitation, token_file: str) -> list[str]:
 
 
 def manifest(objects: Sequence[tuple[Resource, Object]]) -> str:
-    """One file. Every document is JSON, which YAML is."""
+    """Return a multi-document YAML file. Each document is JSON, which is valid YAML."""
     return "".join(_document(obj) for _resource, obj in objects)
 
 

@@ -1,8 +1,8 @@
 """
-How agents of pull-mode members are known at the federation: names of users, groups and objects. Pure.
+User, group and object names of pull-mode agents at the federation. Pure.
 
-An agent is `system:federation:member:NAME`. The signer puts the uid of the Cluster into a group, so that a certificate
-is worth nothing once that Cluster has left, even when another one has its name.
+An agent is `system:federation:member:NAME`. The signer adds a group with the Cluster's UID, so a certificate becomes
+useless when that Cluster leaves, even if another cluster takes its name.
 """
 
 from collections.abc import Sequence
@@ -11,22 +11,22 @@ from typing import Any
 from federation.api.kinds import GROUP as API_GROUP, SYSTEM_NAMESPACE
 
 SIGNER = f"{API_GROUP}/member-agent"
-"""signerName of their CertificateSigningRequests."""
+"""The signerName of agent CertificateSigningRequests."""
 USER_PREFIX = "system:federation:member:"
 GROUP = "system:federation:members"
 UID_PREFIX = "system:federation:cluster:"
-"""Of the group that names the Cluster's uid."""
+"""Prefix of the group that carries the Cluster's UID."""
 BOOTSTRAPPERS = "system:bootstrappers:federation-members"
-"""Group of bootstrap tokens that make agents."""
+"""Group of the bootstrap tokens for agents."""
 RETURNING = "system:federation:returning-members"
-"""Group of agents whose certificate has expired, and who have proved that its key is theirs."""
+"""Group of agents whose certificate has expired and that have proved possession of its key."""
 BOOTSTRAP_USER = "system:bootstrap:"
 IDENTITY = f"{API_GROUP}/identity"
-"""Annotation of a request: the uid of the member's Namespace kube-system."""
+"""Request annotation: the UID of the member's kube-system Namespace."""
 SERVER = f"{API_GROUP}/server"
-"""Annotation of a request: where the member's API is, for whoever can reach it."""
+"""Request annotation: the address of the member's API server."""
 AUTHORITY = f"{API_GROUP}/ca"
-"""Annotation of a request: the CA of that API, PEM in base64."""
+"""Request annotation: the CA of the member's API server, as base64-encoded PEM."""
 USAGES = frozenset({"client auth", "digital signature"})
 
 
@@ -39,20 +39,20 @@ def uid_group(uid: str) -> str:
 
 
 def cluster_of(name: str, groups: Sequence[str]) -> str | None:
-    """The cluster whose agent this user is; None for everybody else."""
+    """Return the cluster of an agent user, or None for any other user."""
     if GROUP not in groups or not name.startswith(USER_PREFIX):
         return None
     return name.removeprefix(USER_PREFIX) or None
 
 
 def uid_of(groups: Sequence[str]) -> str:
-    """The Cluster's uid in an agent's groups; empty when there is none, or more than one."""
+    """Return the Cluster UID from an agent's groups, or an empty string unless there is exactly one."""
     found = [group.removeprefix(UID_PREFIX) for group in groups if group.startswith(UID_PREFIX)]
     return found[0] if len(found) == 1 else ""
 
 
 def lease_name(cluster: str) -> str:
-    """Of the heartbeat in federation-system."""
+    """Return the name of the heartbeat Lease in federation-system."""
     return f"cluster-{cluster}"
 
 
@@ -61,7 +61,7 @@ def is_pull(cluster: Any) -> bool:
 
 
 HEARTBEAT = f"{API_GROUP}/heartbeat"
-"""Label of their Leases; its value is the cluster."""
+"""Label on heartbeat Leases. Its value is the cluster name."""
 
 
 def is_heartbeat(lease: Any) -> bool:
@@ -69,7 +69,7 @@ def is_heartbeat(lease: Any) -> bool:
 
 
 def lease_of(cluster: str, now: str) -> Any:
-    """The heartbeat; `now` is a MicroTime."""
+    """Build the heartbeat Lease. `now` is a MicroTime."""
     return {
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",

@@ -1,8 +1,8 @@
 """
-All masters of a member, whichever its kubeconfig names: the member itself knows them, as endpoints of its own API.
+Discovers all API servers of a member from the endpoints of its `kubernetes` Service.
 
-Whoever reaches one at the address that it has there reaches the others, too. Behind a name, a load balancer or other
-ports only what the kubeconfig says is known to lead there, and nothing is added.
+If the kubeconfig uses one of those endpoint addresses, the others are assumed reachable too. If it uses a hostname, a
+load balancer or a different port, nothing is added.
 """
 
 import logging
@@ -15,23 +15,23 @@ from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)
 
-MOST = 16
-"""Addresses that a Cluster may have. Those of masters that have gone are the first to be forgotten."""
-_OF_THE_API = "kubernetes.io/service-name=kubernetes"
+MAX_SERVERS = 16
+"""Maximum number of addresses per Cluster. Addresses of removed masters are dropped first."""
+_API_SERVICE_SELECTOR = "kubernetes.io/service-name=kubernetes"
 
 
 async def all_servers(member: ApiClient) -> tuple[str, ...]:
-    """Base URLs, the one that answers first. What is known already where the member does not tell."""
+    """Return the base URLs, the responding one first. Falls back to the known servers on error."""
     try:
-        found = await member.list(resources.ENDPOINT_SLICES, namespace="default", label_selector=_OF_THE_API)
+        found = await member.list(resources.ENDPOINT_SLICES, namespace="default", label_selector=_API_SERVICE_SELECTOR)
     except ApiError as error:
-        log.info("the masters of %s are not known anew: %s", member.server, error)
+        log.info("cannot refresh the API server addresses of %s: %s", member.server, error)
         return member.config.servers
     return with_endpoints(member.config.servers, member.server, found.get("items") or ())
 
 
 def with_endpoints(known: Sequence[str], answering: str, slices: Iterable[Object]) -> tuple[str, ...]:
-    """Pure."""
+    """Add the ready endpoints to the known servers if the two sets overlap."""
     alive = [
         f"https://{f'[{address}]' if ':' in address else address}:{port['port']}"
         for one in slices
@@ -42,4 +42,4 @@ def with_endpoints(known: Sequence[str], answering: str, slices: Iterable[Object
     ]
     if not set(alive) & set(known):
         return tuple(known)
-    return tuple(dict.fromkeys((answering, *sorted(alive), *known)))[:MOST]
+    return tuple(dict.fromkeys((answering, *sorted(alive), *known)))[:MAX_SERVERS]

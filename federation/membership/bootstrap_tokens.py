@@ -1,8 +1,8 @@
 """
-Bootstrap tokens for agents: good for one cluster and a day. Pure.
+Bootstrap tokens for agents, valid for one cluster and by default for one day. Pure.
 
-They are bootstrap tokens as kubeadm makes them, `abcdef.0123456789abcdef` in a Secret of kube-system, with two
-annotations more: the name of the Cluster and its uid. Whoever has one may ask for that cluster's certificate.
+They use kubeadm's format, `abcdef.0123456789abcdef` in a kube-system Secret, with two extra annotations: the Cluster's
+name and UID. The holder may request that cluster's certificate.
 """
 
 import base64
@@ -23,18 +23,18 @@ TYPE = "bootstrap.kubernetes.io/token"
 LIFETIME = dt.timedelta(hours=24)
 CLUSTER, CLUSTER_UID = f"{GROUP}/cluster", f"{GROUP}/cluster-uid"
 ID = "token-id"
-"""Key of the Secret's data: the part of a token that is no secret."""
+"""Secret data key for the public part of a token."""
 USED = f"{GROUP}/used"
-"""Annotation: when an agent last got a certificate for it."""
+"""Annotation: when an agent last obtained a certificate with the token."""
 LABEL = f"{GROUP}/bootstrap"
-"""On every Secret of such a token; its value is nothing."""
+"""Label on every agent bootstrap token Secret. Its value is empty."""
 TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
 _LETTERS = string.ascii_lowercase + string.digits
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class BootstrapToken:
-    """Never printed but by who made it, once."""
+    """A bootstrap token. Only its creator outputs it, once."""
 
     id: str
     secret: str
@@ -52,10 +52,10 @@ def make_token() -> BootstrapToken:
 
 
 def read_token(text: str) -> BootstrapToken:
-    """Raises ValueError, without the text in its words."""
+    """Parse a token. Raises ValueError with a message that does not include the input."""
     found = TOKEN.fullmatch(text.strip())
     if found is None:
-        raise ValueError("this is no bootstrap token; it looks like abcdef.0123456789abcdef")
+        raise ValueError("invalid bootstrap token: expected the form abcdef.0123456789abcdef")
     return BootstrapToken(*found.groups())
 
 
@@ -68,7 +68,7 @@ def token_secret(
         "expiration": format_time(now + lifetime),
         "usage-bootstrap-authentication": "true",
         "auth-extra-groups": BOOTSTRAPPERS,
-        "description": f"lets the agent of cluster {cluster} ask for its certificate",
+        "description": f"lets the agent of cluster {cluster} request its certificate",
     }
     return {
         "apiVersion": "v1",
@@ -89,18 +89,18 @@ def secret_name(token_id: str) -> str:
 
 
 def secret_of_user(user: str) -> str:
-    """Name of the Secret that a user's bootstrap token is in; empty for who did not come by one."""
+    """Return the Secret name for a bootstrap token user, or an empty string for other users."""
     return secret_name(user.removeprefix(BOOTSTRAP_USER)) if user.startswith(BOOTSTRAP_USER) else ""
 
 
-def granted(secret: Object) -> tuple[str, str]:
-    """(name, uid) of the Cluster that it is for; empty texts for tokens that are not ours."""
+def token_cluster(secret: Object) -> tuple[str, str]:
+    """Return the name and UID of the token's Cluster, or empty strings for unrelated tokens."""
     annotations = secret["metadata"].get("annotations") or {}
     return str(annotations.get(CLUSTER) or ""), str(annotations.get(CLUSTER_UID) or "")
 
 
-def is_over(secret: Object, now: dt.datetime) -> bool:
-    """Whether it has expired; an end that cannot be read is past."""
+def is_expired(secret: Object, now: dt.datetime) -> bool:
+    """Return whether the token has expired. An unreadable expiry counts as expired."""
     try:
         text = base64.b64decode((secret.get("data") or {}).get("expiration") or "", validate=True).decode()
         return parse_time(text) <= now

@@ -1,7 +1,7 @@
 """
-A member's health and facts as the status of its Cluster. Pure.
+Builds a Cluster's status from the member's health and facts. Pure.
 
-Conditions are v1 federation's Ready and Offline, and Isolated where the federation takes itself to be cut off.
+The conditions are Ready and Offline, as in Federation v1, and Isolated when the federation considers itself cut off.
 """
 
 from collections.abc import Iterable
@@ -16,10 +16,10 @@ _READY = {
 }
 _UNREACHABLE = ("False", "ClusterNotReachable")
 OWN_CONDITIONS = frozenset({"Ready", "Offline", "Isolated", "DeletionsWait"})
-"""What others say of a member under other names stays as they say it."""
+"""Condition types that the federation manages. Other conditions are preserved."""
 ISOLATED = (
-    "half of the members were lost at once, or the last that answered: "
-    "the federation takes itself to be cut off and moves nothing"
+    "half of the members, or the last reachable one, became unreachable together: "
+    "the federation assumes that it is isolated and suspends failover"
 )
 
 
@@ -27,19 +27,19 @@ def status_of(
     before: Object, health: Health, facts: Object | None, now: str, *, isolated: bool, more: Iterable[Object] = ()
 ) -> Object:
     """
-    What the status should be.
+    Return the desired status.
 
     Args:
-        before: the present status; times of conditions that stay are taken from it.
-        facts: newly collected ones; None leaves those of before.
-        now: RFC 3339.
-        isolated: the federation takes itself to be cut off from this member, among others.
-        more: conditions that others have found, without their times.
+         before: the current status; unchanged conditions keep their transition times.
+         facts: newly collected facts; None keeps the previous ones.
+         now: RFC 3339.
+         isolated: the federation considers itself cut off from this member and others.
+         more: additional conditions, without times.
     """
     status, reason = _READY.get(health.phase, _UNREACHABLE)
-    ready = _condition("Ready", status, reason, health.message or "GET /readyz is answered")
+    ready = _condition("Ready", status, reason, health.message or "GET /readyz succeeded")
     gone = status == "False"
-    offline = _condition("Offline", "True" if gone else "False", reason, health.message or "the member answers")
+    offline = _condition("Offline", "True" if gone else "False", reason, health.message or "the member is reachable")
     wanted = [ready, offline]
     if isolated:
         wanted.append(_condition("Isolated", "True", "MembersLostAtOnce", ISOLATED))
@@ -50,10 +50,10 @@ def status_of(
         same = old.get("status") == condition["status"]
         condition["lastTransitionTime"] = old.get("lastTransitionTime", now) if same else now
         if same and old.get("reason") == condition["reason"]:
-            # Texts of later misses differ in nothing that matters; rewriting them would be a write every two seconds.
+            # Keep the first message. Later probe failures add nothing and would cause a write every two seconds.
             condition["message"] = old.get("message", condition["message"])
-    ours = OWN_CONDITIONS | {one["type"] for one in wanted}
-    wanted += [one for one in before.get("conditions") or () if one["type"] not in ours]
+    managed = OWN_CONDITIONS | {one["type"] for one in wanted}
+    wanted += [one for one in before.get("conditions") or () if one["type"] not in managed]
     return {**before, **(facts or {}), "phase": health.phase, "conditions": wanted}
 
 

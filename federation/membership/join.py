@@ -19,7 +19,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError
 from federation.api.kinds import CLUSTER_VERSION, SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
-from federation.membership.api_endpoints import MOST, all_servers
+from federation.membership.api_endpoints import MAX_SERVERS, all_servers
 from federation.membership.tokens import (
     Token,
     authority_data,
@@ -163,7 +163,7 @@ async def _register(
 
 def addresses_of(servers: Sequence[str]) -> list[Object]:
     """As a Cluster names them."""
-    return [{"clientCIDR": "0.0.0.0/0", "serverAddress": server} for server in servers[:MOST]]
+    return [{"clientCIDR": "0.0.0.0/0", "serverAddress": server} for server in servers[:MAX_SERVERS]]
 
 
 async def _put_secret(federation: ApiClient, secret: Object) -> bool:

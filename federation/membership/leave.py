@@ -147,7 +147,7 @@ async def _forget_agent(federation: ApiClient, name: str) -> None:
     tokens = await federation.list(
         resources.SECRETS, namespace=bootstrap_tokens.NAMESPACE, label_selector=bootstrap_tokens.LABEL
     )
-    mine = [one for one in tokens.get("items") or () if bootstrap_tokens.granted(one)[0] == name]
+    mine = [one for one in tokens.get("items") or () if bootstrap_tokens.token_cluster(one)[0] == name]
     gone = [(resources.LEASES, SYSTEM_NAMESPACE, lease_name(name))]
     gone += [(resources.SECRETS, bootstrap_tokens.NAMESPACE, one["metadata"]["name"]) for one in mine]
     for resource, namespace, wanted in gone:

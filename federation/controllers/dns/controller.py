@@ -1,7 +1,7 @@
 """
-The names of federated Services, as one piece of work of the controller manager: what it needs, put together.
+Assembles and runs the DNS controller for federated Services.
 
-Shares the informers of Clusters and of credentials, and the judgement of isolation, with WatchMembers.
+Shares the Cluster and Secret informers and the isolation state with the cluster status controller.
 """
 
 import asyncio
@@ -31,15 +31,15 @@ RETRY = 2.0  # seconds
 @dataclass(frozen=True, slots=True)
 class DnsOptions:
     federation: str
-    """Its name."""
+    """Name of the federation."""
     zone: str
     provider: ProviderOptions
     epoch: int | None = None
-    """Of our leadership; None: nobody else ever leads."""
+    """Leadership epoch, or None without leader election."""
 
 
-async def keep_names(client: ApiClient, watching: WatchMembers, options: DnsOptions) -> None:
-    """Until cancelled. Raises OptionsError, KeyFileError when the provider cannot be what the options say."""
+async def run_dns_controller(client: ApiClient, watching: WatchMembers, options: DnsOptions) -> None:
+    """Run until cancelled. Raises OptionsError or KeyFileError if the provider options are invalid."""
     kinds = (resources.SERVICES, PLACEMENTS, DNS_POLICIES, CLUSTER_DNS_POLICIES, DNS_RECORD_SETS, INGRESSES)
     own = [Informer(client, kind) for kind in kinds]
     services, placements, policies, cluster_policies, record_sets, ingresses = own
@@ -69,23 +69,23 @@ async def keep_names(client: ApiClient, watching: WatchMembers, options: DnsOpti
         tasks.create_task(hostnames.run(), name="hostnames of load balancers")
         if provider is not None:
             tasks.create_task(provider.run(), name="DNS provider")
-            tasks.create_task(_check(provider), name="first look at the DNS provider")
+            tasks.create_task(_check(provider), name="DNS provider check")
 
 
 async def _check(provider: Provider) -> None:
-    """Tell an operator at the start what else would be found out name by name."""
+    """Log provider problems at startup instead of once per record later."""
     try:
-        for doubt in await provider.check():
-            log.warning("%s", doubt)
+        for warning in await provider.check():
+            log.warning("%s", warning)
     except ProviderError as error:
-        log.error("names cannot be published: %s", error)
+        log.error("cannot publish DNS records: %s", error)
 
 
 async def federation_uid(client: ApiClient) -> str:
-    """Of kube-system, which nobody can delete: whose owner records in a zone elsewhere are."""
+    """Return the UID of kube-system, which cannot be deleted. It identifies the federation in DNS owner records."""
     while True:
         try:
             return str((await client.get(resources.NAMESPACES, "kube-system"))["metadata"]["uid"])
         except ApiError as error:
-            log.warning("the federation does not say who it is: %s", error)
+            log.warning("cannot read the federation UID: %s", error)
             await asyncio.sleep(RETRY)

@@ -1,8 +1,8 @@
 """
-Addresses behind the hostnames that some clouds give load balancers, asked for anew when their TTL is over.
+Resolves the hostnames of cloud load balancers, and refreshes them when their TTL expires.
 
-A name has one CNAME at most: where several clusters are answered, their hostnames have to become addresses. What was
-found last stays while nobody answers.
+A name can have only one CNAME, so a record that targets several clusters needs IP addresses. The last result is kept
+while lookups fail.
 """
 
 import asyncio
@@ -17,15 +17,15 @@ import dns.resolver
 
 log = logging.getLogger(__name__)
 
-SHORTEST, LONGEST = 5.0, 300.0  # seconds between questions, whatever the TTL says
-AGAIN = 10.0  # seconds after a question that nobody answered
-FORGOTTEN = 900.0  # seconds after which a hostname that nobody wanted is asked for no longer
-AT_ONCE = 8
+MIN_REFRESH, MAX_REFRESH = 5.0, 300.0  # bounds on the refresh interval in seconds, regardless of the TTL
+RETRY_SECONDS = 10.0  # seconds before a failed lookup is retried
+UNUSED_EXPIRY = 900.0  # seconds after which an unused hostname is dropped
+CONCURRENCY = 8
 TYPES = ("A", "AAAA")
 
 
 @dataclass
-class _Known:
+class _CacheEntry:
     wanted: float
     due: float = 0.0
     addresses: tuple[str, ...] = ()
@@ -33,20 +33,20 @@ class _Known:
 
 @dataclass
 class Hostnames:
-    """`run` in a task. `changed` is called when some hostname has other addresses now."""
+    """A cache of resolved hostnames. Calls `changed` when the addresses of a hostname change."""
 
     changed: Callable[[], None] = lambda: None
     clock: Callable[[], float] = time.monotonic
     resolver: dns.asyncresolver.Resolver | None = None
-    """None: this host's."""
-    _known: dict[str, _Known] = field(default_factory=dict)
+    """None selects the system resolver."""
+    _known: dict[str, _CacheEntry] = field(default_factory=dict)
     _wake: asyncio.Event = field(default_factory=asyncio.Event)
 
     def addresses(self, hostname: str) -> tuple[str, ...]:
-        """Those known; the first time none, and it is asked for."""
+        """Return the cached addresses. The first call returns none and schedules a lookup."""
         known = self._known.get(hostname)
         if known is None:
-            known = self._known[hostname] = _Known(self.clock())
+            known = self._known[hostname] = _CacheEntry(self.clock())
             self._wake.set()
         known.wanted = self.clock()
         if known.due <= known.wanted:
@@ -54,27 +54,27 @@ class Hostnames:
         return known.addresses
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         while True:
             self._wake.clear()
             now = self.clock()
-            for name in [name for name, known in self._known.items() if now - known.wanted > FORGOTTEN]:
+            for name in [name for name, known in self._known.items() if now - known.wanted > UNUSED_EXPIRY]:
                 del self._known[name]
             due = [name for name, known in self._known.items() if known.due <= now]
-            slots = asyncio.Semaphore(AT_ONCE)
-            if any(await asyncio.gather(*(self._ask(name, slots) for name in due))):
+            slots = asyncio.Semaphore(CONCURRENCY)
+            if any(await asyncio.gather(*(self._resolve(name, slots) for name in due))):
                 self.changed()
             waits = [known.due - self.clock() for known in self._known.values()]
             try:
-                async with asyncio.timeout(max(0.1, min(waits, default=FORGOTTEN))):
+                async with asyncio.timeout(max(0.1, min(waits, default=UNUSED_EXPIRY))):
                     await self._wake.wait()
             except TimeoutError:
                 continue
 
-    async def _ask(self, name: str, slots: asyncio.Semaphore) -> bool:
-        """Whether it has other addresses now."""
+    async def _resolve(self, name: str, slots: asyncio.Semaphore) -> bool:
+        """Resolve a hostname and return whether its addresses changed."""
         found: list[str] = []
-        ttl, failed = LONGEST, False
+        ttl, failed = MAX_REFRESH, False
         resolver = self.resolver or dns.asyncresolver.get_default_resolver()
         async with slots:
             for rtype in TYPES:
@@ -83,17 +83,17 @@ class Hostnames:
                 except (dns.resolver.NoAnswer, dns.resolver.NXDOMAIN):
                     continue
                 except (OSError, dns.exception.DNSException) as error:
-                    log.warning("load balancer %s cannot be looked up: %s", name, error)
+                    log.warning("cannot resolve load balancer %s: %s", name, error)
                     failed = True
                 else:
                     found += sorted(rdata.to_text() for rdata in answer)
-                    ttl = min(ttl, answer.rrset.ttl if answer.rrset is not None else SHORTEST)
+                    ttl = min(ttl, answer.rrset.ttl if answer.rrset is not None else MIN_REFRESH)
         known = self._known.get(name)
         if known is None:
             return False
         if failed and not found:
-            known.due = self.clock() + AGAIN
+            known.due = self.clock() + RETRY_SECONDS
             return False
-        known.due = self.clock() + max(ttl, SHORTEST)
+        known.due = self.clock() + max(ttl, MIN_REFRESH)
         changed, known.addresses = known.addresses != tuple(found), tuple(found)
         return changed

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from cluster.machinery.objects import Object
-from federation.controllers.assignments import ClusterAssignment, Tombstone
+from federation.controllers.assignments import ClusterAssignment, PendingDeletion
 from federation.controllers.member_sync.copies import Copy, first_difference
 from federation.placement.kind_rules import Path
 
@@ -128,7 +128,7 @@ Action = Wait | Nothing | Look | Create | Apply | Verify | Adopt | Fail
 Ending = Look | Delete | Release | Going | Gone
 
 
-def decide_ending(tombstone: Tombstone, known: Known, kind: tuple[str, str]) -> Ending:
+def decide_ending(tombstone: PendingDeletion, known: Known, kind: tuple[str, str]) -> Ending:
     """How a tombstone is carried out. `kind` is (group, kind)."""
     if known is Nowhere.UNSEEN:
         return Look()  # what was just written may not be seen yet, and gone means gone

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection
 
 from cluster.api.resources import Resource
 from federation.api.refs import Ref
-from federation.controllers.assignments import DELETING, GONE, ClusterAssignment, Tombstone
+from federation.controllers.assignments import DELETING, GONE, ClusterAssignment, PendingDeletion
 from federation.controllers.member_sync.context import SyncContext
 from federation.controllers.member_sync.decide import Delete, Ending, Going, Look, Release, decide_ending
 from federation.controllers.member_sync.deletion_brake import Brake
@@ -26,7 +26,7 @@ class Pruner:
         self._gone: dict[tuple[Ref, str], None] = {}
         """By object and uid of the template."""
 
-    def expect(self, ref: Ref, tombstones: Collection[Tombstone]) -> None:
+    def expect(self, ref: Ref, tombstones: Collection[PendingDeletion]) -> None:
         """Those of all Placements now: order and brake have to know of deletions before they are looked at."""
         if not tombstones:
             self._settle(ref, sent=False)
@@ -56,13 +56,13 @@ class Pruner:
         copy = self._context.served.copy(ref)
         uid = getattr(copy, "template_uid", "")
         if (ref, uid) in self._gone:
-            await self._end(ref, Tombstone(uid))
+            await self._end(ref, PendingDeletion(uid))
 
     def gives_up(self, ref: Ref) -> None:
         """It cannot be deleted now; others go on."""
         self._close(ref)
 
-    async def _end(self, ref: Ref, tombstone: Tombstone) -> str:
+    async def _end(self, ref: Ref, tombstone: PendingDeletion) -> str:
         """Why the copy is not gone yet; empty when it is."""
         context, kind = self._context, (ref.group, ref.kind)
         resource = context.served.any_version(kind)

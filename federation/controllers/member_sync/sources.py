@@ -21,7 +21,7 @@ from federation.api.resources import (
     OVERRIDE_POLICIES,
     PLACEMENTS,
 )
-from federation.controllers.assignments import clusters_of, names
+from federation.controllers.assignments import clusters_of, references_cluster
 from federation.controllers.templates import RETURN, Change, Templates
 from federation.placement.policies import OverridePolicy, override_policy_of, overrides_for
 
@@ -116,7 +116,7 @@ class Sources:
         """Every object that has to do with a member."""
         for informer in (self.cluster_placements, self.placements):
             for placement in informer.list():
-                if names(placement, cluster):
+                if references_cluster(placement, cluster):
                     yield ref_of_template(placement)
 
     def kinds_for(self, cluster: str) -> Collection[tuple[str, str]]:

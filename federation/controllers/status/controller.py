@@ -16,7 +16,7 @@ from cluster.client.workqueue import WorkQueue
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from federation.api.refs import Ref, placement_key, ref_of, ref_of_template
-from federation.controllers.assignments import names
+from federation.controllers.assignments import references_cluster
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.templates import Change, Templates
 from federation.membership.health import UNREACHABLE
@@ -86,7 +86,7 @@ class StatusController:
         for placement in (*self._placements.list(), *self._cluster_placements.list()):
             ref = ref_of_template(placement)
             counts = (ref.group, ref.kind) in SUMMED or self._rules.of(ref.group, ref.kind).summed
-            if counts and names(placement, name):
+            if counts and references_cluster(placement, name):
                 self._queue.add(ref)
 
     def _left(self, cluster: Object) -> None:

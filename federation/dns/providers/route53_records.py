@@ -143,13 +143,13 @@ def _sets(record: RecordSet, checks: CheckIds) -> list[Set]:
 
 
 def _geo_sets(record: RecordSet) -> list[Set]:
-    by_place: dict[str, list[Target]] = {}
+    by_network: dict[str, list[Target]] = {}
     for target in record.targets:
         for place in target.places:
-            by_place.setdefault(place, []).append(target)
+            by_network.setdefault(place, []).append(target)
     anywhere = [one for one in record.targets if not one.places] or list(record.targets)
     found = [_set(record, anywhere, {"SetIdentifier": ELSEWHERE, "GeoLocation": {"CountryCode": "*"}}, None)]
-    for place, targets in sorted(by_place.items()):
+    for place, targets in sorted(by_network.items()):
         kind, _, code = place.partition("/")
         location = {"ContinentCode": code} if kind == "continent" else {"CountryCode": code}
         found.append(_set(record, targets, {"SetIdentifier": place, "GeoLocation": location}, None))

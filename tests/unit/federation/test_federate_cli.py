@@ -13,7 +13,7 @@ import pytest
 from click.testing import CliRunner
 
 from federation.cli import federate
-from federation.cli.control_plane import lines_of
+from federation.cli.control_plane import format_status
 from federation.errors import FederateError
 from federation.host.control_plane import check_alive
 from federation.host.home import Description, Home, checked_zone
@@ -139,7 +139,7 @@ def test_status_tells_ages_and_counts_as_people_do() -> None:
     found |= {"services": {}, "hosts": []}
     found |= {"clusters": [cluster], "placements": placements}
     found["dns"] = {"records": 2, "recordSets": 1, "stale": 0, "failing": 0}
-    shown = list(lines_of(found, dt.datetime(2026, 12, 1, 10, 4, 30, tzinfo=dt.UTC)))
+    shown = list(format_status(found, dt.datetime(2026, 12, 1, 10, 4, 30, tzinfo=dt.UTC)))
     assert [line.split() for line in shown[2:4]] == [
         ["CLUSTER", "PHASE", "VERSION", "NODES", "FOR"],
         ["west", "Unreachable", "v1.36.2", "?/2", "4m30s"],

@@ -9,7 +9,7 @@ import pytest
 
 from cluster.client.kubeconfig import ClientConfig
 from federation.errors import WrongInputError
-from federation.host.member_login import is_loopback, log_in, reachable_from_hosts
+from federation.host.member_kubeconfig import is_loopback, load_member_config, reachable_from_hosts
 from provisioner import kubeconfig
 
 NAMES = {
@@ -85,9 +85,9 @@ async def test_kubectls_own_files_and_proxies_count(tmp_path: Path, monkeypatch:
     monkeypatch.setenv("KUBECONFIG", f"{tmp_path / 'absent'}:{tmp_path / 'a'}")
     monkeypatch.setenv("HTTPS_PROXY", "proxy.example:3128")
     monkeypatch.setenv("NO_PROXY", "10.0.0.0/8")
-    assert (await log_in("east", None, "east")).proxy_url == "http://proxy.example:3128"
+    assert (await load_member_config("east", None, "east")).proxy_url == "http://proxy.example:3128"
     monkeypatch.setenv("NO_PROXY", ".example")
-    assert (await log_in("east", None, "east")).proxy_url == ""
+    assert (await load_member_config("east", None, "east")).proxy_url == ""
 
 
 async def test_a_cluster_that_hanse_made_is_asked_directly(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -98,7 +98,7 @@ async def test_a_cluster_that_hanse_made_is_asked_directly(tmp_path: Path, monke
     made = kubeconfig.render("hanse-dev", "https://10.0.0.1:6443", ["https://10.0.0.1:6443"], tmp_path)
     (tmp_path / "kubeconfig").write_bytes(kubeconfig.to_bytes(made))
     monkeypatch.setenv("HTTPS_PROXY", "http://proxy.example:3128")
-    assert (await log_in("east", tmp_path / "kubeconfig", None)).proxy_url == ""
+    assert (await load_member_config("east", tmp_path / "kubeconfig", None)).proxy_url == ""
 
 
 async def test_a_program_that_is_missing_is_told_before_anybody_is_asked(
@@ -108,4 +108,4 @@ async def test_a_program_that_is_missing_is_told_before_anybody_is_asked(
     write(tmp_path / "a", "https://api.example", exec=how)
     monkeypatch.setenv("PATH", str(tmp_path))  # whatever is installed here
     with pytest.raises(WrongInputError, match=r"gke-auth, which is not here\. Install it so\."):
-        await log_in("east", tmp_path / "a", "east")
+        await load_member_config("east", tmp_path / "a", "east")

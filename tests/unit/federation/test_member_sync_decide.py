@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.machinery.objects import Key, Object
-from federation.controllers.assignments import ClusterAssignment, Tombstone, cluster_assignment
+from federation.controllers.assignments import ClusterAssignment, PendingDeletion, cluster_assignment
 from federation.controllers.member_sync.copies import ADOPTED, Copy, copy_of, first_difference, owners_of
 from federation.controllers.member_sync.decide import (
     Action,
@@ -120,32 +120,32 @@ def test_a_value_in_another_spelling_is_left_to_the_server() -> None:
 
 
 def test_nothing_is_applied_before_the_tombstone_of_the_same_template_is_taken_away() -> None:
-    part = ClusterAssignment(PART.home, "u1", 3, PART.assignment, tombstones=(Tombstone("u1"),))
+    part = ClusterAssignment(PART.home, "u1", 3, PART.assignment, tombstones=(PendingDeletion("u1"),))
     assert decide(part, WANTED, Nowhere.ABSENT, None) == Wait()
-    other = ClusterAssignment(PART.home, "u1", 3, PART.assignment, tombstones=(Tombstone("u0"),))
+    other = ClusterAssignment(PART.home, "u1", 3, PART.assignment, tombstones=(PendingDeletion("u0"),))
     assert decide(other, WANTED, Nowhere.ABSENT, None) == Create()
 
 
 @pytest.mark.parametrize(
     ("tombstone", "found", "kind", "ending"),
     [
-        (Tombstone("u1"), Nowhere.UNSEEN, DEPLOYMENT, Look()),
-        (Tombstone("u1"), Nowhere.ABSENT, DEPLOYMENT, Gone()),
-        (Tombstone("u1"), known(), DEPLOYMENT, Delete("c1", "Background")),
-        (Tombstone("u1", "Foreground"), known(), DEPLOYMENT, Delete("c1", "Foreground")),
-        (Tombstone("u0"), known(), DEPLOYMENT, Gone()),
-        (Tombstone("u1"), known(labels={}), DEPLOYMENT, Gone()),
-        (Tombstone("u1", "Orphan"), known(), DEPLOYMENT, Release()),
-        (Tombstone("u1"), known(deletionTimestamp="2026-01-01T00:00:00Z"), DEPLOYMENT, Going()),
+        (PendingDeletion("u1"), Nowhere.UNSEEN, DEPLOYMENT, Look()),
+        (PendingDeletion("u1"), Nowhere.ABSENT, DEPLOYMENT, Gone()),
+        (PendingDeletion("u1"), known(), DEPLOYMENT, Delete("c1", "Background")),
+        (PendingDeletion("u1", "Foreground"), known(), DEPLOYMENT, Delete("c1", "Foreground")),
+        (PendingDeletion("u0"), known(), DEPLOYMENT, Gone()),
+        (PendingDeletion("u1"), known(labels={}), DEPLOYMENT, Gone()),
+        (PendingDeletion("u1", "Orphan"), known(), DEPLOYMENT, Release()),
+        (PendingDeletion("u1"), known(deletionTimestamp="2026-01-01T00:00:00Z"), DEPLOYMENT, Going()),
         (
-            Tombstone("u1"),
+            PendingDeletion("u1"),
             known(annotations={ADOPTED: "true", "federation.hanse.io/template-uid": "u1"}),
             ("", "Namespace"),
             Release(),
         ),
     ],
 )
-def test_ending(tombstone: Tombstone, found: Copy | Nowhere, kind: tuple[str, str], ending: Ending) -> None:
+def test_ending(tombstone: PendingDeletion, found: Copy | Nowhere, kind: tuple[str, str], ending: Ending) -> None:
     assert decide_ending(tombstone, found, kind) == ending
 
 
@@ -168,5 +168,5 @@ def test_a_placement_is_read_for_one_cluster() -> None:
     assert cluster_assignment(placement, "east") == ClusterAssignment(
         PART.home, "u2", 4, Assignment("east", 2), overwrite=True
     )
-    assert cluster_assignment(placement, "west").tombstones == (Tombstone("u1", why="NotSelected"),)
+    assert cluster_assignment(placement, "west").tombstones == (PendingDeletion("u1", why="NotSelected"),)
     assert cluster_assignment(placement, "north").empty

@@ -10,7 +10,7 @@ from federation.errors import FederateError, UnfitHostError, UnreachableError, W
 from federation.host import hosts
 from federation.host.home import Description, Home
 from federation.host.hosts import HostOptions
-from federation.host.provisioning import as_error, listen, provision
+from federation.host.provisioning import as_error, provision, read_events
 
 
 def lines(*events: object) -> list[str]:
@@ -19,7 +19,7 @@ def lines(*events: object) -> list[str]:
 
 def test_progress_is_told_and_the_last_other_event_is_returned() -> None:
     told: list[str] = []
-    last = listen(
+    last = read_events(
         lines(
             {"event": "phase-started", "at": 0.1, "phase": "Start etcd"},
             {"event": "line", "at": 1.0, "text": "restart etcd", "host": "m1"},

@@ -12,7 +12,7 @@ from federation.dns.providers.provider import ProviderError
 from federation.dns.providers.route53_api import Route53Api
 from federation.errors import WrongInputError
 from federation.host import hosts
-from federation.host.dns_provider import NO_FILES, ProviderFiles, settle_provider, zone_flags
+from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider, zone_flags
 from federation.host.home import Description, Home
 from federation.host.hosts import HostOptions
 
@@ -29,12 +29,12 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Home:
 
 async def test_a_key_is_copied_and_goes_on_as_a_file(home: Home, tmp_path: Path) -> None:
     (tmp_path / "key").write_text(KEY)
-    [doubt] = await settle_provider(home, None, BIND, ProviderFiles(key=tmp_path / "key"))
+    [doubt] = await configure_provider(home, None, BIND, ProviderFiles(key=tmp_path / "key"))
     assert "cannot be changed from here" in doubt  # nobody listens there; the hosts may reach more
     flags = zone_flags(home, BIND)
     assert flags == ["--dns-provider=rfc2136", "--dns-server=127.0.0.1:9", f"--dns-key-file={home.dns_key}"]
     assert home.dns_key.read_text() == KEY
-    assert await settle_provider(home, BIND, BIND, NO_FILES) == ()  # who was asked before is not asked again
+    assert await configure_provider(home, BIND, BIND, NO_FILES) == ()  # who was asked before is not asked again
 
 
 def test_secondaries_get_a_key_which_stays(home: Home) -> None:

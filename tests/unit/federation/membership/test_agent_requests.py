@@ -9,8 +9,8 @@ from cluster.pki.authority import make_private_key
 from cluster.pki.issue import CertificateContent
 from cluster.pki.signing_request import make_signing_request, read_signing_request
 from federation.membership import agents
-from federation.membership.agent_requests import Verdict, judge
-from federation.membership.bootstrap_tokens import granted, is_over, make_token, read_token, token_secret
+from federation.membership.agent_requests import Verdict, review_request
+from federation.membership.bootstrap_tokens import is_expired, make_token, read_token, token_cluster, token_secret
 
 NOW = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 TOKEN = token_secret(make_token(), "east", "uid-east", NOW)
@@ -38,7 +38,7 @@ def verdict(
         "metadata": {"name": "r", "annotations": {agents.IDENTITY: identity} if identity else {}},
         "spec": {"username": user, "groups": list(groups), "usages": list(usages), "signerName": agents.SIGNER},
     }
-    return judge(csr, request, known if known is not None else cluster(), token, others)
+    return review_request(csr, request, known if known is not None else cluster(), token, others)
 
 
 def test_a_token_gets_the_certificate_of_its_cluster_and_settles_the_identity_once() -> None:
@@ -85,10 +85,10 @@ def test_an_agent_renews_for_the_cluster_that_its_certificate_names_and_no_later
 def test_a_token_ends_after_a_day_and_is_shown_by_nothing() -> None:
     token = make_token()
     secret = token_secret(token, "east", "uid-east", NOW)
-    assert granted(secret) == ("east", "uid-east")
-    assert not is_over(secret, NOW + dt.timedelta(hours=23, minutes=59))
-    assert is_over(secret, NOW + dt.timedelta(hours=24))
-    assert is_over({"data": {"expiration": "bm90IGEgdGltZQ=="}}, NOW)
+    assert token_cluster(secret) == ("east", "uid-east")
+    assert not is_expired(secret, NOW + dt.timedelta(hours=23, minutes=59))
+    assert is_expired(secret, NOW + dt.timedelta(hours=24))
+    assert is_expired({"data": {"expiration": "bm90IGEgdGltZQ=="}}, NOW)
     assert token.secret not in repr(token)
     assert read_token(f"{token.text}\n") == token
     with pytest.raises(ValueError, match="no bootstrap token") as said:

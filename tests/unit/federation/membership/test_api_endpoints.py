@@ -11,7 +11,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from federation.agent import second_opinions
 from federation.membership import probe as probing
-from federation.membership.api_endpoints import MOST, with_endpoints
+from federation.membership.api_endpoints import MAX_SERVERS, with_endpoints
 from federation.membership.tokens import kubeconfig_with
 from tests.fakes.fake_member import FakeMember
 
@@ -34,7 +34,7 @@ def test_whoever_reaches_one_master_learns_of_all() -> None:
         "https://[fd00::2]:6443",
     )
     many = [f"10.0.0.{number}" for number in range(1, 40)]
-    assert len(with_endpoints([A], A, [endpoints(*many)])) == MOST
+    assert len(with_endpoints([A], A, [endpoints(*many)])) == MAX_SERVERS
 
 
 @pytest.mark.parametrize("server", ["https://x.eks.amazonaws.com", "https://10.0.0.1:443", "https://192.0.2.1:6443"])

@@ -1,6 +1,4 @@
-"""
-The login at a cluster that a user brings to `federate join`: their kubeconfig, read and tried as kubectl does.
-"""
+"""Loads and checks the kubeconfig that the user passes to `federate join`, as kubectl does."""
 
 import asyncio
 import dataclasses
@@ -16,13 +14,11 @@ from cluster.net.proxy_connections import shown
 from federation.errors import WrongInputError
 
 
-async def log_in(name: str, kubeconfig: Path | None, context: str | None) -> ClientConfig:
+async def load_member_config(name: str, kubeconfig: Path | None, context: str | None) -> ClientConfig:
     """
-    Args:
-        name: What the cluster is to be called.
-        kubeconfig: None takes the context from where kubectl finds it.
+    Load the kubeconfig for the joining cluster `name` and obtain its credentials.
 
-    Raises WrongInputError.
+    If `kubeconfig` is None, kubectl's default locations are used. Raises WrongInputError.
     """
     try:
         if kubeconfig is None:
@@ -30,45 +26,44 @@ async def log_in(name: str, kubeconfig: Path | None, context: str | None) -> Cli
         else:
             config = load_kubeconfig(kubeconfig, context or "")
         config = config.behind_proxy(os.environ)
-        await Credentials(config).log_in()  # a program that asks its user does so now, and once
+        await Credentials(config).log_in()  # an interactive credential plugin prompts now, and only once
     except (KubeconfigError, CredentialsError) as error:
         raise WrongInputError(
-            f"cluster {name} cannot join", why=str(error), next_step="Give a kubeconfig that kubectl works with."
+            f"cluster {name} cannot join", why=str(error), next_step="Specify a kubeconfig that works with kubectl."
         ) from error
     return config
 
 
 async def reachable_from_hosts(name: str, config: ClientConfig) -> ClientConfig:
     """
-    With the servers alone that other hosts can ask: `https://127.0.0.1:6443` is the federation's own API there.
+    Drop loopback servers, which other hosts cannot use: there, `https://127.0.0.1:6443` is the federation API.
 
-    Raises WrongInputError where none is left.
+    Raises WrongInputError if no server remains.
     """
     if config.proxy_url and await is_loopback(config.proxy_url):
         raise WrongInputError(
             f"cluster {name} cannot join",
-            why=f"it is reached through the proxy {shown(config.proxy_url)}, which is on this machine alone, and the "
+            why=f"it is reached through the proxy {shown(config.proxy_url)}, which is local to this machine, but the "
             "federation runs on other hosts",
-            next_step="Name a proxy in the kubeconfig (proxy-url) that those hosts reach, or join with --pull: then "
+            next_step="Set proxy-url in the kubeconfig to a proxy that those hosts can reach, or use --pull so that "
             "the cluster connects to the federation.",
         )
     if config.proxy_url:
-        return config  # it is the proxy that looks names up
+        return config  # the proxy resolves the names
     servers = tuple([server for server in config.servers if not await is_loopback(server)])
     if servers:
         return dataclasses.replace(config, servers=servers)
     raise WrongInputError(
         f"cluster {name} cannot join",
-        why=f"its kubeconfig names {config.servers[0]}, which is this machine alone, and the federation runs on other "
-        "hosts",
-        next_step="Write an address of the cluster that those hosts reach into the kubeconfig (`server`; where its "
-        "certificate lacks that address, a name of the certificate as `tls-server-name`), or join with --pull: then "
+        why=f"its kubeconfig uses the loopback server {config.servers[0]}, but the federation runs on other hosts",
+        next_step="Set `server` in the kubeconfig to an address that those hosts can reach (if the cluster's "
+        "certificate lacks that address, also set `tls-server-name` to a name in it), or use --pull so that "
         "the cluster connects to the federation.",
     )
 
 
 async def is_loopback(url: str) -> bool:
-    """Whether a server is asked on the machine that asks, by whatever name. What has no address is not."""
+    """Return whether the URL's host resolves only to the local machine. False if it does not resolve."""
     host = urlsplit(url).hostname or ""
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)

@@ -1,4 +1,4 @@
-"""A login for the federation's board: an account of its own that may read what the board shows, and nothing else."""
+"""Credentials for the dashboard: a ServiceAccount that can read only the resources that the dashboard shows."""
 
 from dataclasses import dataclass
 
@@ -18,8 +18,8 @@ ROLE = "federation:board"
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class Login:
-    """Never logged."""
+class DashboardAccess:
+    """The dashboard URL and token. Must not be logged."""
 
     url: str
     token: str
@@ -27,8 +27,8 @@ class Login:
     """RFC 3339."""
 
 
-async def login(home: Home, hours: int) -> Login:
-    """Makes the account when it is not there, and a token for it. Raises FederateError."""
+async def login(home: Home, hours: int) -> DashboardAccess:
+    """Create the ServiceAccount if necessary and issue a token for it. Raises FederateError."""
     description = home.require()
     try:
         async with client(home) as api:
@@ -44,16 +44,16 @@ async def login(home: Home, hours: int) -> Login:
             )
     except (ApiError, TimeoutError) as error:
         raise UnreachableError(
-            f"federation {home.name} gives no login for its board",
+            f"cannot create a dashboard token for federation {home.name}",
             why=str(error),
-            next_step=f"`federate init {home.name}` starts what died.",
+            next_step=f"Run `federate init {home.name}` to restart failed services.",
         ) from error
     status = answer["status"]
-    return Login(f"{url(description)}/board/", status["token"], status["expirationTimestamp"])
+    return DashboardAccess(f"{url(description)}/board/", status["token"], status["expirationTimestamp"])
 
 
 def _objects() -> list[tuple[resources.Resource, Object]]:
-    """They are the federation's own and go to no member."""
+    """Return the dashboard's ServiceAccount and RBAC objects, labelled so that they are not propagated."""
     mine = {"labels": {LOCAL: "true"}}
     rbac = "rbac.authorization.k8s.io"
     reads = ["get", "list", "watch"]
