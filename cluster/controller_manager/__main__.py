@@ -26,46 +26,46 @@ from cluster.settings import (
 def parse(argv: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="kube-controller-manager",
-        description="Brings the cluster to the state that is wished.",
+        description="Run the controllers that reconcile the cluster with its desired state.",
         allow_abbrev=False,
     )
     add_component_flags(parser, lease="kube-controller-manager", port=CONTROLLER_MANAGER_PORT)
     parser.add_argument(
         "--controllers",
         default="*",
-        help="comma-separated: * for all that are on by default, x for one, -x for not one",
+        help="comma-separated controllers: * enables the defaults, NAME enables one, -NAME disables one",
     )
-    add_bool(parser, "--allocate-node-cidrs", False, "give each Node a range of --cluster-cidr")
-    parser.add_argument("--cluster-cidr", default="", help="range of Pod addresses, or one of each family")
-    parser.add_argument("--node-cidr-mask-size", type=int, help="of a cluster with one range")
+    add_bool(parser, "--allocate-node-cidrs", False, "allocate a Pod CIDR to each Node from --cluster-cidr")
+    parser.add_argument("--cluster-cidr", default="", help="Pod CIDR, or one per IP family for dual-stack")
+    parser.add_argument("--node-cidr-mask-size", type=int, help="node CIDR prefix length in a single-stack cluster")
     parser.add_argument("--node-cidr-mask-size-ipv4", type=int, help=f"default {NODE_CIDR_MASK_SIZE}")
     parser.add_argument("--node-cidr-mask-size-ipv6", type=int, help=f"default {NODE_CIDR_MASK_SIZE_IPV6}")
-    parser.add_argument("--service-cluster-ip-range", default=SERVICE_CIDR, help="range of Service addresses")
+    parser.add_argument("--service-cluster-ip-range", default=SERVICE_CIDR, help="CIDR for Service cluster IPs")
     parser.add_argument("--cluster-name", default="kubernetes")
     parser.add_argument("--service-account-private-key-file", type=Path)
     parser.add_argument("--legacy-service-account-token-clean-up-period", type=go_duration, default=365 * 86400.0)
-    parser.add_argument("--root-ca-file", type=Path, help="CA that Pods are given to trust the apiserver by")
+    parser.add_argument("--root-ca-file", type=Path, help="CA bundle that Pods use to verify the API server")
     parser.add_argument("--cluster-signing-cert-file", type=Path)
     parser.add_argument("--cluster-signing-key-file", type=Path)
     parser.add_argument("--cluster-signing-duration", type=go_duration, default=90 * 86400.0)
     parser.add_argument("--requestheader-client-ca-file", type=Path)
-    add_bool(parser, "--use-service-account-credentials", False, "each controller acts as its own account")
+    add_bool(parser, "--use-service-account-credentials", False, "use a separate ServiceAccount per controller")
     parser.add_argument("--node-monitor-period", type=go_duration, default=5.0)
     parser.add_argument("--node-monitor-grace-period", type=go_duration, default=50.0)
     parser.add_argument("--node-startup-grace-period", type=go_duration, default=60.0)
-    parser.add_argument("--node-eviction-rate", type=float, default=0.1, help="Nodes a second")
+    parser.add_argument("--node-eviction-rate", type=float, default=0.1, help="Nodes per second")
     parser.add_argument("--terminated-pod-gc-threshold", type=int, default=12500)
     autoscaler = "--horizontal-pod-autoscaler-"
     parser.add_argument(f"{autoscaler}sync-period", type=go_duration, default=15.0)
     parser.add_argument(f"{autoscaler}downscale-stabilization", type=go_duration, default=300.0)
-    parser.add_argument(f"{autoscaler}tolerance", type=float, default=0.1, help="how far usage may be from its target")
+    parser.add_argument(f"{autoscaler}tolerance", type=float, default=0.1, help="tolerated deviation from the target")
     parser.add_argument(f"{autoscaler}cpu-initialization-period", type=go_duration, default=300.0)
     parser.add_argument(f"{autoscaler}initial-readiness-delay", type=go_duration, default=30.0)
     parser.add_argument(
         "--addons-dir",
         type=Path,
         default=os.environ.get(ADDONS_VARIABLE) or None,
-        help=f"folder of manifests that are kept applied; default ${ADDONS_VARIABLE}, or none",
+        help=f"directory of addon manifests to keep applied; default ${ADDONS_VARIABLE}, or none",
     )
     return parse_flags(parser, argv)
 
@@ -95,7 +95,7 @@ def settings_of(options: argparse.Namespace) -> ManagerSettings:
         signing_key_file=options.cluster_signing_key_file,
         signing_duration=options.cluster_signing_duration,
         cluster_name=options.cluster_name,
-        # Not flags: a release that does not know them starts all the same.
+        # Environment variables rather than flags, so that an older release still starts.
         cloud=os.environ.get("HANSE_CLOUD", ""),
         cloud_cluster_id=os.environ.get("HANSE_CLOUD_CLUSTER_ID", ""),
         addons_dir=options.addons_dir,

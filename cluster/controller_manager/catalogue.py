@@ -1,6 +1,4 @@
-"""
-Every controller, by upstream's name where it has one, and which of them `--controllers` chooses.
-"""
+"""All controllers, under their upstream names where they exist, and their selection by `--controllers`."""
 
 from collections.abc import Callable, Mapping
 from typing import Protocol
@@ -56,12 +54,12 @@ from cluster.controller_manager.workloads.stateful_set import StatefulSetControl
 
 class Runnable(Protocol):
     async def run(self) -> None:
-        """Work until cancelled; the informers have synced."""
+        """Run until cancelled. Called after the informers have synced."""
 
 
-Make = Callable[[Context], Runnable]
+ControllerFactory = Callable[[Context], Runnable]
 
-CONTROLLERS: Mapping[str, Make] = {
+CONTROLLERS: Mapping[str, ControllerFactory] = {
     "serviceaccount-token-controller": ServiceAccountTokenController,
     "serviceaccount-controller": ServiceAccountController,
     "root-ca-certificate-publisher-controller": RootCaPublisher,
@@ -111,9 +109,9 @@ CONTROLLERS: Mapping[str, Make] = {
 }
 
 OFF_BY_DEFAULT = frozenset({"bootstrap-signer-controller", "token-cleaner-controller"})
-"""`*` does not mean them; who lets nodes join by tokens names them too, as kubeadm does."""
+"""Controllers that `*` does not enable. Name them explicitly to use bootstrap tokens, as kubeadm does."""
 
-# Names from before 1.28 that units still carry.
+# Pre-1.28 names that existing systemd units may still use.
 ALIASES: Mapping[str, str] = {
     name.removesuffix("-controller"): name for name in CONTROLLERS
 } | {"csrsigning": "certificatesigningrequest-signing-controller",
@@ -130,26 +128,26 @@ ALIASES: Mapping[str, str] = {
      "legacy-service-account-token-cleaner": "legacy-serviceaccount-token-cleaner-controller"}  # fmt: skip
 
 
-def chosen_controllers(chosen: str, settings: ManagerSettings) -> dict[str, Make]:
-    """Those that run; a controller without what it needs (ranges, a CA) is left out."""
-    words = [word.strip() for word in chosen.split(",") if word.strip()]
-    named = {ALIASES.get(word, word) for word in words if not word.startswith("-")}
-    barred = {ALIASES.get(word[1:], word[1:]) for word in words if word.startswith("-")}
-    needless = set()
+def chosen_controllers(chosen: str, settings: ManagerSettings) -> dict[str, ControllerFactory]:
+    """Return the controllers to run, omitting those whose required settings (CIDRs, a CA) are missing."""
+    names = [entry.strip() for entry in chosen.split(",") if entry.strip()]
+    named = {ALIASES.get(entry, entry) for entry in names if not entry.startswith("-")}
+    disabled = {ALIASES.get(entry[1:], entry[1:]) for entry in names if entry.startswith("-")}
+    unconfigured = set()
     if not (settings.allocate_node_cidrs and settings.cluster_cidr):
-        needless.add("node-ipam-controller")
+        unconfigured.add("node-ipam-controller")
     if settings.service_account_key_file is None:
-        needless.add("serviceaccount-token-controller")
+        unconfigured.add("serviceaccount-token-controller")
     if settings.root_ca_file is None:
-        needless.add("root-ca-certificate-publisher-controller")
+        unconfigured.add("root-ca-certificate-publisher-controller")
     if not settings.cloud:
-        needless |= {"cloud-node-lifecycle-controller", "cloud-load-balancer-controller"}
+        unconfigured |= {"cloud-node-lifecycle-controller", "cloud-load-balancer-controller"}
     if settings.addons_dir is None:
-        needless.add("addon-manager-controller")
+        unconfigured.add("addon-manager-controller")
     return {
         name: make
         for name, make in CONTROLLERS.items()
-        if name not in barred
-        and name not in needless
+        if name not in disabled
+        and name not in unconfigured
         and (name in named or ("*" in named and name not in OFF_BY_DEFAULT))
     }

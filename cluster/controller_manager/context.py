@@ -1,6 +1,4 @@
-"""
-What every controller is given: the client, one informer a resource shared by all, the events, the settings.
-"""
+"""The context shared by all controllers: client, informers, event recorders and settings."""
 
 import asyncio
 from collections.abc import Iterable, Mapping
@@ -15,7 +13,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 
 CATCH_UP = 1.0
-"""Seconds until the next look at an object whose own writes the cache has not shown; an event mostly comes first."""
+"""Requeue delay in seconds while the cache lacks a controller's own writes. A watch event usually arrives sooner."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,44 +23,44 @@ class ManagerSettings:
     allocate_node_cidrs: bool = False
     cluster_cidr: str = ""
     node_cidr_mask_sizes: Mapping[str, int] = field(default_factory=lambda: {"IPv4": 24, "IPv6": 64})
-    """Prefix length of a Node's range, by family."""
+    """Prefix length of a Node's Pod CIDR, by IP family."""
     node_monitor_period: float = 5.0
-    """Seconds between looks at the nodes' Leases."""
+    """Seconds between checks of the node Leases."""
     node_monitor_grace_period: float = 50.0
     """Seconds without a renewed Lease until a Node counts as unreachable: five missed renewals."""
     node_startup_grace_period: float = 60.0
-    """The same for a Node that has never reported."""
+    """The grace period for a Node that has never reported its status."""
     node_eviction_rate: float = 0.1
-    """Nodes a second that are tainted NoExecute while most of a zone is well."""
+    """Nodes per second that are tainted NoExecute while most of a zone is healthy."""
     terminated_pod_gc_threshold: int = 12500
     horizontal_pod_autoscaler_sync_period: float = 15.0
-    """Seconds between looks at an autoscaler's metrics."""
+    """Seconds between evaluations of an autoscaler's metrics."""
     horizontal_pod_autoscaler_downscale_stabilization: float = 300.0
-    """Seconds for which fewer replicas must have been enough, unless an autoscaler says otherwise."""
+    """The default scale-down stabilization window, in seconds."""
     horizontal_pod_autoscaler_tolerance: float = 0.1
     horizontal_pod_autoscaler_cpu_initialization_period: float = 300.0
-    """Seconds in which a Pod's CPU counts only once it is ready."""
+    """Seconds after a Pod starts during which its CPU usage counts only if it is ready."""
     horizontal_pod_autoscaler_initial_readiness_delay: float = 30.0
     root_ca_file: Path | None = None
-    """PEM of the CAs that Pods trust, read again when it changes; None publishes nothing."""
+    """PEM file of the CAs that Pods trust, reloaded on change. None disables publishing."""
     service_account_key_file: Path | None = None
     unused_token_period: float = 365 * 86400.0
-    """Seconds after which an endless ServiceAccount token that nobody uses is refused, and after as many more gone."""
+    """Seconds until an unused legacy ServiceAccount token is invalidated, and again until it is deleted."""
     signing_cert_file: Path | None = None
     signing_key_file: Path | None = None
     cluster_name: str = "kubernetes"
     cloud: str = ""
-    """The one that the machines are in, where a master may ask it: `aws`. Empty: none."""
+    """The cloud provider that masters may call (`aws`), or "" for none."""
     cloud_cluster_id: str = ""
-    """In the tag of all that the cluster has there."""
+    """The cluster ID in the tags of the cluster's cloud resources."""
     signing_duration: float = 90 * 86400.0
-    """Seconds a signed certificate lasts at most."""
+    """Maximum lifetime of a signed certificate, in seconds."""
     addons_dir: Path | None = None
-    """Folder of manifests that are kept applied."""
+    """Directory of addon manifests to keep applied."""
 
 
 class SharedInformers:
-    """One informer a resource, or selected part of it, made when first asked for. Asking ends when they run."""
+    """One informer per resource and selector, created on first request. Request all informers before `run`."""
 
     def __init__(self, client: ApiClient) -> None:
         self._client = client
@@ -77,7 +75,7 @@ class SharedInformers:
         return informer
 
     def existing(self, resource: Resource) -> Informer | None:
-        """The informer of a resource in this very version, if somebody has asked for one."""
+        """Return the informer for this exact resource version, if one was requested."""
         informer = self._informers.get(resource.qualified)
         return informer if informer is not None and informer.resource.version == resource.version else None
 
@@ -107,7 +105,7 @@ class Context:
 
 
 def enqueue_all(controller: Controller, informer: Informer) -> None:
-    """Every change of an object brings its own key into the queue."""
+    """Enqueue an object's key whenever it is added, updated or deleted."""
 
     def updated(_: Object, new: Object) -> None:
         controller.enqueue(new)

@@ -1,5 +1,5 @@
 """
-How many Pods the controller of a Pod wants: a Deployment's own number, and a custom resource's by its scale.
+Find the desired replica count of a Pod's controller, using the scale subresource for custom resources.
 
 Source: kube-controller-manager, pkg/controller/disruption, finders.
 """
@@ -44,31 +44,31 @@ class ControllerScales:
 
     async def of(self, reference: Object, pod: Key) -> dict[str, int]:
         """
-        Replicas by the uid of whoever decides them; empty for a controller that is gone.
+        Return the desired replicas by controller UID; empty if the controller was deleted.
 
-        Raises ApiError when that is somebody without a scale.
+        Raises ApiError if the controller has no scale subresource.
         """
         group = str(reference["apiVersion"]).rpartition("/")[0]
         informer = self._informers.get(reference["kind"])
         if informer is None or informer.resource.group != group:
-            return await self._ask(reference, group, pod.namespace)
+            return await self._from_scale_subresource(reference, group, pod.namespace)
         owner = informer.get(Key(pod.namespace, reference["name"]))
         if owner is None or owner["metadata"]["uid"] != reference["uid"]:
             return {}
-        above = controller_of(owner)
-        if above is not None and above["kind"] == resources.DEPLOYMENTS.kind:
-            found = await self.of(above, pod)
+        parent = controller_of(owner)
+        if parent is not None and parent["kind"] == resources.DEPLOYMENTS.kind:
+            found = await self.of(parent, pod)
             if found:
-                return {**found, reference["uid"]: 0}  # its own number is a part of that
+                return {**found, reference["uid"]: 0}  # already in the Deployment's count
         return {reference["uid"]: _replicas(owner)}
 
-    async def _ask(self, reference: Object, group: str, namespace: str) -> dict[str, int]:
+    async def _from_scale_subresource(self, reference: Object, group: str, namespace: str) -> dict[str, int]:
         resource = self._served.get((group, reference["kind"]))
         if resource is None:
             self._served = {(r.group, r.kind): r for r in (await preferred_resources(self._client))[0]}
             resource = self._served.get((group, reference["kind"]))
         if resource is None:
-            raise NotFound(f"nobody serves {reference['apiVersion']} {reference['kind']}, which controls the pods")
+            raise NotFound(f"the pods' controller kind {reference['apiVersion']} {reference['kind']} is not served")
         try:
             scale = await self._client.get(resource, reference["name"], namespace=namespace, subresource="scale")
         except NotFound:

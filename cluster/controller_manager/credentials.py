@@ -1,8 +1,8 @@
 """
-Each controller acts as its own ServiceAccount, so that each may do what it needs and no more.
+Run each controller as its own ServiceAccount, for least privilege.
 
-With --use-service-account-credentials the manager's own certificate only watches, makes these accounts and asks for
-their tokens; the bootstrap roles `system:controller:*` are bound to them.
+With --use-service-account-credentials, the manager's certificate is used only to watch, create these accounts and
+request their tokens. The bootstrap roles `system:controller:*` are bound to the accounts.
 Source: kube-controller-manager, the names in pkg/controller names and the bootstrap policy.
 """
 
@@ -22,12 +22,12 @@ from cluster.machinery.status_errors import AlreadyExists, ApiError
 log = logging.getLogger(__name__)
 
 NAMESPACE = "kube-system"
-LIFETIME = 3600  # seconds that are asked for; the apiserver may grant fewer
-RENEW_AT = 0.8  # of the life that was granted
-REFUSED_PAUSE = 1.0  # seconds from a refusal to the renewal
-TRY_AGAIN = 5.0  # seconds after a renewal that failed
-AT_ONCE = 4
-"""Accounts made or renewed at a time: thirty new connections in one moment are too much for a busy apiserver."""
+LIFETIME = 3600  # requested seconds; the API server may grant fewer
+RENEW_AT = 0.8  # fraction of the granted lifetime
+REFUSED_PAUSE = 1.0  # seconds between a rejected token and its renewal
+RETRY_DELAY = 5.0  # seconds after a failed renewal
+CONCURRENCY = 4
+"""Accounts created or renewed concurrently. Thirty new connections can overload a busy API server."""
 
 ACCOUNTS: Mapping[str, str] = {
     "addon-manager-controller": "addon-manager",
@@ -57,14 +57,14 @@ ACCOUNTS: Mapping[str, str] = {
     "certificatesigningrequest-signing-controller": "certificate-controller",
     "certificatesigningrequest-cleaner-controller": "certificate-controller",
 }
-"""Controllers whose account has another name than they have."""
+"""Controllers whose ServiceAccount name differs from the controller name."""
 
 AS_MANAGER = frozenset({"serviceaccount-token-controller"})
-"""Who makes the tokens of all accounts has none that may do so."""
+"""Controllers that use the manager's credentials: no ServiceAccount may issue tokens for all accounts."""
 
 
-class ControllerLogins:
-    """One client an account; their tokens are renewed while `run` runs."""
+class ControllerCredentials:
+    """One client per ServiceAccount. `run` keeps their tokens renewed."""
 
     def __init__(self, client: ApiClient) -> None:
         self._client = client
@@ -72,30 +72,29 @@ class ControllerLogins:
         self._clients: dict[str, ApiClient] = {}
         self._granted = float(LIFETIME)
         self._refused = asyncio.Event()
-        self._permits = asyncio.Semaphore(AT_ONCE)
+        self._permits = asyncio.Semaphore(CONCURRENCY)
 
     def client_of(self, controller: str) -> ApiClient:
         return self._clients[account_of(controller)]
 
     async def run(self) -> None:
         """
-        Renews all tokens together, at four fifths of the life that was granted, or when one is refused: the key that
-        signed it may count no longer.
+        Renew all tokens at 80% of their lifetime, or when one is rejected (its signing key may have been rotated).
         """
         wait = self._granted * RENEW_AT
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(wait):
                     await self._refused.wait()
-                await asyncio.sleep(REFUSED_PAUSE)  # others are refused as well, and may be so again
+                await asyncio.sleep(REFUSED_PAUSE)  # batch the other controllers' rejections
             self._refused.clear()
             try:
                 await self.renew(self._clients)
                 wait = self._granted * RENEW_AT
             except* ApiError as failures:
                 why = failures.exceptions[0]
-                log.warning("cannot renew the controllers' tokens, trying again in %g s: %s", TRY_AGAIN, why)
-                wait = TRY_AGAIN
+                log.warning("cannot renew the controllers' tokens, trying again in %g s: %s", RETRY_DELAY, why)
+                wait = RETRY_DELAY
 
     async def renew(self, accounts: Iterable[str]) -> None:
         async with asyncio.TaskGroup() as tasks:
@@ -117,7 +116,7 @@ class ControllerLogins:
             async with self._permits:
                 await self._client.create(resources.SERVICE_ACCOUNTS, wanted)
         except AlreadyExists:
-            log.debug("account %s is there", account)
+            log.debug("ServiceAccount %s already exists", account)
 
     async def _fetch(self, account: str) -> None:
         request: Object = {
@@ -134,7 +133,7 @@ class ControllerLogins:
         self._granted = min(self._granted, (expires - dt.datetime.now(dt.UTC)).total_seconds())
 
     def add(self, account: str) -> ApiClient:
-        """A client without the manager's certificate: on one connection a certificate counts before a token."""
+        """Create a client without the manager's certificate, which would take precedence over the token."""
         config = dataclasses.replace(
             self._client.config, cert_file=None, key_file=None, cert_data=b"", key_data=b"", token="", token_file=None
         )
@@ -153,13 +152,13 @@ def account_of(controller: str) -> str:
 
 
 @asynccontextmanager
-async def controller_logins(client: ApiClient, controllers: Iterable[str]) -> AsyncIterator[ControllerLogins]:
+async def controller_credentials(client: ApiClient, controllers: Iterable[str]) -> AsyncIterator[ControllerCredentials]:
     """
-    Accounts made where they are missing, tokens fetched, clients closed at the end.
+    Create missing accounts, fetch their tokens, and close the clients on exit.
 
-    Raises ApiError (in an ExceptionGroup) when an account or its token cannot be had: nothing can run then.
+    Raises ApiError (in an ExceptionGroup) if an account or token cannot be obtained.
     """
-    logins = ControllerLogins(client)
+    logins = ControllerCredentials(client)
     accounts = sorted({account_of(controller) for controller in controllers})
     async with AsyncExitStack() as stack:
         for account in accounts:

@@ -1,5 +1,5 @@
 """
-Waits that double with each failure of the same thing, and are forgotten after a long quiet time.
+Per-key exponential backoff that resets after a long period without failures.
 
 Source of the contract: client-go, util/flowcontrol/backoff.go.
 """
@@ -16,12 +16,12 @@ class _Wait:
 
 class FailureBackoff:
     def __init__(self, first: float, last: float, clock: Callable[[], float]) -> None:
-        """`first` and `last` in seconds."""
+        """`first` and `last` are the initial and maximum delays, in seconds."""
         self._first, self._last, self._clock = first, last, clock
         self._waits: dict[Hashable, _Wait] = {}
 
     def left(self, key: Hashable) -> float:
-        """Seconds until `key` may be tried again."""
+        """Return the seconds until `key` may be retried."""
         wait = self._current(key)
         return 0.0 if wait is None else max(wait.since + wait.seconds - self._clock(), 0.0)
 

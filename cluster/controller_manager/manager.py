@@ -1,6 +1,4 @@
-"""
-All controllers together, on shared informers. Called by whoever leads: `__main__`, or the single process.
-"""
+"""Run all controllers on shared informers, in the leading controller manager or the single-process control plane."""
 
 import asyncio
 import dataclasses
@@ -10,7 +8,7 @@ from contextlib import AsyncExitStack
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.catalogue import chosen_controllers
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
-from cluster.controller_manager.credentials import AS_MANAGER, controller_logins
+from cluster.controller_manager.credentials import AS_MANAGER, controller_credentials
 from cluster.controller_manager.object_series import ObjectSeries
 
 log = logging.getLogger(__name__)
@@ -20,23 +18,23 @@ async def run_controllers(
     client: ApiClient, settings: ManagerSettings, *, wanted: str, own_accounts: bool, series: ObjectSeries | None = None
 ) -> None:
     """
-    Run until cancelled.
+    Run the controllers until cancelled.
 
     Args:
-        wanted: As the flag --controllers has it: `*`, or names.
-        own_accounts: Each controller acts as its own ServiceAccount instead of as `client`.
-        series: Who tells the state of the objects that the controllers know.
+        wanted: The value of --controllers: `*`, or names.
+        own_accounts: Run each controller as its own ServiceAccount instead of as `client`.
+        series: The exporter of object state metrics, which reads the controllers' informers.
     """
-    makers = chosen_controllers(wanted, settings)
+    factories = chosen_controllers(wanted, settings)
     context = Context(client, SharedInformers(client), settings)
     async with asyncio.TaskGroup() as tasks, AsyncExitStack() as stack:
-        contexts = dict.fromkeys(makers, context)
+        contexts = dict.fromkeys(factories, context)
         if own_accounts:
-            own = [name for name in makers if name not in AS_MANAGER]
-            logins = await stack.enter_async_context(controller_logins(client, own))
-            tasks.create_task(logins.run(), name="controllers' tokens")
-            contexts |= {name: dataclasses.replace(context, client=logins.client_of(name)) for name in own}
-        controllers = {name: make(contexts[name]) for name, make in makers.items()}
+            own = [name for name in factories if name not in AS_MANAGER]
+            credentials = await stack.enter_async_context(controller_credentials(client, own))
+            tasks.create_task(credentials.run(), name="controllers' tokens")
+            contexts |= {name: dataclasses.replace(context, client=credentials.client_of(name)) for name in own}
+        controllers = {name: make(contexts[name]) for name, make in factories.items()}
         tasks.create_task(context.informers.run(), name="informers")
         for recorder in context.recorders():
             tasks.create_task(recorder.run(), name="events")

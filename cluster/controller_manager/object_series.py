@@ -1,7 +1,7 @@
 """
-The state of objects as series, under the names of kube-state-metrics, from what the controllers know anyway.
+Export object state as kube-state-metrics series, from the controllers' informers.
 
-Nothing is done until somebody asks; then an object's lines are made once and kept until it changes.
+An object's lines are rendered on the first scrape and cached until it changes.
 Source of names and labels: kubernetes/kube-state-metrics, docs/metrics.
 """
 
@@ -17,7 +17,7 @@ from cluster.machinery.timestamps import parse_time
 
 PATH = "/metrics/objects"
 Sample = tuple[str, Mapping[str, str], float]
-"""Name without `kube_`, labels besides those of the object, value."""
+"""The metric name without `kube_`, additional labels, and the value."""
 _UNITS = {"cpu": "core", "memory": "byte", "ephemeral_storage": "byte", "storage": "byte"}
 
 
@@ -107,9 +107,9 @@ def _node(node: Object) -> Iterator[Sample]:
 
 
 def _workload(kind: str, spec: Mapping[str, str], status: Mapping[str, str]) -> Callable[[Object], Iterator[Sample]]:
-    """`spec` and `status`: series by field."""
+    """Return a sample generator for a workload kind. `spec` and `status` map fields to metric names."""
 
-    def said(obj: Object) -> Iterator[Sample]:
+    def samples(obj: Object) -> Iterator[Sample]:
         yield f"{kind}_created", {}, _time(obj["metadata"].get("creationTimestamp"))
         yield f"{kind}_metadata_generation", {}, float(obj["metadata"].get("generation") or 0)
         yield from _numbers(kind, obj["spec"], spec)
@@ -118,7 +118,7 @@ def _workload(kind: str, spec: Mapping[str, str], status: Mapping[str, str]) -> 
         labels = {"owner_kind": owner.get("kind", ""), "owner_name": owner.get("name", "")}
         yield f"{kind}_owner", {**labels, "owner_is_controller": str(bool(owner)).lower()}, 1.0
 
-    return said
+    return samples
 
 
 def _deployment(obj: Object) -> Iterator[Sample]:
@@ -220,34 +220,34 @@ KINDS: Mapping[str, tuple[str, Callable[[Object], Iterator[Sample]]]] = {
     "persistentvolumes": ("persistentvolume", _volume),
     "resourcequotas": ("resourcequota", _quota),
 }
-"""By resource: the label that names the object, and what is said of one."""
+"""For each resource: the label that holds the object's name, and the sample generator."""
 
 
 class ObjectSeries:
     def __init__(self) -> None:
         self._informers: SharedInformers | None = None
-        self._kept: dict[str, tuple[str, dict[str, list[str]]]] = {}
-        """By uid: the version of the object, and its lines by series."""
+        self._cache: dict[str, tuple[str, dict[str, list[str]]]] = {}
+        """The resourceVersion and rendered lines of each object, by UID."""
 
     def follow(self, informers: SharedInformers) -> None:
-        """This process leads now: its controllers know the objects."""
+        """Start exporting from these informers. Called when this process becomes the leader."""
         self._informers = informers
 
     def text(self) -> str:
-        """Prometheus' text format; nothing where another process leads."""
+        """Return the metrics in the Prometheus text format; empty unless this process is the leader."""
         families: dict[str, list[str]] = {}
         kept: dict[str, tuple[str, dict[str, list[str]]]] = {}
         for qualified in KINDS:
             informer = self._informers.existing(resources.named(qualified)) if self._informers is not None else None
             for obj in informer.list() if informer is not None else ():
                 metadata = obj["metadata"]
-                found = self._kept.get(metadata["uid"])
+                found = self._cache.get(metadata["uid"])
                 if found is None or found[0] != metadata["resourceVersion"]:
                     found = metadata["resourceVersion"], lines_of(qualified, obj)
                 kept[metadata["uid"]] = found
                 for name, lines in found[1].items():
                     families.setdefault(name, []).extend(lines)
-        self._kept = kept
+        self._cache = kept
         page: list[str] = []
         for name, lines in families.items():
             kind = "counter" if name.endswith("_total") else "gauge"
@@ -256,14 +256,14 @@ class ObjectSeries:
 
 
 def lines_of(qualified: str, obj: Object) -> dict[str, list[str]]:
-    """By series."""
-    label, say = KINDS[qualified]
+    """Return an object's rendered lines by metric name."""
+    label, samples = KINDS[qualified]
     metadata = obj["metadata"]
     own = {label: metadata["name"], **({"namespace": metadata["namespace"]} if metadata.get("namespace") else {})}
     if qualified == "pods":
         own["uid"] = metadata["uid"]
     found: dict[str, list[str]] = {}
-    for name, labels, value in say(obj):
+    for name, labels, value in samples(obj):
         told = ",".join(f'{key}="{_escaped(text)}"' for key, text in {**own, **labels}.items())
         found.setdefault(f"kube_{name}", []).append(f"kube_{name}{{{told}}} {value:.16g}")
     return found

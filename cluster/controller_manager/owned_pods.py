@@ -1,7 +1,7 @@
 """
-Whose turn it is when a Pod changes: its controller's, its former one's, and for an orphan everybody's who wants it.
+Enqueue the owners affected by a Pod change: its current and former controller, or all that select an orphan.
 
-Used by the controllers that own Pods. Source: kube-controller-manager, updatePod of pkg/controller/replicaset.
+Source: kube-controller-manager, updatePod of pkg/controller/replicaset.
 """
 
 from collections.abc import Callable
@@ -27,29 +27,29 @@ class OwnedPods:
         pods.add_handler(self._added, self._updated, self._deleted)
 
     def _added(self, pod: Object) -> None:
-        if not self._wake_controller(pod):
-            self._offer(pod)
+        if not self._enqueue_controller(pod):
+            self._enqueue_matching_owners(pod)
 
     def _updated(self, old: Object, new: Object) -> None:
         moved = _controller_uid(old) != _controller_uid(new)
         if moved:
-            self._wake_controller(old)
-        if self._wake_controller(new):
+            self._enqueue_controller(old)
+        if self._enqueue_controller(new):
             return
         if moved or old["metadata"].get("labels") != new["metadata"].get("labels"):
-            self._offer(new)
+            self._enqueue_matching_owners(new)
 
     def _deleted(self, pod: Object) -> None:
-        self._wake_controller(pod)
+        self._enqueue_controller(pod)
 
-    def _wake_controller(self, pod: Object) -> bool:
-        """False for an orphan."""
+    def _enqueue_controller(self, pod: Object) -> bool:
+        """Enqueue the Pod's controller. Return False for an orphan."""
         reference = controller_of(pod)
         if reference is not None and reference["kind"] == self._owners.resource.kind:
             self._queue.add(Key(key_of(pod).namespace, reference["name"]))
         return reference is not None
 
-    def _offer(self, pod: Object) -> None:
+    def _enqueue_matching_owners(self, pod: Object) -> None:
         for owner in self._owners.list(key_of(pod).namespace):
             if self._selector(owner).matches(pod["metadata"].get("labels")):
                 self._queue.add(key_of(owner))

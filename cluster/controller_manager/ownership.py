@@ -1,7 +1,7 @@
 """
-Who controls an object: owner references, adopting orphans and letting go of what no longer matches.
+Controller references: adopt matching orphans and release objects that no longer match.
 
-`plan_claims` is pure; `Claimer` carries it out. Source: kube-controller-manager, controller_ref_manager.go.
+`plan_claims` is pure and `Claimer` applies the plan. Source: kube-controller-manager, controller_ref_manager.go.
 """
 
 from collections.abc import Iterable
@@ -15,7 +15,7 @@ from cluster.machinery.status_errors import Invalid, NotFound
 
 
 def controller_of(obj: Object) -> Object | None:
-    """The owner reference of the controller; None for an orphan."""
+    """Return the controller's owner reference, or None for an orphan."""
     for reference in obj["metadata"].get("ownerReferences") or ():
         if reference.get("controller"):
             found: Object = reference
@@ -24,7 +24,7 @@ def controller_of(obj: Object) -> Object | None:
 
 
 def owner_reference(owner: Object, resource: Resource) -> Object:
-    """What a controller writes into what it makes."""
+    """Return the controller reference for an object that `owner` creates."""
     return {
         "apiVersion": resource.api_version,
         "kind": resource.kind,
@@ -50,7 +50,7 @@ def is_being_deleted(obj: Object) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """`kept` are controlled already; `adopt` and `release` need a write each."""
+    """The objects an owner already controls (`kept`), and those it must `adopt` or `release`."""
 
     kept: tuple[Object, ...] = ()
     adopt: tuple[Object, ...] = ()
@@ -58,7 +58,7 @@ class Claims:
 
 
 def plan_claims(owner: Object, selector: Selector, objects: Iterable[Object]) -> Claims:
-    """Sort objects into those that stay, orphans to take and strays to let go. Others' are left alone."""
+    """Classify objects as kept, to adopt or to release. Objects of other controllers are ignored."""
     uid = owner["metadata"]["uid"]
     kept, adopt, release = [], [], []
     for obj in objects:
@@ -77,18 +77,18 @@ def plan_claims(owner: Object, selector: Selector, objects: Iterable[Object]) ->
 
 
 class Claimer:
-    """Carries claims out for one kind of owner and one kind of owned."""
+    """Adopts and releases objects of one kind for owners of one kind."""
 
     def __init__(self, client: ApiClient, owners: Resource, owned: Resource, finalizer: str = "") -> None:
-        """`finalizer` is one that the owner's objects carry: it comes and goes with the reference."""
+        """`finalizer` is added to and removed from owned objects together with the owner reference."""
         self._client, self._owners, self._owned = client, owners, owned
         self._finalizer = finalizer
 
     async def claim(self, owner: Object, selector: Selector, objects: Iterable[Object]) -> list[Object]:
-        """What the owner controls after adopting and releasing."""
+        """Adopt and release objects, and return those that the owner then controls."""
         claims = plan_claims(owner, selector, objects)
         found = list(claims.kept)
-        if claims.adopt and await self._still_wants(owner):
+        if claims.adopt and await self._can_adopt(owner):
             for obj in claims.adopt:
                 finalizers = {"finalizers": [self._finalizer]} if self._finalizer else {}
                 adopted = await self._patch(obj, [owner_reference(owner, self._owners)], finalizers)
@@ -99,8 +99,8 @@ class Claimer:
             await self._patch(obj, [{"$patch": "delete", "uid": owner["metadata"]["uid"]}], finalizers)
         return found
 
-    async def _still_wants(self, owner: Object) -> bool:
-        """The cache may be late: ask before adopting on behalf of somebody who is gone."""
+    async def _can_adopt(self, owner: Object) -> bool:
+        """Check that the owner still exists before adopting, because the cache may be stale."""
         namespace, name = key_of(owner)
         try:
             current = await self._client.get(self._owners, name, namespace=namespace)
@@ -113,5 +113,5 @@ class Claimer:
         patch = {"metadata": {"uid": obj["metadata"]["uid"], "ownerReferences": references, **finalizers}}
         try:
             return await self._client.patch(self._owned, name, patch, namespace=namespace, patch_type="strategic")
-        except (NotFound, Invalid):  # deleted, or another object of that name by now
+        except (NotFound, Invalid):  # deleted, or replaced by an object with the same name
             return None

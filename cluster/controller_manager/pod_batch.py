@@ -1,7 +1,7 @@
 """
-Create and delete many Pods without flooding the apiserver when it refuses: 1, 2, 4, 8 … at once.
+Create and delete Pods in bulk. Batches of 1, 2, 4, 8 and so on avoid flooding an API server that rejects them.
 
-Used by the controllers that own Pods. Source: pkg/controller/replicaset, slowStartBatch.
+Source: pkg/controller/replicaset, slowStartBatch.
 """
 
 import asyncio
@@ -21,14 +21,14 @@ BURST = 500
 
 
 class PodWriter:
-    """Creates and deletes Pods on behalf of an owner, tells about it by Events, and notes what caches must show."""
+    """Creates and deletes an owner's Pods, records Events, and tracks the writes until the cache shows them."""
 
     def __init__(self, client: ApiClient, events: EventRecorder, written: WrittenVersions, pods: Informer) -> None:
         self._client, self._events = client, events
         self._written, self._pods = written, pods
 
     async def create(self, owner: Object, pod: Object) -> Object:
-        """Raises ApiError, after an Event, unless the namespace is being emptied anyway."""
+        """Create a Pod. Raises ApiError, after recording an Event unless the namespace is terminating."""
         try:
             created = await self._client.create(resources.PODS, pod)
         except ApiError as error:
@@ -40,7 +40,7 @@ class PodWriter:
         return created
 
     async def delete(self, owner: Object, pod: Object) -> bool:
-        """False when somebody else was faster. Raises other ApiErrors, after an Event."""
+        """Delete a Pod. Return False if it was already deleted. Other ApiErrors are recorded and raised."""
         namespace, name = key_of(pod)
         options = {"preconditions": {"uid": pod["metadata"]["uid"]}}
         try:
@@ -57,9 +57,9 @@ class PodWriter:
 
 async def slow_start(count: int, write: Callable[[int], Awaitable[object]]) -> tuple[int, ApiError | None]:
     """
-    Call `write` with 0 … count-1, twice as many at once each time all went well.
+    Call `write` with 0 to count-1 in concurrent batches, doubling the size after each successful batch.
 
-    Returns how many succeeded and the first error; after an error nothing more is started.
+    Return the number of successes and the first error. No batch starts after an error.
     """
     done, size = 0, 1
     begun = 0
@@ -79,7 +79,7 @@ async def slow_start(count: int, write: Callable[[int], Awaitable[object]]) -> t
 
 
 async def delete_all(writer: PodWriter, owner: Object, pods: Sequence[Object]) -> ApiError | None:
-    """Delete them at once; returns the first error."""
+    """Delete the Pods concurrently and return the first error."""
     results = await asyncio.gather(*(writer.delete(owner, pod) for pod in pods), return_exceptions=True)
     for result in results:
         if isinstance(result, BaseException) and not isinstance(result, ApiError):

@@ -1,5 +1,5 @@
 """
-A Pod that a controller ends says so first: condition DisruptionTarget, which a Job's failure policy can ask for.
+Set the DisruptionTarget condition on a Pod before deleting it, so that a Job's failure policy can match it.
 
 Source: kube-controller-manager, pkg/controller/{tainteviction,podgc}; pkg/api/v1/pod.
 """
@@ -29,7 +29,7 @@ def pod_condition(pod: Object, kind: str, holds: str, reason: str = "", message:
 
 
 async def patch_pod_status(client: ApiClient, pod: Object, status: Object) -> Object:
-    """Raises NotFound and, for another Pod of that name, Conflict."""
+    """Patch a Pod's status. Raises NotFound, or Conflict if the Pod was replaced by one with the same name."""
     namespace, name = key_of(pod)
     patch = {"metadata": {"uid": pod["metadata"]["uid"]}, "status": status}
     return await client.patch(
@@ -39,9 +39,9 @@ async def patch_pod_status(client: ApiClient, pod: Object, status: Object) -> Ob
 
 async def force_delete(client: ApiClient, pod: Object, reason: str = "", message: str = "") -> None:
     """
-    Delete a Pod whose containers nobody will stop, at once. It fails first, so that its owner can count it.
+    Force delete a Pod that no kubelet will stop. The Pod is marked Failed first, so that its owner can count it.
 
-    With a reason it is told as a disruption. Raises ApiError.
+    With a `reason`, the DisruptionTarget condition is also set. Raises ApiError.
     """
     if not is_terminal(pod):
         conditions = [pod_condition(pod, TARGET, "True", reason, message)] if reason else []

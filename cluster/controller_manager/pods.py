@@ -1,6 +1,4 @@
-"""
-What controllers ask of a Pod, and how they make one from a template. Pure.
-"""
+"""Pod predicates, deletion order, and creation of Pods from templates. Pure."""
 
 import datetime
 import functools
@@ -33,12 +31,12 @@ def is_terminal(pod: Object) -> bool:
 
 
 def is_active(pod: Object) -> bool:
-    """Neither over nor on its way out."""
+    """Return whether the Pod is neither terminal nor being deleted."""
     return not is_terminal(pod) and not pod["metadata"].get("deletionTimestamp")
 
 
 def is_terminating(pod: Object) -> bool:
-    """On its way out, and not over yet."""
+    """Return whether the Pod is being deleted and is not yet terminal."""
     return not is_terminal(pod) and bool(pod["metadata"].get("deletionTimestamp"))
 
 
@@ -55,7 +53,7 @@ def ready_since(pod: Object) -> datetime.datetime | None:
 
 
 def seconds_until_available(pod: Object, min_ready_seconds: int, now: datetime.datetime) -> float | None:
-    """0 for an available Pod; None for one that is not ready at all."""
+    """Return the seconds until the Pod is available: 0 if it already is, None if it is not ready."""
     if not is_ready(pod):
         return None
     if not min_ready_seconds:
@@ -71,7 +69,7 @@ def is_available(pod: Object, min_ready_seconds: int, now: datetime.datetime) ->
 
 
 def is_sidecar(container: Object) -> bool:
-    """An init container that goes on running beside the others."""
+    """Return whether an init container is a sidecar."""
     return bool(container.get("restartPolicy") == "Always")
 
 
@@ -80,28 +78,28 @@ def restart_count(container_status: Object) -> int:
 
 
 def _most_restarts(pod: Object) -> tuple[int, int]:
-    """Of one container, and of one sidecar."""
+    """Return the highest restart counts among the regular containers and among the sidecars."""
     status = pod.get("status") or {}
     sidecars = {c["name"] for c in pod["spec"].get("initContainers") or () if is_sidecar(c)}
     regular = [int(s.get("restartCount") or 0) for s in status.get("containerStatuses") or ()]
-    beside = [
+    sidecar_restarts = [
         int(s.get("restartCount") or 0) for s in status.get("initContainerStatuses") or () if s["name"] in sidecars
     ]
-    return max(regular, default=0), max(beside, default=0)
+    return max(regular, default=0), max(sidecar_restarts, default=0)
 
 
 def in_order_of_deletion(
     pods: Iterable[Object], neighbours: Iterable[Object] | None = None, now: datetime.datetime | None = None
 ) -> list[Object]:
     """
-    Those first that are missed least.
+    Sort Pods in the order in which a scale-down deletes them.
 
-    Not bound, not running, not ready, cheap by their own word, crowded on one Node, ready only lately, often
-    restarted, young. Times count by their order of magnitude, and chance decides within one, so that scaling down does
-    not empty the Nodes that came last. Source: pkg/controller/controller_utils.go, ActivePodsWithRanks.
+    The criteria are: unscheduled, not running, not ready, lower deletion cost, more Pods on the same Node, ready for
+    less time, more restarts, newer. Times are compared logarithmically with ties broken by UID, so that scaling down
+    does not empty the newest Nodes. Source: pkg/controller/controller_utils.go, ActivePodsWithRanks.
 
     Args:
-        neighbours: Pods that crowd a Node, where they are more than `pods`: those of the same Deployment.
+        neighbours: The Pods to count per Node, if not only `pods`: all Pods of the Deployment.
     """
     pods = list(pods)
     on_node = Counter(p["spec"].get("nodeName") or "" for p in (pods if neighbours is None else neighbours))
@@ -144,7 +142,7 @@ class _Ranked:
 
 
 def _younger_first(one: float, other: float, now: float) -> int:
-    """0 for times of the same order of magnitude; an unknown time, 0, is younger than all."""
+    """Compare two times by the magnitude of their age. An unknown time (0) is the newest."""
     if not one or not other:
         return -1 if not one else 1
     return _magnitude(now - one) - _magnitude(now - other)
@@ -169,7 +167,7 @@ def _created(obj: Object) -> float:
 
 
 def pod_from_template(template: Object, owner: Object, reference: Object, prefix: str = "") -> Object:
-    """A Pod to create, with a name the server makes from the owner's."""
+    """Build a Pod from a template, with a generateName based on the owner's name."""
     metadata = template.get("metadata") or {}
     name = owner["metadata"]["name"]
     pod: Object = {

@@ -21,7 +21,9 @@ async def managed(
 ) -> AsyncIterator[MemoryClient]:
     """These controllers run while the block does, unless their client dies before; each as its own account."""
     client = MemoryClient(api, faults, "system:kube-controller-manager")
-    with mock.patch.object(manager, "controller_logins", lambda client, _: contextlib.nullcontext(_Logins(client))):
+    with mock.patch.object(
+        manager, "controller_credentials", lambda client, _: contextlib.nullcontext(_Logins(client))
+    ):
         running = asyncio.ensure_future(
             run_controllers(client, settings or ManagerSettings(), wanted=controllers, own_accounts=True)  # type: ignore[arg-type]
         )

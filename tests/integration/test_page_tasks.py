@@ -113,8 +113,8 @@ async def copied(page: Page, button: str) -> str:
 
 
 async def test_the_overview_tells_what_is_broken_though_no_pod_is(admin: Page) -> None:
-    await has_row(admin, "Ingress", "shop.example.com/search leads to the Service search, which does not exist.")
-    await has_row(admin, "uploads", "No volume can be made for it.", '"fast" not found')
+    await has_row(admin, "Ingress", "shop.example.com/search routes to Service search, which does not exist.")
+    await has_row(admin, "uploads", "No volume can be provisioned for this claim.", '"fast" not found')
     await has_row(admin, "shop services", "4 of 4", "100%")
     await look_at(admin, "resourcequotas/shop/team")
     await has_row(admin, "pods", "of 100")
@@ -122,10 +122,10 @@ async def test_the_overview_tells_what_is_broken_though_no_pod_is(admin: Page) -
 
 async def test_a_host_name_leads_to_its_pods_or_to_the_broken_link(admin: Page) -> None:
     await look_at(admin, "network")
-    await has_row(admin, "shop.example.com/checkout", "No Pod behind it")
-    await has_row(admin, "names.shop", "Needs no Pods")
+    await has_row(admin, "shop.example.com/checkout", "No matching Pods")
+    await has_row(admin, "names.shop", "No Pods required")
     await look_at(admin, "ingresses/shop/shop")
-    await has_row(admin, "shop.example.com/search", "No such Service")
+    await has_row(admin, "shop.example.com/search", "Service not found")
     await has_row(admin, "web:80", "2 of 2 ready")
     await admin.run("document.querySelector('.ways a').click()")
     await admin.until("document.querySelectorAll('.pods li').length === 2")
@@ -144,7 +144,7 @@ async def test_things_are_found_by_label_image_and_name(admin: Page, words: str,
 async def test_who_can_do_this_and_by_which_role(admin: Page) -> None:
     await look_at(admin, "access")
     await admin.run("document.querySelector('input[name=namespace]').value = 'shop'")
-    await press_button(admin, "Find out")
+    await press_button(admin, "Check access")
     await has_row(admin, "night-shift", "sweepers")
     await look_at(admin, "rolebindings/shop/sweepers")
     await shows(admin, "night-shift")
@@ -192,7 +192,7 @@ async def test_releases_are_those_that_helm_keeps(admin: Page, plane: ControlPla
     await look_at(admin, "helm")
     await has_row(admin, "store", "Deployed", "shop 1.0.0")
     await look_at(admin, "helm/shop/odd")
-    await shows(admin, "holds no release that can be read")
+    await shows(admin, "does not contain a valid Helm release")
     await look_at(admin, "helm/shop/store")
     await has_row(admin, "store", "Deployment")
     await has_row(admin, "Revision 2", HOSTILE)
@@ -221,19 +221,19 @@ async def test_an_edit_outlasts_a_new_status_but_not_another_edit(admin: Page, p
     await look_at(admin, "certificates.v1.hanse.test/shop/edited/yaml")
     await edit(admin, "days: 1", "days: 2")
     await asyncio.to_thread(kubectl, "patch", "certificate/edited", status={"round": 1})
-    await press_button(admin, "Check")
+    await press_button(admin, "Preview")
     await admin.until('document.querySelectorAll(\'.diff :is([data-sign="+"], [data-sign="-"])\').length === 2')
     await asyncio.to_thread(kubectl, "patch", "certificate/edited", status={"round": 2})
     await press_button(admin, "Apply")
-    await shows(admin, "edited is changed.")
+    await shows(admin, "edited updated.")
     found = json.loads(await asyncio.to_thread(kubectl, "get", "certificate/edited", "-o", "json"))
     assert (found["spec"]["days"], found["status"]["round"]) == (2, 2)
 
     await edit(admin, "days: 2", "days: 3")
     await asyncio.to_thread(kubectl, "patch", "certificate/edited", spec={"host": "b.example.com"})
-    await press_button(admin, "Check")
-    await shows(admin, "kubectl-patch has changed this meanwhile.")
-    await press_button(admin, "Compare my text with the newest")
+    await press_button(admin, "Preview")
+    await shows(admin, "kubectl-patch modified this object while you were editing.")
+    await press_button(admin, "Compare with the latest version")
     await admin.until("/- +host: b.example.com/.test(document.querySelector('.diff')?.innerText)")
 
 
@@ -242,9 +242,9 @@ async def test_an_edit_changes_nothing_else(admin: Page, plane: ControlPlane) ->
     await shows(admin, "app.toml: |\n    [server]\n    port: 8080\n")
     assert "port" not in await admin.run("[...document.querySelectorAll('.key')].map((one) => one.textContent)")
     await edit(admin, "colour: red", "colour: blue")
-    await press_button(admin, "Check")
+    await press_button(admin, "Preview")
     await press_button(admin, "Apply")
-    await shows(admin, "settings is changed.")
+    await shows(admin, "settings updated.")
     found = json.loads(await asyncio.to_thread(typed, plane, KUBECTL, "get", "configmap/settings", "-o", "json"))
     assert found["data"] == {"answer": "y", "build": "1e3", "colour": "blue", "app.toml": "[server]\nport: 8080\n"}
 
@@ -255,13 +255,13 @@ async def test_a_drain_names_what_is_lost_and_can_be_stopped(admin: Page, plane:
     admin.expected = ("/eviction",)
     await look_at(admin, "nodes/-/node-1")
     await press_button(admin, "Drain")
-    await shows(admin, "This Pod belongs to no workload", "shop/alone")
+    await shows(admin, "This Pod has no controller", "shop/alone")
     await confirm(admin)
     await shows(admin, "disruption budget")
     await press_button(admin, "Stop")
-    await shows(admin, "Draining node-1 was stopped")
+    await shows(admin, "Stopped draining node-1")
     await press_button(admin, "Uncordon")
-    await shows(admin, "node-1 takes Pods again.")
+    await shows(admin, "node-1 uncordoned.")
 
 
 @pytest.mark.parametrize(("language", "theme"), [("en", "light"), ("zh", "dark")])

@@ -71,17 +71,17 @@ async def test_an_administrator_finds_what_is_wrong_and_changes_it(
     await api.create(resources.SECRETS, secret, namespace="shop")
 
     await sign_in(page, plane.url, plane.token)
-    await shows(page, "needs you", "greedy", "No node has enough CPU left.")
+    await shows(page, "needs attention", "greedy", "No node has enough free CPU.")
 
     await go(page, "#/deployments/shop/web")
     await press_button(page, "Scale")
     await page.until("document.querySelector('dialog input[name=replicas]')")
     await page.run("document.querySelector('dialog input[name=replicas]').value = 5")
     await confirm(page)
-    await shows(page, "web goes to 5 replicas.")
+    await shows(page, "Scaling web to 5 replicas.")
     await press_button(page, "Restart")
     await confirm(page)
-    await shows(page, "web restarts.")
+    await shows(page, "Restarting web.")
 
     # An edit is shown before it is done.
     await go(page, "#/deployments/shop/web/yaml")
@@ -94,11 +94,11 @@ async def test_an_administrator_finds_what_is_wrong_and_changes_it(
     })()"""
     page.expected = ("409",)  # whose fields these are; and the controllers write, too
     await page.run(edit)
-    await press_button(page, "Check")
+    await press_button(page, "Preview")
     await page.until("document.querySelector('.diff, .findings .warning')")
 
     await go(page, "#/secrets/shop/login")
-    await shows(page, "11 B, covered")
+    await shows(page, "11 B, hidden")
     assert "open sesame" not in await page.run("document.body.innerText")
     await press_button(page, "Reveal")
     await shows(page, "open sesame")
@@ -110,7 +110,7 @@ async def test_an_administrator_finds_what_is_wrong_and_changes_it(
     await go(page, "#/deployments/shop/greedy")
     await press_button(page, "Delete")
     await confirm(page)
-    await shows(page, "This does not exist, or not any more.")
+    await shows(page, "This object does not exist or was deleted.")
 
     # Every page fits a phone, in both languages, and no object's text has become markup.
     await page.size(375, 812)
@@ -171,7 +171,7 @@ async def test_whatever_objects_hold_is_text(page: Page, plane: ControlPlane, ap
         await look_at(page, address)
         assert await page.run("document.querySelector('#page img, #page script')") is None, address
     await look_at(page, "access")
-    await press_button(page, "Find out")
+    await press_button(page, "Check access")
     await shows(page, HOSTILE)
     await look_at(page, "secrets/hostile/bad")
     await press_button(page, "Reveal")

@@ -1,8 +1,8 @@
 """
-Web pages of an apiserver: static files below one path, the same for everybody.
+Serve an API server's web pages: static files under one path, identical for all users.
 
-What a page shows it reads from the API with the token of whoever looks at it, so their roles decide. Nothing but these
-files runs in it: no script in the page, none from elsewhere, no text of an object as HTML.
+A page reads its data from the API with the user's token, so RBAC applies. The content security policy allows only these
+files to run: no inline scripts, no external scripts, and no object data rendered as HTML.
 """
 
 import gzip
@@ -44,7 +44,7 @@ _HEADERS = {
     "Cross-Origin-Opener-Policy": "same-origin",
     "Cross-Origin-Resource-Policy": "same-origin",
     "Permissions-Policy": "camera=(), geolocation=(), microphone=()",
-    # Asked again each time, so that page and scripts are of one release.
+    # Revalidate on every load, so that the page and its scripts come from the same release.
     "Cache-Control": "no-cache",
     "Vary": "Accept-Encoding",
 }
@@ -54,24 +54,24 @@ _HEAD_END = b"</head>"
 @dataclass(frozen=True, slots=True)
 class Page:
     body: bytes
-    packed: bytes
-    """The same by gzip: a fourth of it, which is what counts on a slow line."""
+    compressed: bytes
+    """The gzip-compressed body, about a quarter of the size."""
     content_type: str
     etag: str
 
 
 class StaticPages:
     """
-    Files are read with the first request for any of them.
+    The static files of one web page, loaded on the first request.
 
-    Every page has those of `base/` beside its own: the API's client, colours and controls.
+    Every page also serves the shared files in `base/`: the API client, colours and controls.
     """
 
     def __init__(self, root: str, folder: Path, replaced: Mapping[bytes, bytes] | None = None) -> None:
         """
         Args:
             root: the path that the page is served at, such as `/ui`.
-            replaced: words of the HTML that are others here.
+            replaced: substitutions to apply to the HTML.
         """
         self._root = root
         self._folder = folder
@@ -95,7 +95,7 @@ class StaticPages:
             return web.Response(status=304, headers={**_HEADERS, "ETag": page.etag})
         headers = {**_HEADERS, "ETag": page.etag, "Content-Type": page.content_type}
         if "gzip" in request.headers.get("Accept-Encoding", ""):
-            return web.Response(body=page.packed, headers={**headers, "Content-Encoding": "gzip"})
+            return web.Response(body=page.compressed, headers={**headers, "Content-Encoding": "gzip"})
         return web.Response(body=page.body, headers=headers)
 
     def _load(self) -> dict[str, Page]:
@@ -109,9 +109,9 @@ class StaticPages:
     def _page(self, file: Path, modules: Sequence[str]) -> Page:
         body = file.read_bytes()
         if file.suffix == ".html":
-            for usual, here in self._replaced.items():
-                body = body.replace(usual, here)
-            # All at once: else a browser hears of a module only when it has read whoever imports it.
+            for original, replacement in self._replaced.items():
+                body = body.replace(original, replacement)
+            # Preload all modules: otherwise the browser discovers each one only after parsing its importer.
             links = "".join(f'  <link rel="modulepreload" href="{name}">\n' for name in modules)
             body = body.replace(_HEAD_END, links.encode() + _HEAD_END)
         etag = f'W/"{hashlib.sha256(body).hexdigest()[:32]}"'
@@ -120,12 +120,12 @@ class StaticPages:
 
 def cluster_pages(*, has_history: bool = False) -> StaticPages:
     """
-    The page of a cluster.
+    Return the cluster's web page.
 
     Args:
-        has_history: there is a Prometheus behind this apiserver, so that the page asks it.
+        has_history: whether the API server proxies a Prometheus that the page can query.
     """
-    usual = b'<html lang="en">'
+    original = b'<html lang="en">'
     return StaticPages(
-        "/ui", Path(__file__).parent / "ui", {usual: usual[:-1] + b" data-history>"} if has_history else None
+        "/ui", Path(__file__).parent / "ui", {original: original[:-1] + b" data-history>"} if has_history else None
     )

@@ -1,4 +1,4 @@
-"""The folder of addons, read: which objects its files want, and which files cannot be used. Blocking."""
+"""Read the addons directory: the objects its files define, and the files that are invalid. Blocking."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -10,14 +10,14 @@ from cluster.machinery.manifests import ENSURE_EXISTS, MODE_LABEL, SUFFIXES, Man
 from cluster.machinery.objects import Object
 
 MAX_BYTES = 16 * 1024 * 1024
-"""Of one file."""
+"""Maximum size of one file."""
 _FIRST = ("CustomResourceDefinition", "Namespace")
 _LAST = ("ValidatingWebhookConfiguration", "MutatingWebhookConfiguration", "APIService")
-"""They hold up everything else while nobody answers for them."""
+"""Applied last, because they block other requests until their backends are running."""
 
 
 class AddonKey(NamedTuple):
-    """What makes two manifests speak of the same object. The version does not count."""
+    """The identity of an object across manifests. The API version is ignored."""
 
     group: str
     kind: str
@@ -30,29 +30,29 @@ class AddonKey(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Addon:
-    """One object that a file wants."""
+    """One object defined in a manifest file."""
 
     file: str
     wanted: Object
 
     @property
-    def only_made(self) -> bool:
+    def create_only(self) -> bool:
         return bool(self.wanted["metadata"]["labels"][MODE_LABEL] == ENSURE_EXISTS)
 
 
 @dataclass(frozen=True, slots=True)
 class Folder:
     addons: Mapping[AddonKey, Addon]
-    """In the order in which they are applied."""
+    """The addons, in apply order."""
     broken: Mapping[str, str]
-    """File -> why it cannot be used."""
+    """The error for each invalid file."""
 
 
 Signature = tuple[tuple[str, int, int, int], ...]
 
 
 def signature_of(directory: Path) -> Signature:
-    """Changes when a file does. Raises OSError when the folder cannot be read."""
+    """Return a value that changes whenever a file changes. Raises OSError if the directory is unreadable."""
     found = []
     for file in _files(directory):
         status = file.stat()
@@ -61,30 +61,30 @@ def signature_of(directory: Path) -> Signature:
 
 
 def read_folder(directory: Path) -> Folder:
-    """One file's fault is its own. Raises OSError when the folder itself cannot be read."""
+    """Read all manifests. An invalid file does not affect the others. Raises OSError if the directory is unreadable."""
     addons: dict[AddonKey, Addon] = {}
     broken: dict[str, str] = {}
     for file in _files(directory):
         name = str(file.relative_to(directory))
         try:
             if file.stat().st_size > MAX_BYTES:
-                raise ManifestError(f"it is larger than {MAX_BYTES} bytes")
+                raise ManifestError(f"the file is larger than {MAX_BYTES} bytes")
             read = {key_of(obj): Addon(name, obj) for obj in read_manifests(file.read_bytes())}
         except (ManifestError, OSError) as error:
             broken[name] = str(error)
             continue
-        twice = next((key for key in read if key in addons), None)
-        if twice is not None:
-            broken[name] = f"{twice} is in {addons[twice].file} already"
+        duplicate = next((key for key in read if key in addons), None)
+        if duplicate is not None:
+            broken[name] = f"{duplicate} is already defined in {addons[duplicate].file}"
             continue
         addons |= read
     return Folder({key: addons[key] for key in sorted(addons, key=_rank)}, broken)
 
 
 def _files(directory: Path) -> list[Path]:
-    """Also in folders below; what begins with a dot is half written, or an editor's."""
+    """List manifests recursively, skipping dotfiles (partial writes and editor files)."""
     if not directory.is_dir():
-        raise FileNotFoundError(f"there is no folder {directory}")
+        raise FileNotFoundError(f"directory {directory} does not exist")
     return sorted(
         file
         for file in directory.rglob("*")
@@ -102,5 +102,5 @@ def key_of(obj: Object) -> AddonKey:
 
 
 def _rank(key: AddonKey) -> int:
-    """Files keep their order where nothing calls for another."""
+    """Return the apply priority of an object. Objects of equal priority keep their file order."""
     return 0 if key.kind in _FIRST else 2 if key.kind in _LAST else 1

@@ -1,10 +1,11 @@
 """
-Keeps the manifests of one folder applied, as upstream's kube-addons did: the label `addonmanager.kubernetes.io/mode`
-says `Reconcile` (put back when changed, removed with its file; also what has no such label) or `EnsureExists` (made
-where it is missing, and never touched again).
+Keep the manifests in one directory applied, like upstream's kube-addon-manager.
 
-It runs where the controller manager leads. A file that cannot be used, or an object that is refused, holds up nobody
-else; an Event of the ConfigMap kube-system/addon-manager and a line in the log tell of it.
+The label `addonmanager.kubernetes.io/mode` is `Reconcile` (the default: changes are reverted, and the object is deleted
+when its file is removed) or `EnsureExists` (created if missing and never modified).
+
+Runs in the leading controller manager. An invalid file or a rejected object does not block the others; it is reported
+in the log and as an Event on the ConfigMap kube-system/addon-manager.
 """
 
 import asyncio
@@ -38,14 +39,14 @@ from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 log = logging.getLogger(__name__)
 
 FIELD_MANAGER = "addon-manager"
-LOOK_EVERY = 5.0
-"""Seconds between looks at the folder: a changed file is applied by then."""
-CHECK_EVERY = 60.0
-"""Seconds between looks at the objects themselves, upstream's."""
-TRY_AGAIN = 2.0
-"""Seconds until what failed is tried again; doubled each time, up to CHECK_EVERY."""
+SCAN_INTERVAL = 5.0
+"""Seconds between scans of the directory for changed files."""
+RESYNC_INTERVAL = 60.0
+"""Seconds between checks of the live objects (upstream's value)."""
+RETRY_DELAY = 2.0
+"""Initial retry delay in seconds; doubles up to RESYNC_INTERVAL."""
 
-FAILING = Gauge("hanse_addons_failing", "Files and objects of the folder of addons that are not applied.")
+FAILING = Gauge("hanse_addons_failing", "Number of addon files and objects that could not be applied.")
 
 
 class AddonManager:
@@ -56,48 +57,50 @@ class AddonManager:
         self._directory = context.settings.addons_dir
         self._events = context.events("addon-manager")
         self._kinds = _Kinds(context.client)
-        self._settled: dict[AddonKey, tuple[str, str]] = {}
-        """Object -> hash of its manifest and the resourceVersion that came of it."""
+        self._applied: dict[AddonKey, tuple[str, str]] = {}
+        """The manifest hash and resulting resourceVersion of each applied object."""
         self._signature: Signature | None = None
         self._due = 0.0
-        self._pause = TRY_AGAIN
-        self._told: Mapping[str, str] = {}
-        self._controller = Controller("addon-manager", self._look, workers=1)
+        self._pause = RETRY_DELAY
+        self._reported: Mapping[str, str] = {}
+        self._controller = Controller("addon-manager", self._sync, workers=1)
         self._controller.queue.add(Key("", "addons"))
 
     async def run(self) -> None:
         await self._controller.run()
 
-    async def _look(self, _: Key) -> Requeue:
+    async def _sync(self, _: Key) -> Requeue:
         try:
             signature = await asyncio.to_thread(signature_of, self._directory)
             if signature == self._signature and time.monotonic() < self._due:
-                return Requeue(self._next_look())
+                return Requeue(self._next_scan_delay())
             folder = await asyncio.to_thread(read_folder, self._directory)
         except OSError as error:
-            # Nothing is known of what is wanted, so nothing is removed.
-            self._tell({str(self._directory): str(error)}, None)
-            return Requeue(LOOK_EVERY)
+            # The desired state is unknown, so prune nothing.
+            self._report({str(self._directory): str(error)}, None)
+            return Requeue(SCAN_INTERVAL)
         if signature != self._signature:
-            self._pause = TRY_AGAIN
-        failed = await self._bring(folder)
+            self._pause = RETRY_DELAY
+        failed = await self._reconcile(folder)
         self._signature = signature
-        wait, self._pause = (self._pause, min(2 * self._pause, CHECK_EVERY)) if failed else (CHECK_EVERY, TRY_AGAIN)
+        wait, self._pause = (
+            (self._pause, min(2 * self._pause, RESYNC_INTERVAL)) if failed else (RESYNC_INTERVAL, RETRY_DELAY)
+        )
         self._due = time.monotonic() + wait
-        return Requeue(self._next_look())
+        return Requeue(self._next_scan_delay())
 
-    def _next_look(self) -> float:
-        return min(LOOK_EVERY, max(self._due - time.monotonic(), 0.0))
+    def _next_scan_delay(self) -> float:
+        return min(SCAN_INTERVAL, max(self._due - time.monotonic(), 0.0))
 
-    async def _bring(self, folder: Folder) -> bool:
-        """Apply, prune, and tell. Returns whether something is left to do."""
+    async def _reconcile(self, folder: Folder) -> bool:
+        """Apply, prune and report problems. Return whether a retry is needed."""
         record = AddonRecord(self._client)
         await record.load()
         if not (folder.addons or folder.broken or record.files):
-            self._tell({}, record)
+            self._report({}, record)
             return False
         wanted = {key: addon.file for key, addon in folder.addons.items()}
-        # Nobody knows what a broken file wants, so what it wanted last stays.
+        # The contents of an invalid file are unknown, so keep the objects it last defined.
         gone = [key for key, file in record.files.items() if key not in wanted and file not in folder.broken]
         await record.save({**record.files, **wanted})
         failed, waiting = await self._apply(folder.addons)
@@ -106,47 +109,47 @@ class AddonManager:
         problems = {
             **folder.broken,
             **{f"{key} of {wanted[key]}": why for key, why in failed.items()},
-            **{f"{key}, which no file wants any more": why for key, why in left.items()},
+            **{f"{key} (no longer in any manifest)": why for key, why in left.items()},
         }
-        self._tell(problems, record)
+        self._report(problems, record)
         return bool(problems or waiting)
 
     async def _apply(self, addons: Mapping[AddonKey, Addon]) -> tuple[dict[AddonKey, str], bool]:
-        """Those that failed, and why; and whether others wait for their kind to be served."""
+        """Apply the addons. Return the errors by object, and whether any object is waiting for its CRD."""
         failed, waiting = {}, False
         versions = await self._versions(addons)
         for key, addon in addons.items():
             digest = hashlib.sha256(orjson.dumps(addon.wanted)).hexdigest()
-            there = versions.get(key, "")
-            if there and (addon.only_made or self._settled.get(key) == (digest, there)):
+            live = versions.get(key, "")
+            if live and (addon.create_only or self._applied.get(key) == (digest, live)):
                 continue
             try:
                 resource = await self._kinds.of(addon.wanted["apiVersion"], key.kind)
                 version = await self._write(resource, key, addon)
-                self._settled[key] = digest, version
+                self._applied[key] = digest, version
             except ApiError as error:
-                if isinstance(error, NotFound) and self._pause < CHECK_EVERY and _will_be_served(key, addons):
+                if isinstance(error, NotFound) and self._pause < RESYNC_INTERVAL and _will_be_served(key, addons):
                     waiting = True
                 else:
                     failed[key] = str(error)
             else:
-                if version not in ("", there):
+                if version not in ("", live):
                     log.info("%s: applied %s", addon.file, key)
         return failed, waiting
 
     async def _versions(self, addons: Mapping[AddonKey, Addon]) -> dict[AddonKey, str]:
-        """resourceVersion of every such object that has a mode, asked for kind by kind."""
+        """Return the resourceVersion of every object with a mode label, using one list request per kind."""
         found = {}
         for api_version, kind in sorted({(addon.wanted["apiVersion"], key.kind) for key, addon in addons.items()}):
             resource = self._kinds.known(api_version, kind)
             if resource is None:
                 continue
             try:
-                there = await self._client.list(resource, label_selector=MODE_LABEL, metadata_only=True)
-            except ApiError as error:  # its definition has gone, or a webhook is broken: each object is tried then
-                log.debug("which %s there are is not known: %s", kind, error)
+                live = await self._client.list(resource, label_selector=MODE_LABEL, metadata_only=True)
+            except ApiError as error:  # CRD deleted or webhook broken: fall back to applying each object
+                log.debug("cannot list %s objects: %s", kind, error)
                 continue
-            for item in there.get("items") or ():
+            for item in live.get("items") or ():
                 metadata = item["metadata"]
                 namespace = metadata.get("namespace") or ("" if resources.by_kind(api_version, kind) else "default")
                 key = AddonKey(resource.group, kind, namespace, metadata["name"])
@@ -154,10 +157,10 @@ class AddonManager:
         return found
 
     async def _write(self, resource: Resource, key: AddonKey, addon: Addon) -> str:
-        """Returns its resourceVersion; empty for one that is its users'. Raises ApiError."""
+        """Write an addon and return its resourceVersion, or "" for an existing EnsureExists object. Raises ApiError."""
         metadata = {**addon.wanted["metadata"], **({"namespace": key.namespace} if resource.namespaced else {})}
         wanted = {**addon.wanted, "metadata": metadata}
-        if addon.only_made:
+        if addon.create_only:
             try:
                 written = await self._client.create(resource, wanted)
             except AlreadyExists:
@@ -167,74 +170,74 @@ class AddonManager:
         return str(written["metadata"]["resourceVersion"])
 
     async def _prune(self, key: AddonKey) -> str:
-        """Why it is still there; empty when it has gone, or has become somebody else's."""
-        self._settled.pop(key, None)
+        """Delete an object. Return the error message, or "" if it is deleted or no longer managed."""
+        self._applied.pop(key, None)
         try:
             resource = await self._kinds.in_group(key.group, key.kind)
             if resource is None:
                 return ""
-            there = await self._client.get(resource, key.name, namespace=key.namespace)
-            if (there["metadata"].get("labels") or {}).get(MODE_LABEL) != RECONCILE:
+            live = await self._client.get(resource, key.name, namespace=key.namespace)
+            if (live["metadata"].get("labels") or {}).get(MODE_LABEL) != RECONCILE:
                 return ""
-            options = {"propagationPolicy": "Background", "preconditions": {"uid": there["metadata"]["uid"]}}
+            options = {"propagationPolicy": "Background", "preconditions": {"uid": live["metadata"]["uid"]}}
             await self._client.delete(resource, key.name, namespace=key.namespace, options=options)
         except NotFound:
             return ""
         except ApiError as error:
             return str(error)
-        log.info("removed %s: no file wants it any more", key)
+        log.info("deleted %s: no longer in any manifest", key)
         return ""
 
-    def _tell(self, problems: Mapping[str, str], record: AddonRecord | None) -> None:
-        """Each problem once, until it has changed."""
+    def _report(self, problems: Mapping[str, str], record: AddonRecord | None) -> None:
+        """Report each problem once, and again only when it changes."""
         FAILING.set(len(problems))
         for what, why in problems.items():
-            if self._told.get(what) == why:
+            if self._reported.get(what) == why:
                 continue
-            log.warning("addon %s is not applied: %s", what, why)
+            log.warning("cannot apply addon %s: %s", what, why)
             if record is not None and record.config_map is not None:
                 about = {**record.config_map, "apiVersion": "v1", "kind": "ConfigMap"}
                 self._events.record(about, "Warning", "AddonNotApplied", f"{what}: {why}")
-        self._told = dict(problems)
+        self._reported = dict(problems)
 
 
 def _will_be_served(key: AddonKey, addons: Iterable[AddonKey]) -> bool:
-    """Whether a definition of its group is among them: serving begins a moment after that was applied."""
+    """Return whether the addons include a CRD for the object's group. A CRD is served shortly after it is applied."""
     definitions = (one for one in addons if one.kind == "CustomResourceDefinition")
     return bool(key.group) and any(one.name.partition(".")[2] == key.group for one in definitions)
 
 
 class _Kinds:
-    """Which resource an object belongs to. The server is asked about kinds that are not built in."""
+    """Maps kinds to resources, using discovery for kinds that are not built in."""
 
     def __init__(self, client: ApiClient) -> None:
         self._client = client
         self._served: dict[tuple[str, str], Resource] = {}
-        """By apiVersion and kind."""
+        """Discovered resources by apiVersion and kind."""
 
     def known(self, api_version: str, kind: str) -> Resource | None:
         return resources.by_kind(api_version, kind) or self._served.get((api_version, kind))
 
     async def of(self, api_version: str, kind: str) -> Resource:
-        """Raises NotFound when nobody serves it."""
+        """Return the resource for a kind. Raises NotFound if the kind is not served."""
         if self.known(api_version, kind) is None:
-            await self._ask()
+            await self._discover()
         found = self.known(api_version, kind)
         if found is None:
-            raise NotFound(f"nobody serves {api_version} {kind}")
+            raise NotFound(f"the API server does not serve {api_version} {kind}")
         return found
 
     async def in_group(self, group: str, kind: str) -> Resource | None:
-        """In whatever version; None when nobody serves it. Raises ApiError when the group's server does not answer."""
+        """Return the kind's resource in any version, or None. Raises ApiError if discovery fails for the group."""
         found = next((r for r in resources.ALL if (r.group, r.kind) == (group, kind)), None)
         if found is None:
-            missing = await self._ask()
+            missing = await self._discover()
             found = next((r for r in self._served.values() if (r.group, r.kind) == (group, kind)), None)
             if found is None and any(name.partition("/")[0] == group for name in missing):
-                raise ApiError(f"the server of {group} does not answer")
+                raise ApiError(f"discovery failed for API group {group}")
         return found
 
-    async def _ask(self) -> list[str]:
+    async def _discover(self) -> list[str]:
         served, missing = await served_resources(self._client)
         self._served = {(r.api_version, r.kind): r for r in reversed(served)}
         return missing

@@ -1,7 +1,7 @@
 """
-What the addon manager has applied, kept in a ConfigMap: the next leader has to know what to remove when a file goes.
+The list of applied addon objects, stored in a ConfigMap so that the next leader can prune them.
 
-An object is written down before it is made, and struck out after it is gone.
+An object is recorded before it is created and removed from the record after it is deleted.
 """
 
 import json
@@ -20,13 +20,13 @@ _FIELD = "applied"
 
 @dataclass(slots=True)
 class AddonRecord:
-    """`load` it, `save` it when `files` has changed."""
+    """The applied objects. Call `load` first, and `save` when `files` changes."""
 
     client: ApiClient
     files: dict[AddonKey, str] = field(default_factory=dict)
-    """Object -> the file that wanted it."""
+    """The manifest file that defines each object."""
     config_map: Object | None = None
-    """As the server has it."""
+    """The ConfigMap as last read or written."""
 
     async def load(self) -> None:
         """Raises ApiError."""

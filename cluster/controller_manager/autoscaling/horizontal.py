@@ -1,8 +1,8 @@
 """
-HorizontalPodAutoscalers: what a target's Pods use decides over how many there are.
+The HorizontalPodAutoscaler controller: scales a target according to its metrics.
 
-What is wanted is told in replicas.py, what may be in limits.py. Conditions and events are upstream's to the letter:
-`kubectl describe hpa` shows them and tools match them.
+replicas.py computes the recommendation and limits.py constrains it. Conditions and Events match upstream exactly,
+because `kubectl describe hpa` shows them and tools match on them.
 Source: kube-controller-manager, pkg/controller/podautoscaler/horizontal.go.
 """
 
@@ -17,8 +17,8 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
 from cluster.client.discovery import preferred_resources
-from cluster.controller_manager.autoscaling.limits import Past, limited
-from cluster.controller_manager.autoscaling.metrics import FailedMetric, Judged, Settings, Target, judge
+from cluster.controller_manager.autoscaling.limits import ScalingHistory, limited
+from cluster.controller_manager.autoscaling.metrics import FailedMetric, MetricResult, Settings, Target, evaluate_metric
 from cluster.controller_manager.autoscaling.replicas import Startup, Tolerance
 from cluster.controller_manager.autoscaling.sources import MetricSources, unknown_kind
 from cluster.controller_manager.context import Context
@@ -32,17 +32,17 @@ log = logging.getLogger(__name__)
 
 AUTOSCALERS = resources.named("horizontalpodautoscalers.autoscaling")
 _ATTEMPTS = 5
-"""At a scale that others change at the same time."""
+"""Attempts to update a scale subresource when there are conflicts."""
 _UNABLE = "the HPA controller was unable to get the target's current scale: {}"
 
 
-class Unable(Exception):
-    """Nothing can be decided by now; said in the conditions, and tried again at the next look."""
+class ScalingError(Exception):
+    """Scaling is not possible now. The conditions report why, and the next sync retries."""
 
 
 @dataclass(slots=True)
 class _Status:
-    """What will be written, and the conditions so far."""
+    """Builds the autoscaler's status and conditions during one sync."""
 
     autoscaler: Object
     now: str
@@ -51,7 +51,7 @@ class _Status:
     def __post_init__(self) -> None:
         self.conditions = copy_object({"all": (self.autoscaler.get("status") or {}).get("conditions") or []})["all"]
 
-    def tell(self, kind: str, status: str, reason: str, message: str) -> None:
+    def set_condition(self, kind: str, status: str, reason: str, message: str) -> None:
         found = next((one for one in self.conditions if one["type"] == kind), None)
         if found is None:
             found = {"type": kind}
@@ -60,7 +60,7 @@ class _Status:
             found["lastTransitionTime"] = self.now
         found |= {"status": status, "reason": reason, "message": message}
 
-    def made(self, current: int, desired: int, metrics: Sequence[Object], *, rescaled: bool = False) -> Object:
+    def build(self, current: int, desired: int, metrics: Sequence[Object], *, rescaled: bool = False) -> Object:
         before = self.autoscaler.get("status") or {}
         scaled = self.now if rescaled else before.get("lastScaleTime")
         return {
@@ -84,9 +84,9 @@ class HorizontalPodAutoscalerController:
         self._autoscalers = context.informers.of(AUTOSCALERS)
         self._pods = context.informers.of(resources.PODS)
         self._sources = MetricSources(context.client)
-        self._past: dict[Key, Past] = {}
+        self._history: dict[Key, ScalingHistory] = {}
         self._selectors: dict[Key, Selector] = {}
-        """Whose Pods each autoscaler counts, as its last look found it."""
+        """Each autoscaler's Pod selector, as of its last sync."""
         self._served: dict[tuple[str, str], Resource] = {}
         self.controller = Controller("horizontalpodautoscaler", self.reconcile)
         self._autoscalers.add_handler(self.controller.enqueue, self._updated, self.controller.enqueue)
@@ -95,26 +95,26 @@ class HorizontalPodAutoscalerController:
         await self.controller.run()
 
     def _updated(self, old: Object, new: Object) -> None:
-        if old["spec"] != new["spec"]:  # its status is ours: a look at each of our writes would never end
+        if old["spec"] != new["spec"]:  # reacting to this controller's own status writes would loop forever
             self.controller.enqueue(new)
 
     async def reconcile(self, key: Key) -> Requeue | None:
         autoscaler = self._autoscalers.get(key)
         if autoscaler is None:
-            self._past.pop(key, None)
+            self._history.pop(key, None)
             self._selectors.pop(key, None)
             return None
         try:
-            await self._look(autoscaler, key)
-        except Unable as reason:
+            await self._sync(autoscaler, key)
+        except ScalingError as reason:
             log.info("horizontalpodautoscaler %s: %s", key, reason)
         except ApiError as error:
-            log.warning("horizontalpodautoscaler %s: its status cannot be written: %s", key, error)
-        # After a failure, too: metrics come when they come.
+            log.warning("horizontalpodautoscaler %s: cannot update status: %s", key, error)
+        # Requeue after failures too: metrics may become available at any time.
         return Requeue(self._settings.horizontal_pod_autoscaler_sync_period)
 
-    async def _look(self, autoscaler: Object, key: Key) -> None:
-        """Raises Unable, and ApiError when the status cannot be written."""
+    async def _sync(self, autoscaler: Object, key: Key) -> None:
+        """Sync one autoscaler. Raises ScalingError, or ApiError if the status update fails."""
         spec, now = autoscaler["spec"], time.monotonic()
         status = _Status(autoscaler, format_time(dt.datetime.now(dt.UTC)))
         before = autoscaler.get("status") or {}
@@ -122,39 +122,39 @@ class HorizontalPodAutoscalerController:
             resource, scale = await self._scale(spec["scaleTargetRef"], key.namespace)
         except ApiError as error:
             self._events.record(autoscaler, "Warning", "FailedGetScale", error.message)
-            status.tell("AbleToScale", "False", "FailedGetScale", _UNABLE.format(error.message))
+            status.set_condition("AbleToScale", "False", "FailedGetScale", _UNABLE.format(error.message))
             await self._write(autoscaler, {**before, "conditions": status.conditions})
-            raise Unable(f"its target's scale cannot be read: {error.message}") from error
+            raise ScalingError(f"cannot get the target's scale: {error.message}") from error
         text = "the HPA controller was able to get the target's current scale"
-        status.tell("AbleToScale", "True", "SucceededGetScale", text)
+        status.set_condition("AbleToScale", "True", "SucceededGetScale", text)
         current = int(scale["spec"].get("replicas") or 0)
-        past = self._past.setdefault(key, Past())
-        past.begin(current, now)
+        history = self._history.setdefault(key, ScalingHistory())
+        history.begin(current, now)
 
         metrics: Sequence[Object] = ()
         desired, reason = current, ""
         if current == 0:
             text = "scaling is disabled since the replica count of the target is zero"
-            status.tell("ScalingActive", "False", "ScalingDisabled", text)
+            status.set_condition("ScalingActive", "False", "ScalingDisabled", text)
         elif current > spec["maxReplicas"]:
             desired, reason = spec["maxReplicas"], "Current number of replicas above Spec.MaxReplicas"
         elif current < spec.get("minReplicas", 1):
             desired, reason = spec.get("minReplicas", 1), "Current number of replicas below Spec.MinReplicas"
         else:
-            wanted, metric, metrics = await self._wanted(autoscaler, key, scale, status)
+            wanted, metric, metrics = await self._recommend(autoscaler, key, scale, status)
             if wanted > current:
                 reason = f"{metric} above target"
             elif wanted < current:
                 reason = "All metrics below target"
             window = self._settings.horizontal_pod_autoscaler_downscale_stabilization
-            found = limited(past, spec, current, wanted, now, down_window=window)
-            for told in found.conditions:
-                status.tell(*told)
+            found = limited(history, spec, current, wanted, now, down_window=window)
+            for condition in found.conditions:
+                status.set_condition(*condition)
             desired = found.replicas
         if desired != current:
             await self._rescale(autoscaler, resource, scale, desired, reason, status, metrics)
-            past.rescaled(spec.get("behavior"), current, desired, now)
-        await self._write(autoscaler, status.made(current, desired, metrics, rescaled=desired != current))
+            history.rescaled(spec.get("behavior"), current, desired, now)
+        await self._write(autoscaler, status.build(current, desired, metrics, rescaled=desired != current))
 
     # --- the target ----------------------------------------------------------------------------------------
 
@@ -168,7 +168,7 @@ class HorizontalPodAutoscalerController:
         return resource, await self._client.get(resource, reference["name"], namespace=namespace, subresource="scale")
 
     async def _resource_of(self, reference: Object) -> Resource | None:
-        """In whatever version: a reference to an older one means the same objects. Raises ApiError."""
+        """Return the referenced kind's resource, ignoring the version. Raises ApiError."""
         wanted = str(reference.get("apiVersion") or "").rpartition("/")[0], reference["kind"]
         found = self._served.get(wanted)
         if found is None:
@@ -181,7 +181,7 @@ class HorizontalPodAutoscalerController:
         self, autoscaler: Object, resource: Resource, scale: Object, desired: int, reason: str, status: _Status,
         metrics: Sequence[Object],
     ) -> None:  # fmt: skip
-        """Raises Unable."""
+        """Set the target's replica count. Raises ScalingError."""
         current = int(scale["spec"].get("replicas") or 0)
         try:
             await self._put_scale(resource, scale, desired)
@@ -189,12 +189,12 @@ class HorizontalPodAutoscalerController:
             text = f"New size: {desired}; reason: {reason}; error: {error.message}"
             self._events.record(autoscaler, "Warning", "FailedRescale", text)
             text = f"the HPA controller was unable to update the target scale: {error.message}"
-            status.tell("AbleToScale", "False", "FailedUpdateScale", text)
+            status.set_condition("AbleToScale", "False", "FailedUpdateScale", text)
             before = (autoscaler.get("status") or {}).get("desiredReplicas", 0)
-            await self._write(autoscaler, status.made(current, before, metrics))
-            raise Unable(f"its target cannot be scaled: {error.message}") from error
+            await self._write(autoscaler, status.build(current, before, metrics))
+            raise ScalingError(f"cannot scale the target: {error.message}") from error
         text = f"the HPA controller was able to update the target scale to {desired}"
-        status.tell("AbleToScale", "True", "SucceededRescale", text)
+        status.set_condition("AbleToScale", "True", "SucceededRescale", text)
         self._events.record(autoscaler, "Normal", "SuccessfulRescale", f"New size: {desired}; reason: {reason}")
 
     async def _put_scale(self, resource: Resource, scale: Object, desired: int) -> None:
@@ -212,67 +212,67 @@ class HorizontalPodAutoscalerController:
 
     # --- the metrics ---------------------------------------------------------------------------------------
 
-    async def _wanted(
+    async def _recommend(
         self, autoscaler: Object, key: Key, scale: Object, status: _Status
     ) -> tuple[int, str, Sequence[Object]]:
-        """Replicas, which metric wants them, and what each of them says. Raises Unable."""
+        """Return the recommended replicas, the deciding metric and all metric statuses. Raises ScalingError."""
         spec = autoscaler["spec"]
         current = int(scale["spec"].get("replicas") or 0)
         try:
             selector = self._selector(autoscaler, key, scale, status)
-        except Unable as error:
+        except ScalingError as error:
             await self._failed(autoscaler, status, current, (), str(error))
             raise
         pods = [pod for pod in self._pods.list(key.namespace) if selector.matches(pod["metadata"].get("labels"))]
         target = Target(key.namespace, current, int((scale.get("status") or {}).get("replicas") or 0), selector, pods)
         settings = Settings(self._tolerance(spec.get("behavior") or {}), self._startup)
-        judged: list[Judged] = []
+        results: list[MetricResult] = []
         failures: list[FailedMetric] = []
         statuses: list[Object] = []
         now = dt.datetime.now(dt.UTC)
         for metric in spec.get("metrics") or ():
             try:
-                found = await judge(metric, target, settings, self._sources, self._resource_of, now)
+                found = await evaluate_metric(metric, target, settings, self._sources, self._resource_of, now)
             except FailedMetric as failure:
                 self._events.record(autoscaler, "Warning", failure.reason, failure.why)
                 failures.append(failure)
                 statuses.append({"type": ""})
             else:
-                judged.append(found)
+                results.append(found)
                 statuses.append(found.status)
-        best = max(judged, key=lambda one: one.replicas, default=None)
+        best = max(results, key=lambda one: one.replicas, default=None)
         if best is None or (failures and best.replicas < current):
-            # Nothing is taken away while nobody knows what the others would say.
+            # Do not scale down while some metrics are unavailable.
             first = failures[0] if failures else FailedMetric("InvalidMetricSourceType", "no metrics", "no metrics")
             text = f"the HPA was unable to compute the replica count: {first.why}"
-            status.tell("ScalingActive", "False", first.reason, text)
+            status.set_condition("ScalingActive", "False", first.reason, text)
             text = f"invalid metrics ({len(failures)} invalid out of {len(statuses)}), first error is: {first}"
             await self._failed(autoscaler, status, current, statuses, text)
-            raise Unable(text)
+            raise ScalingError(text)
         text = f"the HPA was able to successfully calculate a replica count from {best.metric}"
-        status.tell("ScalingActive", "True", "ValidMetricFound", text)
+        status.set_condition("ScalingActive", "True", "ValidMetricFound", text)
         return best.replicas, best.metric, statuses
 
     async def _failed(
         self, autoscaler: Object, status: _Status, current: int, metrics: Sequence[Object], why: str
     ) -> None:
         before = (autoscaler.get("status") or {}).get("desiredReplicas", 0)
-        await self._write(autoscaler, status.made(current, before, metrics))
+        await self._write(autoscaler, status.build(current, before, metrics))
         self._events.record(autoscaler, "Warning", "FailedComputeMetricsReplicas", why)
 
     def _selector(self, autoscaler: Object, key: Key, scale: Object, status: _Status) -> Selector:
-        """Raises Unable, after it has been said why."""
+        """Return the target's Pod selector. If it is unusable, record the reason and raise ScalingError."""
         text = (scale.get("status") or {}).get("selector") or ""
         if not text:
             self._events.record(autoscaler, "Warning", "SelectorRequired", "selector is required")
             why = "the HPA target's scale is missing a selector"
-            status.tell("ScalingActive", "False", "InvalidSelector", why)
-            raise Unable("selector is required")
+            status.set_condition("ScalingActive", "False", "InvalidSelector", why)
+            raise ScalingError("selector is required")
         try:
             selector = Selector.parse(text)
         except ApiError as error:
             why = f"couldn't convert selector into a corresponding internal selector object: {error.message}"
-            self._refuse(autoscaler, status, "InvalidSelector", why)
+            self._reject_selector(autoscaler, status, "InvalidSelector", why)
         self._selectors[key] = selector
         labels = [pod["metadata"].get("labels") for pod in self._pods.list(key.namespace)]
         counted = [one for one in labels if selector.matches(one)]
@@ -283,14 +283,14 @@ class HorizontalPodAutoscalerController:
         )
         if len(rivals) > 1:
             why = f"pods by selector {text} are controlled by multiple HPAs: [{' '.join(rivals)}]"
-            self._refuse(autoscaler, status, "AmbiguousSelector", why)
+            self._reject_selector(autoscaler, status, "AmbiguousSelector", why)
         return selector
 
-    def _refuse(self, autoscaler: Object, status: _Status, reason: str, why: str) -> NoReturn:
-        """Raises Unable."""
+    def _reject_selector(self, autoscaler: Object, status: _Status, reason: str, why: str) -> NoReturn:
+        """Record a selector problem and raise ScalingError."""
         self._events.record(autoscaler, "Warning", reason, why)
-        status.tell("ScalingActive", "False", reason, why)
-        raise Unable(why)
+        status.set_condition("ScalingActive", "False", reason, why)
+        raise ScalingError(why)
 
     def _tolerance(self, behavior: Object) -> Tolerance:
         def given(rules: str) -> float:

@@ -1,5 +1,5 @@
 """
-How far and how fast replicas may follow what the metrics ask for: bounds, windows and policies. Pure.
+Constrain a replica recommendation by bounds, stabilization windows and scaling policies. Pure.
 
 Source: kube-controller-manager, pkg/controller/podautoscaler/horizontal.go.
 """
@@ -9,15 +9,15 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cluster.controller_manager.autoscaling.replicas import MOST
+from cluster.controller_manager.autoscaling.replicas import MAX_REPLICAS
 from cluster.machinery.objects import Object
 
-_STEP_FACTOR, _STEP_LEAST = 2, 4
-"""Without `behavior` replicas may double in one step, and always go up to four."""
+_STEP_FACTOR, _STEP_MINIMUM = 2, 4
+"""Without `behavior`, one step may double the replicas or raise them to four, whichever is more."""
 
 
-class Told(NamedTuple):
-    """A condition."""
+class Condition(NamedTuple):
+    """An autoscaler status condition."""
 
     type: str
     status: str
@@ -27,17 +27,17 @@ class Told(NamedTuple):
 
 class Limited(NamedTuple):
     replicas: int
-    conditions: tuple[Told, Told]
+    conditions: tuple[Condition, Condition]
 
 
-_READY = Told("AbleToScale", "True", "ReadyForNewScale", "recommended size matches current size")
-_KEPT_HIGH = Told(
+_READY = Condition("AbleToScale", "True", "ReadyForNewScale", "recommended size matches current size")
+_KEPT_HIGH = Condition(
     "AbleToScale",
     "True",
     "ScaleDownStabilized",
     "recent recommendations were higher than current one, applying the highest recent recommendation",
 )
-_KEPT_LOW = Told(
+_KEPT_LOW = Condition(
     "AbleToScale",
     "True",
     "ScaleUpStabilized",
@@ -56,20 +56,20 @@ class _Dated(NamedTuple):
 
 
 @dataclass(slots=True)
-class Past:
-    """What an autoscaler has wanted and done so far; times are seconds of one clock."""
+class ScalingHistory:
+    """An autoscaler's recent recommendations and scale events. Times are seconds on one clock."""
 
     wanted: list[_Dated] = field(default_factory=list)
     added: list[_Dated] = field(default_factory=list)
     removed: list[_Dated] = field(default_factory=list)
 
     def begin(self, replicas: int, now: float) -> None:
-        """What is there at the first look counts as wanted, so that nothing shrinks at once after a restart."""
+        """Record the initial replica count as a recommendation, so that a restart causes no immediate scale-down."""
         if not self.wanted:
             self.wanted.append(_Dated(now, replicas))
 
     def rescaled(self, behavior: Object | None, before: int, after: int, now: float) -> None:
-        """Remember a change for as long as a policy looks back; without policies nobody does."""
+        """Record a scale event and keep it for the longest policy period. Does nothing without `behavior`."""
         if behavior is None:
             return
         changes, rules = (self.added, behavior["scaleUp"]) if after > before else (self.removed, behavior["scaleDown"])
@@ -78,37 +78,39 @@ class Past:
         changes.append(_Dated(now, abs(after - before)))
 
 
-def limited(past: Past, spec: Object, current: int, wanted: int, now: float, *, down_window: float = 300.0) -> Limited:
+def limited(
+    past: ScalingHistory, spec: Object, current: int, wanted: int, now: float, *, down_window: float = 300.0
+) -> Limited:
     """
-    The replicas that may be now, of those that are wanted, and what is to be said about it.
+    Return the replica count allowed now for a recommendation, and the conditions that explain it.
 
     Args:
-        spec: the autoscaler's, with its defaults.
-        down_window: seconds for which it does without fewer replicas, where `behavior` says nothing else.
+        spec: the autoscaler's spec, with defaults applied.
+        down_window: the scale-down stabilization window in seconds, unless `behavior` sets one.
     """
     least, most = spec.get("minReplicas", 1), spec["maxReplicas"]
     behavior = spec.get("behavior")
     if behavior is None:
-        stable, able = _highest(past, wanted, now, down_window)
-        replicas, why = _stepped(current, stable, least, most)
+        stable, able = _stabilize(past, wanted, now, down_window)
+        replicas, why = _apply_default_limits(current, stable, least, most)
     else:
         up, down = behavior["scaleUp"], behavior["scaleDown"]
         window = down.get("stabilizationWindowSeconds")
         windows = up.get("stabilizationWindowSeconds") or 0, down_window if window is None else window
-        stable, able = _between(past, current, wanted, now, *windows)
-        replicas, why = _paced(past, behavior, current, stable, least, most, now)
-    return Limited(replicas, (able, Told("ScalingLimited", str(replicas != stable), *why)))
+        stable, able = _stabilize_with_behavior(past, current, wanted, now, *windows)
+        replicas, why = _apply_rate_limits(past, behavior, current, stable, least, most, now)
+    return Limited(replicas, (able, Condition("ScalingLimited", str(replicas != stable), *why)))
 
 
-def _highest(past: Past, wanted: int, now: float, window: float) -> tuple[int, Told]:
+def _stabilize(past: ScalingHistory, wanted: int, now: float, window: float) -> tuple[int, Condition]:
     past.wanted = [one for one in past.wanted if one.at >= now - window]
     stable = max([wanted, *(one.number for one in past.wanted)])
     past.wanted.append(_Dated(now, wanted))
     return stable, _READY if stable == wanted else _KEPT_HIGH
 
 
-def _stepped(current: int, wanted: int, least: int, most: int) -> tuple[int, tuple[str, str]]:
-    step = max(_STEP_FACTOR * current, _STEP_LEAST)
+def _apply_default_limits(current: int, wanted: int, least: int, most: int) -> tuple[int, tuple[str, str]]:
+    step = max(_STEP_FACTOR * current, _STEP_MINIMUM)
     if wanted < least:
         return least, _TOO_FEW
     if wanted > min(most, step):
@@ -116,10 +118,10 @@ def _stepped(current: int, wanted: int, least: int, most: int) -> tuple[int, tup
     return wanted, _WITHIN
 
 
-def _between(
-    past: Past, current: int, wanted: int, now: float, up_window: float, down_window: float
-) -> tuple[int, Told]:
-    """What is there stays while it lies between the lowest and the highest that was wanted lately."""
+def _stabilize_with_behavior(
+    past: ScalingHistory, current: int, wanted: int, now: float, up_window: float, down_window: float
+) -> tuple[int, Condition]:
+    """Clamp the current count between the lowest and highest recent recommendations."""
     lowest = min([wanted, *(one.number for one in past.wanted if one.at > now - up_window)])
     highest = max([wanted, *(one.number for one in past.wanted if one.at > now - down_window)])
     stable = min(max(current, lowest), highest)
@@ -130,8 +132,8 @@ def _between(
     return stable, _KEPT_LOW if wanted >= current else _KEPT_HIGH
 
 
-def _paced(
-    past: Past, behavior: Object, current: int, wanted: int, least: int, most: int, now: float
+def _apply_rate_limits(
+    past: ScalingHistory, behavior: Object, current: int, wanted: int, least: int, most: int, now: float
 ) -> tuple[int, tuple[str, str]]:
     if wanted > current:
         limit = max(_limit(past, behavior["scaleUp"], current, now, 1), current)
@@ -146,8 +148,8 @@ def _paced(
     return wanted, _WITHIN
 
 
-def _limit(past: Past, rules: Object, current: int, now: float, direction: int) -> int:
-    """How many there may be at once when it goes up (1) or down (-1)."""
+def _limit(past: ScalingHistory, rules: Object, current: int, now: float, direction: int) -> int:
+    """Return the replica limit that the policies set for scaling up (1) or down (-1)."""
     choice = rules.get("selectPolicy") or "Max"
     if choice == "Disabled":
         return current
@@ -158,9 +160,9 @@ def _limit(past: Past, rules: Object, current: int, now: float, direction: int) 
         if policy["type"] == "Pods":
             found.append(base + direction * policy["value"])
         else:
-            # Upwards a part of a Pod is a whole one, or a small number would never grow. Floating point, as upstream.
+            # Round up when scaling up, or a small count would never grow. Uses floats, as upstream does.
             share = base * (1 + direction * policy["value"] / 100)
-            found.append(min(math.ceil(share), MOST) if direction > 0 else int(share))
+            found.append(min(math.ceil(share), MAX_REPLICAS) if direction > 0 else int(share))
     farthest: Callable[[Iterable[int]], int] = max if (choice == "Max") == (direction > 0) else min
     return farthest(found) if found else current
 

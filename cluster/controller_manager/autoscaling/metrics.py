@@ -1,7 +1,7 @@
 """
-One entry of an autoscaler's `metrics`: what it asks for, under which name, and what its status says.
+Evaluate one entry of an autoscaler's `metrics`: its replica proposal, display name and status.
 
-Source of the texts: kube-controller-manager, pkg/controller/podautoscaler/horizontal.go.
+Source of the messages: kube-controller-manager, pkg/controller/podautoscaler/horizontal.go.
 """
 
 import datetime as dt
@@ -18,18 +18,18 @@ from cluster.machinery.quantity import Quantity, canonical
 from cluster.machinery.status_errors import ApiError
 
 FindKind = Callable[[Object], Awaitable[Resource | None]]
-"""The resource that a reference to an object is of."""
+"""Resolves an object reference to its resource."""
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What is scaled."""
+    """The scale target."""
 
     namespace: str
     wanted: int
-    """Of its scale's spec."""
+    """The scale's spec.replicas."""
     present: int
-    """Of its status."""
+    """The scale's status.replicas."""
     selector: Selector
     pods: Sequence[Object]
 
@@ -41,38 +41,38 @@ class Settings:
 
 
 @dataclass(frozen=True, slots=True)
-class Judged:
+class MetricResult:
     replicas: int
     metric: str
-    """As conditions and events call it."""
+    """The metric's name in conditions and Events."""
     status: Object
 
 
 class FailedMetric(Exception):
-    """`reason` and `why` are for the condition and the event, the text for the one about all metrics."""
+    """A metric failed. `reason` and `why` go into its condition and Event, the message into the summary Event."""
 
     def __init__(self, reason: str, why: str, text: str) -> None:
         super().__init__(text)
         self.reason, self.why = reason, why
 
 
-async def judge(
+async def evaluate_metric(
     metric: Object, target: Target, settings: Settings, sources: MetricSources, find_kind: FindKind, now: dt.datetime
-) -> Judged:
-    """Raises FailedMetric."""
+) -> MetricResult:
+    """Compute the replica proposal for one metric. Raises FailedMetric."""
     kind = metric["type"]
     if kind in ("Resource", "ContainerResource"):
         return await _resource(metric, target, settings, sources, now)
-    judges = {"Pods": _pods, "Object": _object, "External": _external}
-    if kind not in judges:
+    evaluators = {"Pods": _pods, "Object": _object, "External": _external}
+    if kind not in evaluators:
         why = f'unknown metric source type "{kind}"'
         raise FailedMetric("InvalidMetricSourceType", why, why)
-    return await judges[kind](metric, target, settings, sources, find_kind, now)
+    return await evaluators[kind](metric, target, settings, sources, find_kind, now)
 
 
 async def _resource(
     metric: Object, target: Target, settings: Settings, sources: MetricSources, now: dt.datetime
-) -> Judged:
+) -> MetricResult:
     of_container = metric["type"] == "ContainerResource"
     field = "containerResource" if of_container else "resource"
     source = metric[field]
@@ -110,12 +110,12 @@ async def _resource(
         current["averageUtilization"] = found.utilization
         shown = f"{name} {'container resource' if of_container else 'resource'} utilization (percentage of request)"
     about = {"name": name, **({"container": container} if of_container else {})}
-    return Judged(found.replicas, shown, {"type": metric["type"], field: {**about, "current": current}})
+    return MetricResult(found.replicas, shown, {"type": metric["type"], field: {**about, "current": current}})
 
 
 async def _pods(
     metric: Object, target: Target, settings: Settings, sources: MetricSources, _: FindKind, now: dt.datetime
-) -> Judged:
+) -> MetricResult:
     source = metric["pods"]
     name = source["metric"]["name"]
     try:
@@ -130,12 +130,12 @@ async def _pods(
     except MetricError as error:
         raise FailedMetric("FailedGetPodsMetric", str(error), f"failed to get pods metric value: {error}") from error
     status = {"metric": source["metric"], "current": {"averageValue": _amount(found.average)}}
-    return Judged(found.replicas, f"pods metric {name}", {"type": "Pods", "pods": status})
+    return MetricResult(found.replicas, f"pods metric {name}", {"type": "Pods", "pods": status})
 
 
 async def _object(
     metric: Object, target: Target, settings: Settings, sources: MetricSources, find_kind: FindKind, _: dt.datetime
-) -> Judged:
+) -> MetricResult:
     source = metric["object"]
     name, described = source["metric"]["name"], source["describedObject"]
     try:
@@ -150,16 +150,16 @@ async def _object(
         raise FailedMetric("FailedGetObjectMetric", str(error), text) from error
     shown = f"{described['kind']} metric {name}"
     if "averageValue" in current:
-        shown = f"external metric {name}({_as_go_prints(source['metric'].get('selector'))})"  # upstream's very word
+        shown = f"external metric {name}({_format_selector(source['metric'].get('selector'))})"  # upstream's wording
     status = {"describedObject": described, "metric": source["metric"], "current": current}
-    return Judged(found.replicas, shown, {"type": "Object", "object": status})
+    return MetricResult(found.replicas, shown, {"type": "Object", "object": status})
 
 
 async def _external(
     metric: Object, target: Target, settings: Settings, sources: MetricSources, _: FindKind, __: dt.datetime
-) -> Judged:
+) -> MetricResult:
     source = metric["external"]
-    name, selector = source["metric"]["name"], _as_go_prints(source["metric"].get("selector"))
+    name, selector = source["metric"]["name"], _format_selector(source["metric"].get("selector"))
     try:
         try:
             usage = await sources.external(source["metric"], target.namespace)
@@ -173,11 +173,11 @@ async def _external(
         text = f"failed to get {name} external metric value: failed to get {what}: {error}"
         raise FailedMetric("FailedGetExternalMetric", str(error), text) from error
     status = {"metric": source["metric"], "current": current}
-    return Judged(found.replicas, f"external metric {name}({selector})", {"type": "External", "external": status})
+    return MetricResult(found.replicas, f"external metric {name}({selector})", {"type": "External", "external": status})
 
 
 def _shared(goal: Object, usage: int, target: Target, settings: Settings, what: str) -> tuple[Proposal, Object]:
-    """For a metric that is no Pod's own, with what the status says of it."""
+    """Return the proposal and current status for an object or external metric."""
     if goal.get("averageValue") is not None:
         wanted = Quantity.parse(goal["averageValue"]).milli
         found = replicas.share_proposal(target.present, wanted, usage, settings.tolerance)
@@ -190,15 +190,15 @@ def _shared(goal: Object, usage: int, target: Target, settings: Settings, what: 
 
 
 def _amount(milli: int, *, binary: bool = False) -> str:
-    """A quantity of thousandths; memory in powers of two, as the metrics API has it."""
+    """Format milli-units as a quantity. Memory uses binary suffixes, as in the metrics API."""
     if binary and milli % 1000 == 0:
         units = milli // 1000
         return canonical(f"{units // 1024}Ki") if units % 1024 == 0 else str(units)
     return canonical(f"{milli}m")
 
 
-def _as_go_prints(selector: Object | None) -> str:
-    """A LabelSelector, as upstream's texts have it."""
+def _format_selector(selector: Object | None) -> str:
+    """Format a LabelSelector as upstream's messages do."""
     if selector is None:
         return "nil"
     labels = "".join(f"{key}: {value}," for key, value in sorted((selector.get("matchLabels") or {}).items()))

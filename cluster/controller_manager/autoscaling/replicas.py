@@ -1,7 +1,7 @@
 """
-How many replicas what is used asks for. Pure.
+Compute replica counts from metric values. Pure.
 
-Amounts are thousandths, as integers: whoever compares with upstream finds the same roundings.
+Amounts are integer milli-units, so that rounding matches upstream.
 Source: kube-controller-manager, pkg/controller/podautoscaler (replica_calculator.go, metrics/utilization.go).
 """
 
@@ -16,18 +16,18 @@ from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity
 from cluster.machinery.timestamps import parse_time
 
-MOST = 2**31 - 1
-"""Replicas are 32 bits wide."""
-_MOST_USAGE = 2**63 - 1
+MAX_REPLICAS = 2**31 - 1
+"""Replica counts are 32-bit integers."""
+_MAX_USAGE = 2**63 - 1
 _NO_PODS = "no pods returned by selector while calculating replica count"
 
 
 class MetricError(Exception):
-    """A metric says nothing about the number of replicas; the text is what `kubectl describe hpa` shows."""
+    """A metric cannot produce a replica count. `kubectl describe hpa` shows the message."""
 
 
 class Sample(NamedTuple):
-    """What a Pod used in the `window` seconds before `at`."""
+    """A Pod's usage during the `window` seconds before `at`."""
 
     value: int
     at: dt.datetime
@@ -35,11 +35,11 @@ class Sample(NamedTuple):
 
 
 Samples = Mapping[str, Sample]
-"""By the Pod's name."""
+"""Samples by Pod name."""
 
 
 class Tolerance(NamedTuple):
-    """How far from its target a ratio may be before anything changes."""
+    """How far the usage ratio may deviate from 1 without scaling."""
 
     down: float = 0.1
     up: float = 0.1
@@ -49,7 +49,7 @@ class Tolerance(NamedTuple):
 
 
 class Startup(NamedTuple):
-    """Seconds in which a young Pod's CPU says nothing about its work."""
+    """Periods, in seconds, during which a new Pod's CPU usage is ignored."""
 
     cpu_initialization: float = 300.0
     readiness_delay: float = 30.0
@@ -61,7 +61,7 @@ _TOLERANCE, _STARTUP = Tolerance(), Startup()
 class Proposal(NamedTuple):
     replicas: int
     average: int
-    """What one Pod uses."""
+    """Average usage per Pod."""
     utilization: int | None = None
     """Percent of the request."""
 
@@ -85,7 +85,7 @@ def utilization_proposal(
     tolerance: Tolerance = _TOLERANCE,
     startup: Startup = _STARTUP,
 ) -> Proposal:
-    """For a target in percent of the requests; `container` looks at one of each Pod alone. Raises MetricError."""
+    """Propose replicas for a utilization target, optionally of one `container` per Pod. Raises MetricError."""
     groups = _grouped(pods, samples, resource, now, startup)
     values = _counted(samples, groups)
     wanted = {pod["metadata"]["name"]: _request(pod, container, resource) for pod in pods}
@@ -99,9 +99,15 @@ def utilization_proposal(
         return percent / target, percent, used // len(known)
 
     ratio, percent, average = measure(values)
-    whole = max(100, target)  # a Pod that says nothing is taken for a busy one before any is taken away
-    replicas = _settled(
-        current, values, groups, ratio, lambda v: measure(v)[0], lambda name: wanted[name] * whole // 100, tolerance
+    fallback_percent = max(100, target)  # when scaling down, assume that a Pod without metrics is fully utilized
+    replicas = _adjust_for_missing_pods(
+        current,
+        values,
+        groups,
+        ratio,
+        lambda v: measure(v)[0],
+        lambda name: wanted[name] * fallback_percent // 100,
+        tolerance,
     )
     return Proposal(replicas, average, percent)
 
@@ -117,47 +123,47 @@ def average_proposal(
     tolerance: Tolerance = _TOLERANCE,
     startup: Startup = _STARTUP,
 ) -> Proposal:
-    """For a target in what one Pod uses; `resource` is empty for metrics of other kinds. Raises MetricError."""
+    """Propose replicas for a per-Pod average target. `resource` is "" for custom metrics. Raises MetricError."""
     groups = _grouped(pods, samples, resource, now, startup)
     values = _counted(samples, groups)
 
     def measure(values: Mapping[str, int]) -> float:
         return sum(values.values()) // len(values) / target
 
-    replicas = _settled(current, values, groups, measure(values), measure, lambda _: target, tolerance)
+    replicas = _adjust_for_missing_pods(current, values, groups, measure(values), measure, lambda _: target, tolerance)
     return Proposal(replicas, sum(values.values()) // len(values))
 
 
 def value_proposal(
     current: int, target: int, usage: int, pods: Sequence[Object], tolerance: Tolerance = _TOLERANCE
 ) -> Proposal:
-    """For one value that all Pods share, such as the length of a queue. Raises MetricError."""
-    usage = min(usage, _MOST_USAGE)
+    """Propose replicas for a single value, such as a queue length. Raises MetricError."""
+    usage = min(usage, _MAX_USAGE)
     ratio = usage / target
     if not current:
-        return Proposal(_whole(ratio), usage)
+        return Proposal(_round_up(ratio), usage)
     if tolerance.covers(ratio):
         return Proposal(current, usage)
     if not pods:
         raise MetricError(f"unable to calculate ready pods: {_NO_PODS}")
     ready = sum(phase(pod) == "Running" and is_ready(pod) for pod in pods)
-    return Proposal(_whole(ratio * ready), usage)
+    return Proposal(_round_up(ratio * ready), usage)
 
 
 def share_proposal(replicas: int, target: int, usage: int, tolerance: Tolerance = _TOLERANCE) -> Proposal:
-    """For one value of which each Pod shall have a share; `replicas` are those that there are."""
-    usage = min(usage, _MOST_USAGE)
+    """Propose replicas for a single value with a per-Pod average target. `replicas` is the current count."""
+    usage = min(usage, _MAX_USAGE)
     if not replicas:
-        return Proposal(_whole(usage / target), usage)
-    wanted = replicas if tolerance.covers(usage / (target * replicas)) else _whole(usage / target)
-    return Proposal(wanted, min(math.ceil(usage / replicas), _MOST_USAGE))
+        return Proposal(_round_up(usage / target), usage)
+    wanted = replicas if tolerance.covers(usage / (target * replicas)) else _round_up(usage / target)
+    return Proposal(wanted, min(math.ceil(usage / replicas), _MAX_USAGE))
 
 
-def _whole(replicas: float) -> int:
-    return min(math.ceil(replicas), MOST)
+def _round_up(replicas: float) -> int:
+    return min(math.ceil(replicas), MAX_REPLICAS)
 
 
-def _settled(
+def _adjust_for_missing_pods(
     current: int,
     measured: Mapping[str, int],
     groups: _Groups,
@@ -166,10 +172,10 @@ def _settled(
     busy: Callable[[str], int],
     tolerance: Tolerance,
 ) -> int:
-    """Pods that say nothing count against the change that the others ask for, and never turn it round."""
+    """Return the replica count. Missing and unready Pods dampen a change but never reverse it."""
     unready_count = bool(groups.unready) and ratio > 1.0
     if not unready_count and not groups.missing:
-        return current if tolerance.covers(ratio) else _whole(ratio * groups.ready)
+        return current if tolerance.covers(ratio) else _round_up(ratio * groups.ready)
     values = dict(measured)
     if ratio != 1.0:
         values |= {name: busy(name) if ratio < 1.0 else 0 for name in groups.missing}
@@ -178,7 +184,7 @@ def _settled(
     filled = measure(values)
     if tolerance.covers(filled) or (ratio < 1.0 < filled) or (filled < 1.0 < ratio):
         return current
-    wanted = _whole(filled * len(values))
+    wanted = _round_up(filled * len(values))
     turned = (filled < 1.0 and wanted > current) or (filled > 1.0 and wanted < current)
     return current if turned else wanted
 
@@ -207,15 +213,15 @@ def _grouped(pods: Sequence[Object], samples: Samples, resource: str, now: dt.da
             unready.add(name)
         elif name not in samples:
             missing.add(name)
-        elif resource == "cpu" and _starts(pod, samples[name], now, startup):
+        elif resource == "cpu" and _is_starting(pod, samples[name], now, startup):
             unready.add(name)
         else:
             ready += 1
     return _Groups(ready, frozenset(unready), frozenset(missing), frozenset(ignored))
 
 
-def _starts(pod: Object, sample: Sample, now: dt.datetime, startup: Startup) -> bool:
-    """Whether its CPU is that of a start, which ends, and not that of work."""
+def _is_starting(pod: Object, sample: Sample, now: dt.datetime, startup: Startup) -> bool:
+    """Return whether the Pod's CPU sample reflects startup rather than load."""
     said, began = condition(pod, "Ready"), (pod.get("status") or {}).get("startTime")
     if said is None or not began:
         return True
@@ -228,7 +234,7 @@ def _starts(pod: Object, sample: Sample, now: dt.datetime, startup: Startup) -> 
 
 
 def _request(pod: Object, container: str, resource: str) -> int:
-    """Raises MetricError for a Pod without one: a share of nothing cannot be told."""
+    """Return the Pod's request for a resource. Raises MetricError if it has none."""
     spec, name = pod["spec"], pod["metadata"]["name"]
     if not container and _is_set_for_pod(spec):
         amount = pod_amounts(spec, "requests").get(resource)
@@ -250,6 +256,6 @@ def _request(pod: Object, container: str, resource: str) -> int:
 
 
 def _is_set_for_pod(spec: Object) -> bool:
-    """Whether the Pod as a whole requests something: that counts then, and its containers' requests do not."""
+    """Return whether the Pod has Pod-level requests, which take precedence over its containers' requests."""
     requests = (spec.get("resources") or {}).get("requests") or {}
     return any(name in ("cpu", "memory") or name.startswith("hugepages-") for name in requests)

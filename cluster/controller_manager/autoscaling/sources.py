@@ -1,7 +1,7 @@
 """
-Where autoscalers read what is used: metrics.k8s.io, and custom and external metrics where somebody serves them.
+Clients for the resource (metrics.k8s.io), custom and external metrics APIs.
 
-Source of paths and texts: k8s.io/metrics, pkg/client; kube-controller-manager, pkg/controller/podautoscaler/metrics.
+Source of paths and messages: k8s.io/metrics, pkg/client; kube-controller-manager, pkg/controller/podautoscaler/metrics.
 """
 
 import re
@@ -31,13 +31,13 @@ T = TypeVar("T")
 
 
 class MetricSources:
-    """Every method raises MetricError when there is no answer, or none that makes sense."""
+    """Fetches metrics. Every method raises MetricError if the request fails or the response is invalid."""
 
     def __init__(self, client: ApiClient) -> None:
         self._client = client
 
     async def resource(self, resource: str, namespace: str, pods: Selector, container: str = "") -> dict[str, Sample]:
-        """What Pods use of `cpu` or `memory`; those of which a container says nothing are left out."""
+        """Return the `cpu` or `memory` usage of Pods, omitting Pods with a container that reports none."""
         try:
             found = await self._client.list(POD_METRICS, namespace=namespace, label_selector=str(pods))
         except ApiError as error:
@@ -56,7 +56,7 @@ class MetricSources:
         )
 
     async def of_pods(self, metric: Object, namespace: str, pods: Selector) -> dict[str, Sample]:
-        """A custom metric of each Pod."""
+        """Return a custom metric for each Pod."""
         query = {"labelSelector": str(pods), "metricLabelSelector": str(selector_of(metric.get("selector") or {}))}
         items = await self._custom(f"namespaces/{namespace}/pods/*/{metric['name']}", query)
         if not items:
@@ -74,7 +74,7 @@ class MetricSources:
         )
 
     async def of_object(self, metric: Object, namespace: str, described: Object, resource: Resource | None) -> int:
-        """A custom metric of one object, which `resource` is of."""
+        """Return a custom metric for one object of type `resource`."""
         if described["kind"] == "Namespace":
             path = f"namespaces/{namespace}/metrics/{metric['name']}"
         elif resource is None:
@@ -90,7 +90,7 @@ class MetricSources:
         return _read("custom", lambda: _milli(items[0]))
 
     async def external(self, metric: Object, namespace: str) -> int:
-        """The sum of all series of a metric that is of no object here."""
+        """Return the sum of all series of an external metric."""
         selector = str(selector_of(metric.get("selector") or {}))
         path = f"/apis/{_EXTERNAL}/v1beta1/namespaces/{namespace}/{metric['name']}"
         try:
@@ -133,10 +133,10 @@ def unknown_kind(reference: Object) -> str:
 
 
 def seconds(duration: str) -> float:
-    """`1m15.5s`. Raises ValueError."""
+    """Parse a Go duration such as `1m15.5s`. Raises ValueError."""
     parts = _PART.findall(duration)
     if "".join(number + unit for number, unit in parts) != duration or not parts:
-        raise ValueError(f"{duration!r} is no duration")
+        raise ValueError(f"{duration!r} is not a valid duration")
     return sum(float(number) * _SECONDS[unit] for number, unit in parts)
 
 
@@ -155,15 +155,15 @@ def _used(item: Object, resource: str, container: str) -> int | None:
 
 
 def _read(api: str, read: Callable[[], T]) -> T:
-    """Other people's servers answer; what makes no sense is no metric."""
+    """Call `read`, converting errors from a malformed third-party response to MetricError."""
     try:
         return read()
     except (AttributeError, KeyError, TypeError, ValueError, QuantityError) as error:
-        raise MetricError(f"the answer of the {api} metrics API cannot be read: {error!r}") from error
+        raise MetricError(f"cannot parse the response of the {api} metrics API: {error!r}") from error
 
 
 def _text(error: ApiError, name: str, group: str) -> str:
-    """An answer without a Status, as client-go puts it into words."""
+    """Return the error message, using client-go's wording for a 404 without a Status."""
     if isinstance(error, NotFound) and error.message.startswith("the server answered 404"):
         return f"the server could not find the requested resource (get {name}.{group})"
     return error.message

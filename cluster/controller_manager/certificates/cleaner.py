@@ -1,5 +1,5 @@
 """
-Remove CertificateSigningRequests that nobody needs any more: whoever asked has read the answer, or gave up.
+Delete CertificateSigningRequests that were issued, denied, failed or left pending long ago.
 
 Source: kube-controller-manager, pkg/controller/certificates/cleaner.
 """
@@ -17,13 +17,13 @@ from cluster.machinery.timestamps import parse_time
 
 log = logging.getLogger(__name__)
 
-LOOK_SECONDS = 3600.0
+POLL_INTERVAL = 3600.0
 DECIDED, PENDING = dt.timedelta(hours=1), dt.timedelta(hours=24)
-"""How long requests are kept after their answer, and without one."""
+"""Retention periods for decided and pending requests."""
 
 
-def is_over(request: Object, now: dt.datetime) -> bool:
-    """Pure."""
+def is_expired(request: Object, now: dt.datetime) -> bool:
+    """Return whether the request is past its retention period."""
     for kind in ("Denied", "Failed", "Approved"):
         found = condition(request, kind)
         if found is None or (kind == "Approved" and not (request.get("status") or {}).get("certificate")):
@@ -40,14 +40,14 @@ class CertificateCleaner:
     async def run(self) -> None:
         while True:
             for request in list(self._requests.list()):
-                if is_over(request, dt.datetime.now(dt.UTC)):
+                if is_expired(request, dt.datetime.now(dt.UTC)):
                     await self._remove(request["metadata"]["name"])
-            await asyncio.sleep(LOOK_SECONDS)
+            await asyncio.sleep(POLL_INTERVAL)
 
     async def _remove(self, name: str) -> None:
         try:
             await self._client.delete(REQUESTS, name)
         except NotFound:
-            log.debug("request %s was gone", name)
+            log.debug("CertificateSigningRequest %s was already deleted", name)
         except ApiError as error:
-            log.warning("request %s is removed later: %s", name, error)
+            log.warning("cannot delete CertificateSigningRequest %s, will retry: %s", name, error)

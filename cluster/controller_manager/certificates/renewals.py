@@ -1,12 +1,11 @@
 """
-Which certificates a host of the cluster gets without anybody being asked: those that it has, once more. Pure.
+Decide which host certificate requests are approved automatically: renewals of existing certificates. Pure.
 
-A thief with one of them gets nothing that it does not say already: the requester must be whom the new certificate
-names, and it must say to the letter what the table of certificates (`cluster.pki.catalogue`) gives that host. Who the
-requester is, name and groups, is the apiserver's word; the host's addresses are the operator's
-(`cluster.pki.vouching`).
+A stolen certificate cannot be used to gain more access. The requester must be the subject of the new certificate, and
+the request must exactly match that host's entry in `cluster.pki.catalogue`. The requester's name and groups come from
+the API server, and the host's addresses from the operator (`cluster.pki.vouching`).
 
-Called by   signing.py. Why it is so: provisioner/decisions/0010.
+Rationale: provisioner/decisions/0010.
 """
 
 import dataclasses
@@ -21,7 +20,7 @@ NODE_USER, NODE_GROUP = "system:node:", "system:nodes"
 
 
 def host_of(spec: Object) -> str:
-    """Which host the requester of a CertificateSigningRequest is, or runs on; empty when that is not known."""
+    """Return the host that a CertificateSigningRequest's requester belongs to, or "" if unknown."""
     name, groups = str(spec.get("username") or ""), spec.get("groups") or ()
     if name.startswith(NODE_USER) and NODE_GROUP in groups:
         return name.removeprefix(NODE_USER)
@@ -29,18 +28,18 @@ def host_of(spec: Object) -> str:
     return next((str(group).removeprefix(prefix) for group in groups if str(group).startswith(prefix)), "")
 
 
-def renewal_fault(spec: Object, request: SigningRequest, host: str, addresses: tuple[str, ...]) -> str:
+def renewal_error(spec: Object, request: SigningRequest, host: str, addresses: tuple[str, ...]) -> str:
     """
-    Why this is not the renewal of a certificate that the requester has; empty when it is.
+    Return why the request is not a renewal of one of the requester's certificates, or "" if it is.
 
     Args:
-        spec: Of the CertificateSigningRequest.
-        request: What is in it.
-        host: From `host_of`.
-        addresses: The host's, from the operator.
+        spec: The CertificateSigningRequest's spec.
+        request: The parsed PKCS#10 request.
+        host: The result of `host_of`.
+        addresses: The host's addresses, as recorded by the operator.
     """
     if request.content.common_name != spec.get("username"):
-        return f"it names {request.content.common_name!r}, the requester is {spec.get('username')!r}"
+        return f"the common name is {request.content.common_name!r}, but the requester is {spec.get('username')!r}"
     facts = HostFacts(host, addresses)
     for entry in catalogue.CERTIFICATES:
         wanted = entry.content(facts, ClusterFacts())
@@ -51,6 +50,6 @@ def renewal_fault(spec: Object, request: SigningRequest, host: str, addresses: t
         ):
             if not set(wanted.organizations) <= set(spec.get("groups") or ()):
                 return f"the requester is not in {', '.join(wanted.organizations)}"
-            # Usages are in the API object, and the signer's to say.
+            # Usages are specified in the API object and checked by the signer.
             return difference(dataclasses.replace(request.content, usages=wanted.usages), wanted)
-    return f"hosts do not renew {request.content.common_name!r} by {spec.get('signerName')}"
+    return f"hosts cannot renew {request.content.common_name!r} with signer {spec.get('signerName')}"

@@ -1,6 +1,7 @@
 """
-Every Namespace has a ConfigMap `kube-root-ca.crt`, so that its Pods can trust the apiserver. While CAs are rotated the
-file holds both, and every ConfigMap follows it within seconds.
+Publish the ConfigMap `kube-root-ca.crt` in every Namespace, so that Pods can verify the API server.
+
+During CA rotation the file contains both CAs, and every ConfigMap is updated within seconds.
 
 Source: kube-controller-manager, pkg/controller/certificates/rootcacertpublisher.
 """
@@ -21,7 +22,7 @@ log = logging.getLogger(__name__)
 
 NAME = "kube-root-ca.crt"
 CHECK_INTERVAL = 5.0
-"""Seconds between looks at the file."""
+"""Seconds between reads of the CA file."""
 DESCRIPTION = (
     "Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as "
     "the internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of "
@@ -30,7 +31,7 @@ DESCRIPTION = (
 
 
 class RootCaPublisher:
-    """Raises OSError or UnicodeDecodeError when the file of the root CA cannot be read at the start."""
+    """Publishes the root CA. Raises OSError or UnicodeDecodeError if the CA file is unreadable at startup."""
 
     def __init__(self, context: Context) -> None:
         self._client = context.client
@@ -60,7 +61,7 @@ class RootCaPublisher:
             try:
                 data = {"ca.crt": text_file.read(self._file)}
             except (OSError, UnicodeDecodeError) as error:
-                log.warning("the root CA cannot be read, the former stays published: %s", error)
+                log.warning("cannot read the root CA, keeping the previous one: %s", error)
                 continue
             if data != self._data:
                 self._data = data

@@ -1,9 +1,9 @@
 """
-Approve and sign the certificates that nodes ask for.
+Approve and sign certificate requests from nodes.
 
-`faults` and `approves` are pure: which request is a kubelet's, for itself. What hosts of a provisioned cluster may
-renew is `certificate_renewals`' to say, signing is `cluster.pki.issue`'s. Source: kube-controller-manager,
-pkg/controller/certificates/{approver,signer}.
+`validation_errors` and `required_access` are pure. `renewals` decides what hosts of a provisioned cluster may renew,
+and `cluster.pki.issue` signs.
+Source: kube-controller-manager, pkg/controller/certificates/{approver,signer}.
 """
 
 import base64
@@ -12,7 +12,7 @@ import datetime
 
 from cluster.api import resources
 from cluster.client.controller import Controller
-from cluster.controller_manager.certificates.renewals import host_of, renewal_fault
+from cluster.controller_manager.certificates.renewals import host_of, renewal_error
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.pods import condition
 from cluster.machinery.objects import Key, Object, copy_object
@@ -36,8 +36,8 @@ _CLIENT_USAGES = ({"client auth", "digital signature", "key encipherment"}, {"cl
 _SERVER_USAGES = ({"server auth", "digital signature", "key encipherment"}, {"server auth", "digital signature"})
 
 
-def faults(signer: str, usages: set[str], request: SigningRequest) -> list[str]:
-    """Why a request may not be signed by this signer; empty when it may."""
+def validation_errors(signer: str, usages: set[str], request: SigningRequest) -> list[str]:
+    """Return the reasons why this signer must not sign the request; empty if it is valid."""
     found = []
     content = request.content
     if signer in (KUBELET_CLIENT, KUBELET_SERVING):
@@ -55,27 +55,29 @@ def faults(signer: str, usages: set[str], request: SigningRequest) -> list[str]:
     allowed = _SERVER_USAGES if signer == KUBELET_SERVING else _CLIENT_USAGES
     if signer == CLIENT_SIGNER:
         if "client auth" not in usages or not usages <= _CLIENT_USAGES[0]:
-            found.append(f"usages are {sorted(usages)}, not those of a client")
+            found.append(f"usages {sorted(usages)} are not valid for a client certificate")
     elif usages not in allowed:
         found.append(f"usages are {sorted(usages)}, not one of {[sorted(a) for a in allowed]}")
     return found
 
 
-def approves(csr: Object, request: SigningRequest) -> str:
+def required_access(csr: Object, request: SigningRequest) -> str:
     """
-    The access that the requester must have for an automatic approval: `selfnodeclient` or `nodeclient`.
+    Return the subresource that the requester needs for automatic approval: `selfnodeclient` or `nodeclient`.
 
-    Empty when nobody approves by themselves.
+    Return "" if the request is not eligible for automatic approval.
     """
     spec = csr["spec"]
-    if spec.get("signerName") != KUBELET_CLIENT or faults(KUBELET_CLIENT, set(spec.get("usages") or ()), request):
+    if spec.get("signerName") != KUBELET_CLIENT or validation_errors(
+        KUBELET_CLIENT, set(spec.get("usages") or ()), request
+    ):
         return ""
     return "selfnodeclient" if spec.get("username") == request.content.common_name else "nodeclient"
 
 
 def lifetime(csr: Object, longest: float) -> datetime.timedelta:
-    asked = csr["spec"].get("expirationSeconds")
-    return datetime.timedelta(seconds=max(600.0, min(float(asked), longest)) if asked else longest)
+    requested = csr["spec"].get("expirationSeconds")
+    return datetime.timedelta(seconds=max(600.0, min(float(requested), longest)) if requested else longest)
 
 
 class CertificateSigningController:
@@ -108,16 +110,18 @@ class CertificateSigningController:
         node = self._nodes.get(Key("", host)) or {"metadata": {}}
         addresses = vouched_addresses(node["metadata"].get("labels") or {})
         if addresses and signer in (CLIENT_SIGNER, KUBELET_CLIENT, KUBELET_SERVING):
-            wrong = "; ".join(faults(signer, usages, request)) or renewal_fault(csr["spec"], request, host, addresses)
-            await self._decide(csr, *_verdict(wrong, host))
+            errors = "; ".join(validation_errors(signer, usages, request)) or renewal_error(
+                csr["spec"], request, host, addresses
+            )
+            await self._decide(csr, *_verdict(errors, host))
             return
-        access = approves(csr, request)
-        if access and await self._may(csr, access):
+        access = required_access(csr, request)
+        if access and await self._is_authorized(csr, access):
             whose = "self kubelet client" if access == "selfnodeclient" else "kubelet client"
             said = f"Auto approving {whose} certificate after SubjectAccessReview."
             await self._decide(csr, "Approved", "AutoApproved", said)
 
-    async def _may(self, csr: Object, access: str) -> bool:
+    async def _is_authorized(self, csr: Object, access: str) -> bool:
         spec = csr["spec"]
         review = {
             "apiVersion": "authorization.k8s.io/v1",
@@ -147,14 +151,14 @@ class CertificateSigningController:
         if signer not in (CLIENT_SIGNER, KUBELET_CLIENT, KUBELET_SERVING):
             return
         usages = set(csr["spec"].get("usages") or ())
-        wrong = faults(signer, usages, request)
-        if wrong:
-            await self._fail(csr, "; ".join(wrong))
+        errors = validation_errors(signer, usages, request)
+        if errors:
+            await self._fail(csr, "; ".join(errors))
             return
         cert_file, key_file = self._settings.signing_cert_file, self._settings.signing_key_file
         if cert_file is None or key_file is None:
             return
-        # Read each time: the CA may be replaced under us, and requests are rare.
+        # Read the CA each time: it may be rotated, and requests are rare.
         authority = load_authority(cert_file.read_bytes(), key_file.read_bytes())
         usage = Usage.SERVER if signer == KUBELET_SERVING else Usage.CLIENT
         content = dataclasses.replace(request.content, usages=(usage,))
@@ -177,11 +181,11 @@ class CertificateSigningController:
             )
 
 
-def _verdict(wrong: str, host: str) -> tuple[str, str, str]:
-    """Type, reason and message of the condition that a host's request gets."""
-    if wrong:
-        return "Denied", "NotItsOwn", f"Host {host} renews what it has, and this is something else: {wrong}."
-    return "Approved", "AutoApproved", f"Host {host} renews a certificate of its own."
+def _verdict(errors: str, host: str) -> tuple[str, str, str]:
+    """Return the type, reason and message of the condition for a host's request."""
+    if errors:
+        return "Denied", "NotItsOwn", f"Host {host} may only renew its own certificates: {errors}."
+    return "Approved", "AutoApproved", f"Auto approving the renewal of a certificate of host {host}."
 
 
 def _with_condition(csr: Object, kind: str, reason: str, message: str) -> Object:

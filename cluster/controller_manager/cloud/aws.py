@@ -1,7 +1,8 @@
 """
-AWS as `Cloud`: instances, and a network load balancer a Service. The only boto3 on a master beside that of DNS zones.
+The AWS implementation of `Cloud`: instance states, and one Network Load Balancer per Service.
 
-What is made carries the cluster's tags, as its other things do: `provision destroy` finds by them what is left.
+Created resources carry the cluster's tags, which `provision destroy` uses to find leftovers. Apart from DNS zones, this
+is the only use of boto3 on a master.
 """
 
 import contextlib
@@ -13,7 +14,7 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, CloudFault, Port
+from cluster.controller_manager.cloud.provider import PROXY_HEALTH, Balancer, CloudError, Port
 
 log = logging.getLogger(__name__)
 
@@ -22,25 +23,25 @@ SERVICE_TAG = "kubernetes.io/service-name"
 _STATES = {"terminated": "gone", "shutting-down": "leaving"}
 _MARKED = ("marked-for-termination", "marked-for-stop")
 SHARED = "health"
-"""Stands for a Service's uid in the rule that all of them need: kube-proxy is asked at the same port for each."""
-_MANY = 200  # instances that one call is about
+"""Replaces the Service UID in the rule that all Services share: the kube-proxy health check port."""
+_BATCH_SIZE = 200  # instance IDs per API call
 
 
 class AwsCloud:
-    """Calls take turns per Service: its controller sees to that."""
+    """AWS API calls. The controller serializes the calls for each Service."""
 
     def __init__(self, cluster: str, cluster_id: str) -> None:
-        """Raises CloudFault where boto3 does not know the region, for instance."""
-        patient = Config(connect_timeout=5, read_timeout=30, retries={"max_attempts": 4, "mode": "standard"})
-        with _told():
-            self._ec2: Any = boto3.client("ec2", config=patient)
-            self._elb: Any = boto3.client("elbv2", config=patient)
+        """Create the clients. Raises CloudError if, for example, no region is configured."""
+        config = Config(connect_timeout=5, read_timeout=30, retries={"max_attempts": 4, "mode": "standard"})
+        with _translate_errors():
+            self._ec2: Any = boto3.client("ec2", config=config)
+            self._elb: Any = boto3.client("elbv2", config=config)
         self._owned = f"kubernetes.io/cluster/{cluster}"
         self._cluster_id = cluster_id
 
     def states(self, provider_ids: Collection[str]) -> Mapping[str, str]:
         by_id = {provider_id.rpartition("/")[2]: provider_id for provider_id in provider_ids}
-        with _told():
+        with _translate_errors():
             known = {one["InstanceId"]: one for one in self._instances(by_id)}
             states = {id_: one["State"]["Name"] for id_, one in known.items()}
             if any(one.get("InstanceLifecycle") == "spot" for one in known.values()):
@@ -49,7 +50,7 @@ class AwsCloud:
         return {by_id[id_]: _STATES.get(state, state) for id_, state in states.items()}
 
     def _interrupted(self) -> set[str]:
-        """Spot instances that got their notice: two minutes are left."""
+        """Return the Spot Instances that received a two-minute interruption notice."""
         marked = [{"Name": "status-code", "Values": list(_MARKED)}]
         found: set[str] = set()
         try:
@@ -58,26 +59,26 @@ class AwsCloud:
         except ClientError as error:
             if error.response["Error"]["Code"] != "UnauthorizedOperation":
                 raise
-            log.warning("the role of the masters lacks ec2:DescribeSpotInstanceRequests: no node is drained in time")
+            log.warning("cannot drain Spot nodes: the masters' IAM role lacks ec2:DescribeSpotInstanceRequests")
         return found
 
     def _instances(self, ids: Collection[str]) -> Iterator[Mapping[str, Any]]:
-        """Those that exist; to ask by id would fail for all when one is not known."""
+        """Yield the instances that exist. Uses a filter, because a query by ID fails if any ID is unknown."""
         every = sorted(ids)
-        for begin in range(0, len(every), _MANY):
-            asked = [{"Name": "instance-id", "Values": every[begin : begin + _MANY]}]
+        for begin in range(0, len(every), _BATCH_SIZE):
+            asked = [{"Name": "instance-id", "Values": every[begin : begin + _BATCH_SIZE]}]
             for page in self._ec2.get_paginator("describe_instances").paginate(Filters=asked):
                 yield from (one for reservation in page["Reservations"] for one in reservation["Instances"])
 
     # --- load balancers ------------------------------------------------------------------------------------
 
     def ensure_balancer(self, wanted: Balancer) -> str:
-        with _told():
+        with _translate_errors():
             asked = {node.rpartition("/")[2] for node in wanted.nodes}
-            # One that is stopped may still count as Ready, and would be refused with all others.
+            # A stopped instance may still be Ready, and would make the whole registration fail.
             nodes = [one for one in self._instances(asked) if one["State"]["Name"] == "running"]
             if not nodes:
-                raise CloudFault("no node takes connections yet")
+                raise CloudError("no node is ready to receive traffic yet")
             vpc = nodes[0]["VpcId"]
             balancer = self._balancer(wanted, nodes)
             self._open(wanted, vpc)
@@ -96,7 +97,7 @@ class AwsCloud:
             return str(balancer["DNSName"])
 
     def remove_balancer(self, uid: str) -> None:
-        with _told():
+        with _translate_errors():
             if found := self._named("describe_load_balancers", "LoadBalancers", _name(uid)):
                 self._elb.delete_load_balancer(LoadBalancerArn=found["LoadBalancerArn"])
             self._remove_targets(uid, ())
@@ -113,13 +114,13 @@ class AwsCloud:
     def _balancer(self, wanted: Balancer, nodes: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
         name, scheme = _name(wanted.uid), "internal" if wanted.is_internal else "internet-facing"
         known = self._named("describe_load_balancers", "LoadBalancers", name)
-        if known and known["Scheme"] != scheme:  # which cannot be changed
+        if known and known["Scheme"] != scheme:  # the scheme is immutable
             self._elb.delete_load_balancer(LoadBalancerArn=known["LoadBalancerArn"])
             known = None
         of_nodes = {one["Placement"]["AvailabilityZone"]: one["SubnetId"] for one in nodes}
         if known:
             served = {one["ZoneName"]: one["SubnetId"] for one in known["AvailabilityZones"]}
-            if not wanted.subnets and of_nodes.keys() - served.keys():  # nodes there would get no connection
+            if not wanted.subnets and of_nodes.keys() - served.keys():  # add the zones of new nodes
                 subnets = sorted((of_nodes | served).values())
                 self._elb.set_subnets(LoadBalancerArn=known["LoadBalancerArn"], Subnets=subnets)
             return known
@@ -145,7 +146,7 @@ class AwsCloud:
         if known is None:
             known = self._elb.create_target_group(
                 Name=name,
-                Protocol=_spoken_to_nodes(port),
+                Protocol=_backend_protocol(port),
                 Port=port.node_port,
                 VpcId=vpc,
                 TargetType="instance",
@@ -158,8 +159,8 @@ class AwsCloud:
         if wanted.target_attributes:
             given = self._elb.describe_target_group_attributes(TargetGroupArn=arn)["Attributes"]
             have = {one["Key"]: one["Value"] for one in given}
-            if lacking := {key: value for key, value in wanted.target_attributes.items() if have.get(key) != value}:
-                self._elb.modify_target_group_attributes(TargetGroupArn=arn, Attributes=_pairs(lacking))
+            if missing := {key: value for key, value in wanted.target_attributes.items() if have.get(key) != value}:
+                self._elb.modify_target_group_attributes(TargetGroupArn=arn, Attributes=_pairs(missing))
         return arn
 
     def _register(self, targets: str, port: Port, nodes: Collection[str]) -> None:
@@ -168,10 +169,10 @@ class AwsCloud:
             (one["Target"]["Id"], one["Target"]["Port"]) for one in health if one["TargetHealth"]["State"] != "draining"
         }
         want = {(node, port.node_port) for node in nodes}
-        if coming := want - have:
-            self._elb.register_targets(TargetGroupArn=targets, Targets=_targets(coming))
-        if going := have - want:
-            self._elb.deregister_targets(TargetGroupArn=targets, Targets=_targets(going))
+        if added := want - have:
+            self._elb.register_targets(TargetGroupArn=targets, Targets=_targets(added))
+        if removed := have - want:
+            self._elb.deregister_targets(TargetGroupArn=targets, Targets=_targets(removed))
 
     def _listen(
         self, wanted: Balancer, port: Port, balancer: str, targets: str, known: Mapping[str, Any] | None
@@ -216,10 +217,10 @@ class AwsCloud:
             raise
         return found[0] if found else None
 
-    # --- the nodes' firewall -------------------------------------------------------------------------------
+    # --- node security group ---
 
     def _groups(self) -> Sequence[Mapping[str, Any]]:
-        """The one group that every node has and that controllers may change."""
+        """Return the nodes' shared security group, which controllers may modify."""
         asked = [
             {"Name": f"tag:{self._owned}", "Values": ["owned"]},
             {"Name": f"tag:{CLUSTER_TAG}", "Values": [self._cluster_id]},
@@ -229,18 +230,19 @@ class AwsCloud:
 
     def _open(self, wanted: Balancer, vpc: str) -> None:
         """
-        Node ports for whoever may come, and all of it for the network itself: health checks come from there, and so
-        does everybody when clients' addresses are not kept.
+        Open the node ports to the allowed sources, and the node and health check ports to the VPC.
+
+        Health checks come from the VPC, as does all traffic when client IPs are not preserved.
         """
         network = self._ec2.describe_vpcs(VpcIds=[vpc])["Vpcs"][0]["CidrBlock"]
         health = {("tcp", int(wanted.health.port), network)} if wanted.health.port.isdecimal() else set()
         rules: set[_Rule] = set() if wanted.health.port == PROXY_HEALTH else set(health)
         for port in wanted.ports:
-            spoken = "udp" if port.protocol == "UDP" else "tcp"
-            rules |= {(spoken, port.node_port, source) for source in {network, *wanted.sources}}
+            protocol = "udp" if port.protocol == "UDP" else "tcp"
+            rules |= {(protocol, port.node_port, source) for source in {network, *wanted.sources}}
         for group in self._groups():
             self._revoke(group, _rules_of(group, wanted.uid) - rules, wanted.uid)
-            there = {rule for rule, _ in _all_rules(group)}  # the same one twice is an error, whoever made the first
+            there = {rule for rule, _ in _all_rules(group)}  # AWS rejects duplicate rules
             for missing, uid in ((rules - there, wanted.uid), (health - rules - there, SHARED)):
                 if missing:
                     permissions = _permissions(missing, uid)
@@ -257,7 +259,7 @@ _Rule = tuple[str, int, str]
 
 
 def _all_rules(group: Mapping[str, Any]) -> set[tuple[_Rule, str]]:
-    """Each with what it is described as."""
+    """Return the group's ingress rules, each with its description."""
     return {
         ((rule["IpProtocol"], rule.get("FromPort", 0), one["CidrIp"]), one.get("Description", ""))
         for rule in group["IpPermissions"]
@@ -290,16 +292,16 @@ def _short(uid: str) -> str:
 
 
 def _name(uid: str) -> str:
-    """At most 32 letters."""
+    """Return the load balancer's name, at most 32 characters."""
     return f"k8s-{_short(uid)}"
 
 
 def _targets_name(uid: str, port: Port) -> str:
-    """What cannot be changed of a group of targets is in its name: another one takes its place."""
-    return f"{_short(uid)}-{_spoken_to_nodes(port).lower()}-{port.port}"
+    """Return a target group's name. It includes the immutable settings, so changing one creates a new group."""
+    return f"{_short(uid)}-{_backend_protocol(port).lower()}-{port.port}"
 
 
-def _spoken_to_nodes(port: Port) -> str:
+def _backend_protocol(port: Port) -> str:
     if port.protocol == "TLS":
         return "TLS" if port.encrypts else "TCP"
     return port.protocol
@@ -314,9 +316,9 @@ def _pairs(attributes: Mapping[str, str]) -> list[dict[str, str]]:
 
 
 @contextlib.contextmanager
-def _told() -> Iterator[None]:
-    """Raises what a refusal is to controllers."""
+def _translate_errors() -> Iterator[None]:
+    """Convert boto3 errors to CloudError."""
     try:
         yield
     except (BotoCoreError, ClientError) as error:
-        raise CloudFault(str(error)) from error
+        raise CloudError(str(error)) from error

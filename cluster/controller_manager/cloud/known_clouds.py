@@ -1,4 +1,4 @@
-"""Which clouds there are."""
+"""The supported cloud providers."""
 
 import functools
 import threading
@@ -9,7 +9,7 @@ _OPENING = threading.Lock()
 
 
 def open_cloud(name: str, cluster: str, cluster_id: str) -> Cloud:
-    """One for all controllers. Blocks for a second at the first time, when its packages are read. Raises CloudFault."""
+    """Return the shared cloud client. The first call blocks for about a second on imports. Raises CloudError."""
     with _OPENING:
         return _open(name, cluster, cluster_id)
 
@@ -17,7 +17,7 @@ def open_cloud(name: str, cluster: str, cluster_id: str) -> Cloud:
 @functools.cache
 def _open(name: str, cluster: str, cluster_id: str) -> Cloud:
     if name != "aws":
-        raise ValueError(f"no cloud is called {name}")
+        raise ValueError(f"unknown cloud provider {name}")
     from cluster.controller_manager.cloud.aws import AwsCloud
 
     return AwsCloud(cluster, cluster_id)

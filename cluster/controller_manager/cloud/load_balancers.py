@@ -1,16 +1,16 @@
 """
-Gives Services of type LoadBalancer one of the cloud that the cluster is in, and takes it away with them.
+Create and delete cloud load balancers for Services of type LoadBalancer.
 
-A finalizer keeps the Service until its load balancer is gone: nobody pays for one that no Service has.
+A finalizer keeps the Service until its load balancer is deleted, so that no load balancer is orphaned.
 """
 
 import asyncio
 
 from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
-from cluster.controller_manager.cloud.balancer_annotations import is_wanted, read_balancer, takes_connections
+from cluster.controller_manager.cloud.balancer_annotations import is_eligible_target, is_wanted, read_balancer
 from cluster.controller_manager.cloud.known_clouds import open_cloud
-from cluster.controller_manager.cloud.provider import Balancer, Cloud, CloudFault
+from cluster.controller_manager.cloud.provider import Balancer, Cloud, CloudError
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.controller_manager.endpoints.load_balancer import BALANCED
 from cluster.controller_manager.ownership import is_being_deleted
@@ -19,8 +19,8 @@ from cluster.machinery.objects import Key, Object, copy_object
 from cluster.machinery.status_errors import Conflict, NotFound
 
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
-TRY_AGAIN = 30.0  # seconds after the cloud refused
-LOOK_AGAIN = 600.0  # seconds until it is compared with the cloud again, though nothing has changed here
+RETRY_DELAY = 30.0  # seconds after a cloud error
+RESYNC_INTERVAL = 600.0  # seconds between checks of an unchanged load balancer
 
 
 class CloudLoadBalancerController:
@@ -29,8 +29,8 @@ class CloudLoadBalancerController:
         self._services = context.informers.of(resources.SERVICES)
         self._nodes = context.informers.of(resources.NODES)
         self._events = context.events("service-controller")
-        self._made: dict[str, tuple[Balancer, float]] = {}
-        """uid of a Service -> what was asked for last, and until when that is believed."""
+        self._applied: dict[str, tuple[Balancer, float]] = {}
+        """The last applied configuration and its expiry time, by Service UID."""
         self.controller = Controller("cloud-load-balancer", self.reconcile, workers=2)
         enqueue_all(self.controller, self._services)
         self._nodes.add_handler(self._nodes_changed, self._node_changed, self._nodes_changed)
@@ -44,50 +44,50 @@ class CloudLoadBalancerController:
                 self.controller.enqueue(service)
 
     def _node_changed(self, old: Object, new: Object) -> None:
-        if takes_connections(old) != takes_connections(new):
+        if is_eligible_target(old) != is_eligible_target(new):
             self._nodes_changed(new)
 
     async def reconcile(self, key: Key) -> Requeue | None:
         service = self._services.get(key)
         if service is None:
             return None
-        held = FINALIZER in (service["metadata"].get("finalizers") or ())
-        ours = is_wanted(service) and condition(service, BALANCED) is None  # else it has an address of a pool
+        has_finalizer = FINALIZER in (service["metadata"].get("finalizers") or ())
+        managed = is_wanted(service) and condition(service, BALANCED) is None  # otherwise an address pool serves it
         try:
-            if is_being_deleted(service) or not ours:
-                if held:
+            if is_being_deleted(service) or not managed:
+                if has_finalizer:
                     await self._remove(service)
                 return None
-            return await self._ensure(service, held)
-        except CloudFault as fault:
-            self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"No load balancer: {fault}")
-            return Requeue(TRY_AGAIN)
+            return await self._ensure(service, has_finalizer)
+        except CloudError as fault:
+            self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Error syncing load balancer: {fault}")
+            return Requeue(RETRY_DELAY)
         except (Conflict, NotFound):
-            return None  # another version of it is on its way here
+            return None  # the informer will deliver a newer version
 
-    async def _ensure(self, service: Object, held: bool) -> Requeue | None:
+    async def _ensure(self, service: Object, has_finalizer: bool) -> Requeue | None:
         try:
             wanted = read_balancer(service, self._nodes.list())
         except ValueError as error:
-            self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"No load balancer: {error}")
+            self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"Error syncing load balancer: {error}")
             return None
-        now, known = asyncio.get_running_loop().time(), self._made.get(wanted.uid)
+        now, known = asyncio.get_running_loop().time(), self._applied.get(wanted.uid)
         if known and known[0] == wanted and now < known[1] and _hostname(service):
             return Requeue(known[1] - now)
-        if not held:  # before the first call
+        if not has_finalizer:  # add the finalizer before the first cloud call
             service = await self._with_finalizers(service, [*(service["metadata"].get("finalizers") or ()), FINALIZER])
         name = await asyncio.to_thread((await self._cloud()).ensure_balancer, wanted)
-        self._made[wanted.uid] = wanted, now + LOOK_AGAIN
+        self._applied[wanted.uid] = wanted, now + RESYNC_INTERVAL
         if _hostname(service) != name:
             status = {"status": {"loadBalancer": {"ingress": [{"hostname": name}]}}}
             await self._write_status(service, status)
-            self._events.record(service, "Normal", "EnsuredLoadBalancer", f"Its load balancer is {name}")
-        return Requeue(LOOK_AGAIN)
+            self._events.record(service, "Normal", "EnsuredLoadBalancer", f"Ensured load balancer {name}")
+        return Requeue(RESYNC_INTERVAL)
 
     async def _remove(self, service: Object) -> None:
         uid = service["metadata"]["uid"]
         await asyncio.to_thread((await self._cloud()).remove_balancer, uid)
-        self._made.pop(uid, None)
+        self._applied.pop(uid, None)
         if _hostname(service) and not is_being_deleted(service):
             await self._write_status(service, {"status": {"loadBalancer": {"ingress": None}}})
         latest = await self._client.get(
@@ -95,7 +95,7 @@ class CloudLoadBalancerController:
         )
         rest = [name for name in latest["metadata"].get("finalizers") or () if name != FINALIZER]
         await self._with_finalizers(latest, rest)
-        self._events.record(service, "Normal", "DeletedLoadBalancer", "Its load balancer is gone")
+        self._events.record(service, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
 
     async def _with_finalizers(self, service: Object, finalizers: list[str]) -> Object:
         changed = copy_object(service)

@@ -1,10 +1,12 @@
 """
-Nodes follow their machines in the cloud: the Node of one that is gone is deleted, that of a stopped one is tainted,
-and that of one that the cloud is about to take back is cordoned and its Pods are evicted.
+Keep Nodes in step with their cloud instances.
 
-Asked is about Nodes that are not Ready, each round; about all of them now and then, since a machine may be gone before
-its silence is noticed. One that the cloud does not know counts as gone once its Node is some minutes old: clouds learn
-of their own machines late.
+The Node of a terminated instance is deleted, that of a stopped instance is tainted, and that of an instance about to be
+reclaimed is cordoned and drained.
+
+Nodes that are not Ready are checked every round, and all Nodes periodically, because an instance may terminate before
+its heartbeats time out. Cloud APIs are eventually consistent, so an unknown instance counts as terminated only once its
+Node is a few minutes old.
 Source: cloud-provider, controllers/nodelifecycle.
 """
 
@@ -18,7 +20,7 @@ from cluster.api import resources
 from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.cloud.evictions import evict_pods
 from cluster.controller_manager.cloud.known_clouds import open_cloud
-from cluster.controller_manager.cloud.provider import CloudFault
+from cluster.controller_manager.cloud.provider import CloudError
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.pods import condition
 from cluster.machinery.objects import Key, Object, copy_object
@@ -29,7 +31,7 @@ log = logging.getLogger(__name__)
 
 SHUTDOWN = "node.cloudprovider.kubernetes.io/shutdown"
 ALL_ROUNDS = 4
-"""So many rounds are about Nodes that are not Ready, and then one about all."""
+"""Check all Nodes once in this many rounds."""
 KNOWN_AFTER = dt.timedelta(minutes=5)
 
 
@@ -46,36 +48,36 @@ class CloudNodeLifecycleController:
         await self._controller.run()
 
     async def _round(self, _: Key) -> Requeue:
-        asked = [
+        to_check = [
             node
             for node in self._nodes.list()
             if (node.get("spec") or {}).get("providerID")
             and (self._rounds % ALL_ROUNDS == 0 or not _is_ready(node) or _is_shut_down(node) or _is_cordoned(node))
         ]
-        if asked:
-            await self.look_at(asked)
+        if to_check:
+            await self.check_nodes(to_check)
         self._rounds += 1
         return Requeue(self._settings.node_monitor_period)
 
-    async def look_at(self, nodes: Sequence[Object]) -> None:
+    async def check_nodes(self, nodes: Sequence[Object]) -> None:
         settings = self._settings
         try:
             cloud = await asyncio.to_thread(
                 open_cloud, settings.cloud, settings.cluster_name, settings.cloud_cluster_id
             )
             states = await asyncio.to_thread(cloud.states, [node["spec"]["providerID"] for node in nodes])
-        except CloudFault as fault:
-            log.warning("the cloud does not say how its machines are: %s", fault)
+        except CloudError as fault:
+            log.warning("cannot get instance states from the cloud provider: %s", fault)
             return
         for node in nodes:
             try:
-                await self._follow(node, states.get(node["spec"]["providerID"], ""))
+                await self._sync_node(node, states.get(node["spec"]["providerID"], ""))
             except (Conflict, NotFound) as stale:
                 log.debug("node %s: %s", node["metadata"]["name"], stale)
             except ApiError as error:
                 log.warning("node %s: %s", node["metadata"]["name"], error)
 
-    async def _follow(self, node: Object, state: str) -> None:
+    async def _sync_node(self, node: Object, state: str) -> None:
         name = node["metadata"]["name"]
         if state == "gone" or (not state and not _is_ready(node) and _age(node) > KNOWN_AFTER):
             why = f"Deleting node {name} because it does not exist in the cloud provider"
@@ -83,14 +85,14 @@ class CloudNodeLifecycleController:
             with contextlib.suppress(NotFound):
                 await self._client.delete(resources.NODES, name)
         elif state == "interrupted":
-            await self._empty(node)
+            await self._drain(node)
         elif (state == "stopped") != _is_shut_down(node) and state in ("stopped", "running"):
             await self._taint(node, wanted=state == "stopped")
 
-    async def _empty(self, node: Object) -> None:
+    async def _drain(self, node: Object) -> None:
         name = node["metadata"]["name"]
         if not _is_cordoned(node):
-            why = f"The cloud takes the machine of node {name} back within minutes: its Pods are evicted"
+            why = f"Evicting Pods from node {name} because the cloud provider is reclaiming its instance"
             self._events.record(node, "Warning", "SpotInterruption", why)
             changed = copy_object(node)
             changed["spec"]["unschedulable"] = True

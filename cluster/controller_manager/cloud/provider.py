@@ -1,7 +1,7 @@
 """
-The seam between controllers and the cloud that a cluster is in. Whoever knows a cloud's own words implements `Cloud`.
+The interface between controllers and a cloud provider. Each provider implements `Cloud`.
 
-A master asks its cloud with the role that its machine has there; no key lies on it.
+A master authenticates with its instance role and stores no access key.
 """
 
 from collections.abc import Collection, Mapping
@@ -11,75 +11,76 @@ from typing import Protocol
 from cluster.settings import PROXY_HEALTHZ_PORT
 
 PROXY_HEALTH = str(PROXY_HEALTHZ_PORT)
-"""Port at which kube-proxy says on every node whether it serves."""
+"""The port of kube-proxy's health endpoint on every node."""
 
 
-class CloudFault(Exception):
-    """The cloud refuses, in its own words, or does not answer. It is tried again later."""
+class CloudError(Exception):
+    """The cloud API rejected a request or did not respond. The caller retries later."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Port:
-    """One that a load balancer opens, and where it sends what comes."""
+    """A load balancer listener and the node port it forwards to."""
 
     port: int
     node_port: int
     protocol: str
     """TCP, UDP or TLS."""
     encrypts: bool = False
-    """Nodes are spoken to by TLS as well."""
+    """Whether connections to the nodes also use TLS."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HealthCheck:
-    """What a node has to answer to be given connections."""
+    """The check that a node must pass to receive traffic."""
 
     protocol: str
     port: str
     path: str = ""
     interval: int = 10  # seconds
-    timeout: int = 0  # seconds; 0: the cloud's own
+    timeout: int = 0  # seconds; 0 for the provider's default
     healthy: int = 2
-    """Good answers in a row."""
+    """Consecutive successes required."""
     unhealthy: int = 2
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Balancer:
-    """What a Service of type LoadBalancer asks of its cloud."""
+    """The desired cloud load balancer of a Service."""
 
     uid: str
-    """Of the Service: the balancer is called after it."""
+    """The Service's UID, from which the load balancer's name is derived."""
     service: str
-    """`namespace/name`, for people who look there."""
+    """The Service's `namespace/name`, used in tags."""
     ports: tuple[Port, ...]
     nodes: frozenset[str]
-    """Their providerIDs."""
+    """The providerIDs of the target nodes."""
     health: HealthCheck
     is_internal: bool = False
     sources: tuple[str, ...] = ("0.0.0.0/0",)
-    """Networks that may come in."""
+    """The allowed source CIDRs."""
     subnets: tuple[str, ...] = ()
-    """Empty: those of the nodes."""
+    """The subnets to use; empty for the nodes' subnets."""
     certificate: str = ""
     tls_policy: str = ""
     attributes: Mapping[str, str] = field(default_factory=dict)
-    """Of the balancer."""
+    """Load balancer attributes."""
     target_attributes: Mapping[str, str] = field(default_factory=dict)
     tags: Mapping[str, str] = field(default_factory=dict)
 
 
 class Cloud(Protocol):
-    """All of it blocks, and is called in threads. Raises CloudFault."""
+    """A cloud provider. All methods block, are called in threads, and raise CloudError."""
 
     def states(self, provider_ids: Collection[str]) -> Mapping[str, str]:
         """
-        What is known of these machines: running, stopped, gone, or something between them. `interrupted`: it runs, and
-        the cloud takes it back within minutes.
+        Return the state of each known instance: running, stopped, gone, or a transitional state.
+
+        `interrupted` means that the instance is running but will be reclaimed within minutes.
         """
 
     def ensure_balancer(self, wanted: Balancer) -> str:
-        """Make it, or make it so. Returns the name under which the world finds it."""
+        """Create or update the load balancer and return its DNS name."""
 
     def remove_balancer(self, uid: str) -> None:
-        """With all that was opened for it; one that is gone is no error."""
+        """Delete the load balancer and its firewall rules. A missing load balancer is not an error."""

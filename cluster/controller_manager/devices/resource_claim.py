@@ -1,7 +1,8 @@
 """
-Claims of devices: made for Pods from templates, and free again when nobody uses them.
+Create ResourceClaims for Pods from templates, and release them when no Pod uses them.
 
-Allocating is the scheduler's, preparing the kubelet's. Source: kube-controller-manager, pkg/controller/resourceclaim.
+The scheduler allocates devices and the kubelet prepares them.
+Source: kube-controller-manager, pkg/controller/resourceclaim.
 """
 
 import asyncio
@@ -21,29 +22,29 @@ RESOURCE_CLAIMS = resources.named("resourceclaims.resource.k8s.io")
 TEMPLATES = resources.named("resourceclaimtemplates.resource.k8s.io")
 FINALIZER = "resource.kubernetes.io/delete-protection"
 FOR_CLAIM = "resource.kubernetes.io/pod-claim-name"
-"""Annotation of a claim that was made for a Pod: what the Pod calls it."""
-MOST_USERS = 256
+"""Annotation on a generated claim: the claim's name in the Pod spec."""
+MAX_CONSUMERS = 256
 _LONGEST_PREFIX = 57
 _USERS, _WAITING = "by-device-claim", "by-device-template"
 
 
 def is_done(pod: Object) -> bool:
-    """It will need no devices any more."""
+    """Return whether the Pod no longer needs devices."""
     return is_terminal(pod) or (is_being_deleted(pod) and not pod["spec"].get("nodeName"))
 
 
 def claims_of(pod: Object) -> Iterator[tuple[Object, str | None]]:
-    """What the Pod asks for, and the claim's name: None for one that is still to be made, empty for none needed."""
+    """Yield each Pod claim with its ResourceClaim name: None if not yet created, "" if none is needed."""
     made = {
         status["name"]: status.get("resourceClaimName") or ""
         for status in (pod.get("status") or {}).get("resourceClaimStatuses") or ()
     }
-    for asked in pod["spec"].get("resourceClaims") or ():
-        yield asked, asked.get("resourceClaimName") or made.get(asked["name"])
+    for pod_claim in pod["spec"].get("resourceClaims") or ():
+        yield pod_claim, pod_claim.get("resourceClaimName") or made.get(pod_claim["name"])
 
 
 def name_prefix(pod_name: str, claim_name: str) -> str:
-    """Both names survive, each as much of it as fits."""
+    """Return the claim's generateName, truncating both names proportionally to fit."""
     whole = f"{pod_name}-{claim_name}-"
     if len(whole) <= _LONGEST_PREFIX:
         return whole
@@ -51,8 +52,8 @@ def name_prefix(pod_name: str, claim_name: str) -> str:
     return f"{shown}-{claim_name[: len(claim_name) * _LONGEST_PREFIX // len(whole)]}"
 
 
-def claim_for(pod: Object, asked: Object, template: Object) -> Object:
-    """The claim to create."""
+def claim_for(pod: Object, pod_claim: Object, template: Object) -> Object:
+    """Build the ResourceClaim for a Pod from a template."""
     metadata, wanted = pod["metadata"], template["spec"]
     given = wanted.get("metadata") or {}
     owner = {"apiVersion": "v1", "kind": "Pod", "name": metadata["name"], "uid": metadata["uid"], "controller": True}
@@ -61,9 +62,9 @@ def claim_for(pod: Object, asked: Object, template: Object) -> Object:
         "kind": RESOURCE_CLAIMS.kind,
         "metadata": {
             "namespace": metadata["namespace"],
-            "generateName": name_prefix(metadata["name"], asked["name"]),
+            "generateName": name_prefix(metadata["name"], pod_claim["name"]),
             "ownerReferences": [owner],
-            "annotations": {**(given.get("annotations") or {}), FOR_CLAIM: asked["name"]},
+            "annotations": {**(given.get("annotations") or {}), FOR_CLAIM: pod_claim["name"]},
             **({"labels": given["labels"]} if given.get("labels") else {}),
         },
         "spec": copy_object(wanted["spec"]),
@@ -84,7 +85,7 @@ def _users_index(pod: Object) -> list[str]:
 
 
 def _template_index(pod: Object) -> list[str]:
-    names = {asked.get("resourceClaimTemplateName") for asked, name in claims_of(pod) if name is None}
+    names = {pod_claim.get("resourceClaimTemplateName") for pod_claim, name in claims_of(pod) if name is None}
     return [str(Key(key_of(pod).namespace, name)) for name in names if name]
 
 
@@ -115,21 +116,21 @@ class ResourceClaimController:
         if not pod["spec"].get("resourceClaims"):
             return
         if is_done(pod):
-            self._look_at_claims(pod)
+            self._enqueue_claims(pod)
         else:
             self.controller.enqueue(pod)
 
     def _pod_deleted(self, pod: Object) -> None:
         self._written.forget(pod["metadata"]["uid"])
-        self._look_at_claims(pod)
+        self._enqueue_claims(pod)
 
-    def _look_at_claims(self, pod: Object) -> None:
+    def _enqueue_claims(self, pod: Object) -> None:
         for _, name in claims_of(pod):
             if name:
                 self.usage.queue.add(Key(key_of(pod).namespace, name))
 
     def _claim_changed(self, claim: Object) -> None:
-        """A Pod that was given its Node by hand may wait for the allocation; one that lost its claim needs another."""
+        """Requeue the claim's Pods: a manually bound Pod may be waiting for allocation, or may need a new claim."""
         for pod in self._pods.by_index(_USERS, str(key_of(claim))):
             self._pod_changed(pod)
 
@@ -137,77 +138,77 @@ class ResourceClaimController:
         for pod in self._pods.by_index(_WAITING, str(key_of(template))):
             self.controller.enqueue(pod)
 
-    # --- what Pods need ------------------------------------------------------------------------------------
+    # --- creating claims ---
 
     async def provide(self, key: Key) -> Requeue | None:
-        """Make the claims that a Pod's templates ask for, and tell the Pod their names."""
+        """Create the claims for a Pod's templates and record their names in the Pod's status."""
         pod = self._pods.get(key)
         if pod is None or is_being_deleted(pod) or is_done(pod):
             return None
         if not self._written.seen(pod["metadata"]["uid"]):
             return Requeue(CATCH_UP)
         made: dict[str, str] = {}
-        for asked, name in claims_of(pod):
+        for pod_claim, name in claims_of(pod):
             try:
-                if (new := await self._provide_one(pod, asked, name)) is not None:
-                    made[asked["name"]] = new
+                if (new := await self._provide_one(pod, pod_claim, name)) is not None:
+                    made[pod_claim["name"]] = new
             except (ApiError, _NoTemplate) as error:
-                why = f"PodResourceClaim {asked['name']}: {error}"
+                why = f"PodResourceClaim {pod_claim['name']}: {error}"
                 self._events.record(pod, "Warning", "FailedResourceClaimCreation", why)
                 if isinstance(error, _NoTemplate):
-                    return None  # its creation brings us back
+                    return None  # creating the template requeues the Pod
                 raise
         if made:
-            await self._tell(pod, made)
+            await self._record_claim_names(pod, made)
         elif pod["spec"].get("nodeName"):
             await self._reserve(pod)
         return None
 
-    async def _provide_one(self, pod: Object, asked: Object, name: str | None) -> str | None:
-        """The name of a claim that the Pod does not know yet; None when it needs no other. Raises ApiError."""
-        uid, template_name = pod["metadata"]["uid"], asked.get("resourceClaimTemplateName")
+    async def _provide_one(self, pod: Object, pod_claim: Object, name: str | None) -> str | None:
+        """Return the name of a claim to add to the Pod's status, or None if none is needed. Raises ApiError."""
+        uid, template_name = pod["metadata"]["uid"], pod_claim.get("resourceClaimTemplateName")
         if not template_name or name == "":
             return None
         namespace = key_of(pod).namespace
         if name is not None:
-            there = self._claims.get(Key(namespace, name))
-            if there is not None and (controller_of(there) or {}).get("uid") == uid:
+            existing = self._claims.get(Key(namespace, name))
+            if existing is not None and (controller_of(existing) or {}).get("uid") == uid:
                 return None
         for claim in self._claims.by_index(BY_CONTROLLER, uid):
             told = (claim["metadata"].get("annotations") or {}).get(FOR_CLAIM)
-            if told == asked["name"] and not is_being_deleted(claim):
-                return str(claim["metadata"]["name"])  # made before we were stopped
+            if told == pod_claim["name"] and not is_being_deleted(claim):
+                return str(claim["metadata"]["name"])  # created before a restart
         template = self._templates.get(Key(namespace, template_name))
         if template is None:
             missing = f'resourceclaimtemplate.resource.k8s.io "{template_name}" not found'
             raise _NoTemplate(f'resource claim template "{template_name}": {missing}')
-        claim = await self._client.create(RESOURCE_CLAIMS, claim_for(pod, asked, template))
+        claim = await self._client.create(RESOURCE_CLAIMS, claim_for(pod, pod_claim, template))
         self._written.wrote(uid, self._claims, claim)
         return str(claim["metadata"]["name"])
 
-    async def _tell(self, pod: Object, made: Mapping[str, str]) -> None:
+    async def _record_claim_names(self, pod: Object, made: Mapping[str, str]) -> None:
         statuses = [{"name": wanted, "resourceClaimName": name} for wanted, name in made.items()]
         try:
             written = await patch_pod_status(self._client, pod, {"resourceClaimStatuses": statuses})
         except (NotFound, Conflict):
-            return  # another Pod has its name; the garbage collector takes the claims
+            return  # the Pod was deleted or replaced; the garbage collector deletes the claims
         self._written.wrote(pod["metadata"]["uid"], self._pods, written)
 
     async def _reserve(self, pod: Object) -> None:
-        """For a Pod whose Node somebody else than the scheduler chose."""
+        """Reserve the allocated claims of a Pod that was bound without the scheduler."""
         for _, name in claims_of(pod):
             claim = self._claims.get(Key(key_of(pod).namespace, name or ""))
             status = (claim or {}).get("status") or {}
             if claim is None or not status.get("allocation") or is_reserved_for(claim, pod):
                 continue
-            if len(status.get("reservedFor") or ()) < MOST_USERS:
+            if len(status.get("reservedFor") or ()) < MAX_CONSUMERS:
                 users = [*(status.get("reservedFor") or ()), _pod_reference(pod)]
                 await self._write_status(claim, {**status, "reservedFor": users})
 
-    # --- what is used no more ------------------------------------------------------------------------------
+    # --- releasing claims ---
 
     async def reconcile_claim(self, key: Key) -> None:
-        """Let go of what a claim's last Pod used, and of the claim when it was made for that Pod."""
+        """Remove finished Pods from a claim, and delete a generated claim once its Pod is done."""
         claim = self._claims.get(key)
         if claim is None:
             return
@@ -215,7 +216,7 @@ class ResourceClaimController:
         users = list(status.get("reservedFor") or ())
         left = [user for user in users if await self._still_uses(key.namespace, user)]
         try:
-            if len(left) < len(users) or (not left and is_being_deleted(claim) and _is_held(claim)):
+            if len(left) < len(users) or (not left and is_being_deleted(claim) and _has_finalizer(claim)):
                 claim = await self._release(claim, left)
             owner = controller_of(claim)
             if left or owner is None or owner["kind"] != "Pod" or is_being_deleted(claim):
@@ -231,9 +232,9 @@ class ResourceClaimController:
 
     async def _still_uses(self, namespace: str, user: Object) -> bool:
         if user.get("apiGroup") or user.get("resource") != "pods":
-            return True  # who that is we do not know
+            return True  # keep consumers of unknown kinds
         pod = self._pods.get(Key(namespace, user["name"]))
-        if pod is None:  # perhaps one that we have not heard of yet
+        if pod is None:  # the cache may be stale
             try:
                 pod = await self._client.get(resources.PODS, user["name"], namespace=namespace)
             except NotFound:
@@ -241,15 +242,15 @@ class ResourceClaimController:
         return bool(pod["metadata"]["uid"] == user["uid"]) and not is_done(pod)
 
     async def _release(self, claim: Object, left: list[Object]) -> Object:
-        """Raises Conflict when the claim has changed meanwhile: the next pass judges anew."""
+        """Update the claim's consumers and deallocate it if none is left. Raises Conflict if the claim changed."""
         status = {name: value for name, value in (claim.get("status") or {}).items() if name != "reservedFor"}
         if left:
             status["reservedFor"] = left
-        elif _is_held(claim):  # else it was not the scheduler who allocated it
+        elif _has_finalizer(claim):  # without the finalizer, the scheduler did not allocate it
             status.pop("allocation", None)
         if status != (claim.get("status") or {}):
             claim = await self._write_status(claim, status)
-        if not left and _is_held(claim) and not (claim.get("status") or {}).get("allocation"):
+        if not left and _has_finalizer(claim) and not (claim.get("status") or {}).get("allocation"):
             changed = copy_object(claim)
             changed["metadata"]["finalizers"].remove(FINALIZER)
             claim = await self._client.update(RESOURCE_CLAIMS, changed)
@@ -262,8 +263,8 @@ class ResourceClaimController:
 
 
 class _NoTemplate(Exception):
-    """A Pod names a template that does not exist. Remedy: create it; the Pod waits."""
+    """A Pod references a missing ResourceClaimTemplate. The Pod waits until it is created."""
 
 
-def _is_held(claim: Object) -> bool:
+def _has_finalizer(claim: Object) -> bool:
     return FINALIZER in (claim["metadata"].get("finalizers") or ())

@@ -1,8 +1,8 @@
 """
-Which address a Service of type LoadBalancer gets from the cluster's pools. Pure.
+Choose an address for a Service of type LoadBalancer from the cluster's address pools. Pure.
 
-A pool is a ConfigMap in kube-system with the label `hanse.io/address-pool`; its values are addresses, networks and
-ranges, separated by commas or spaces: `192.0.2.200-192.0.2.220, 192.0.2.240/29`.
+A pool is a ConfigMap in kube-system with the label `hanse.io/address-pool`. Its values are addresses, CIDRs and ranges,
+separated by commas or spaces: `192.0.2.200-192.0.2.220, 192.0.2.240/29`.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -15,15 +15,15 @@ POOL_LABEL = "hanse.io/address-pool"
 LOAD_BALANCER_CLASS = "hanse.io/l2"
 WANTED = "metallb.io/loadBalancerIPs"
 SHARED = "metallb.io/allow-shared-ip"
-"""Services with the same value may have one address, each with ports of its own."""
+"""Services with the same value of this annotation may share an address if their ports differ."""
 
 
 class NoAddress(Exception):
-    """A Service gets none. The text says why, and what to do."""
+    """No address can be assigned to a Service. The message gives the reason and the fix."""
 
 
 def read_pool(pool: Object) -> list[Network]:
-    """Raises ValueError for what is no address, network or range."""
+    """Parse a pool. Raises ValueError for an invalid address, CIDR or range."""
     found: list[Network] = []
     for text in (pool.get("data") or {}).values():
         for part in text.replace(",", " ").split():
@@ -40,11 +40,11 @@ def _range(first: IPv4Address | IPv6Address, last: IPv4Address | IPv6Address) ->
         return list(summarize_address_range(first, last))
     if isinstance(first, IPv6Address) and isinstance(last, IPv6Address):
         return list(summarize_address_range(first, last))
-    raise ValueError(f"{first} and {last} are not of one family")
+    raise ValueError(f"{first} and {last} are in different IP families")
 
 
 def is_balanced(service: Object) -> bool:
-    """Whether it asks for an address that is ours to give."""
+    """Return whether the Service requests an address from the pools."""
     spec = service.get("spec") or {}
     return spec.get("type") == "LoadBalancer" and spec.get("loadBalancerClass") in (None, "", LOAD_BALANCER_CLASS)
 
@@ -57,11 +57,11 @@ def choose_address(
     family: Family = IPV4,
 ) -> str:
     """
-    One of the family.
+    Choose an address of one IP family.
 
     Args:
-        taken: address -> other Services that have it.
-        barred: addresses in the pools that hosts have.
+        taken: the other Services that use each address.
+        barred: pool addresses that belong to hosts.
 
     Raises:
         NoAddress
@@ -74,12 +74,12 @@ def choose_address(
     wanted = wanted_address(service, family)
     if wanted:
         if not any(ip_address(wanted) in pool for pool in pools):
-            raise NoAddress(f"{wanted} is in no address pool")
+            raise NoAddress(f"{wanted} is not in any address pool")
         if not usable(wanted):
-            raise NoAddress(f"{wanted} is taken; ask for another one, or share it by the annotation {SHARED}")
+            raise NoAddress(f"{wanted} is taken; request another address, or share it with the annotation {SHARED}")
         return wanted
     shared = [one for one, others in taken.items() if others and family.address(one) and usable(one)]
-    every = (str(address) for pool in pools for address in pool if not _is_for_routers(address))
+    every = (str(address) for pool in pools for address in pool if not _is_router_anycast(address))
     free = (address for address in every if address not in taken and usable(address))
     found = next(iter(sorted(shared)), None) or next(free, None)
     if found is None:
@@ -87,26 +87,26 @@ def choose_address(
     return found
 
 
-def _is_for_routers(address: IPv4Address | IPv6Address) -> bool:
-    """All routers of a network answer at its first address (RFC 4291, 2.6.1)."""
+def _is_router_anycast(address: IPv4Address | IPv6Address) -> bool:
+    """Return whether this is the IPv6 Subnet-Router anycast address (RFC 4291, 2.6.1)."""
     return address.version == 6 and int(address) % 2**64 == 0
 
 
 def wanted_address(service: Object, family: Family = IPV4) -> str:
-    """The one of the family that the Service names; empty: any. Raises NoAddress for what is no address."""
+    """Return the address of this family that the Service requests, or "". Raises NoAddress if it is invalid."""
     text = (service["metadata"].get("annotations") or {}).get(WANTED) or service["spec"].get("loadBalancerIP") or ""
     named = [part.strip() for part in text.split(",") if part.strip()]
     try:
         return family.first_of(str(ip_address(one)) for one in named)
     except ValueError as error:
-        raise NoAddress(f"{text!r} is no IP address") from error
+        raise NoAddress(f"{text!r} is not a valid IP address") from error
 
 
 def may_share(one: Object, other: Object) -> bool:
     keys = {(each["metadata"].get("annotations") or {}).get(SHARED) or None for each in (one, other)}
     if len(keys) > 1 or None in keys or _ports(one) & _ports(other):
         return False
-    # A Local policy binds the address to the nodes of one Service's Pods.
+    # With the Local policy, only nodes that run the Service's Pods can announce the address.
     local = "Local" in (one["spec"].get("externalTrafficPolicy"), other["spec"].get("externalTrafficPolicy"))
     return not local or one["spec"].get("selector") == other["spec"].get("selector")
 

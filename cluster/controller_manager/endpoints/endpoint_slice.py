@@ -1,7 +1,7 @@
 """
-Service selector + Pods -> EndpointSlices of at most a hundred addresses.
+The EndpointSlice controller: lists the Pods that a Service selects in slices of at most 100 endpoints.
 
-`plan_slices` is pure: it changes as few slices as it can, since every change goes to every node.
+`plan_slices` is pure and changes as few slices as possible, because every change is sent to every node.
 Source: kube-controller-manager, pkg/controller/endpointslice; k8s.io/endpointslice/reconciler.go.
 """
 
@@ -16,7 +16,7 @@ from cluster.client.written_versions import WrittenVersions
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.endpoints.service_endpoints import (
     Backend,
-    PortOf,
+    ResolvedPort,
     backends_of,
     by_ports,
     families_of,
@@ -27,9 +27,9 @@ from cluster.controller_manager.endpoints.service_endpoints import (
 from cluster.controller_manager.endpoints.topology_hints import (
     NoFairHints,
     Shares,
+    allocate_zones,
+    distribution_hints,
     is_automatic,
-    nearby,
-    share_out,
     shares_of,
 )
 from cluster.controller_manager.pods import is_ready
@@ -70,13 +70,13 @@ def endpoint_of(service: Object, backend: Backend, zones: Mapping[str, str]) -> 
         endpoint["zone"] = backend.zone
     if backend.address in zones:
         endpoint["hints"] = {"forZones": [{"name": zones[backend.address]}]}
-    elif not is_automatic(service) and (hints := nearby(service, backend)):
+    elif not is_automatic(service) and (hints := distribution_hints(service, backend)):
         endpoint["hints"] = hints
     return endpoint
 
 
 def labels_of(service: Object) -> dict[str, str]:
-    """The Service's labels, ours, and `headless` where it is."""
+    """Return a slice's labels: the Service's labels, the controller's, and `headless` if applicable."""
     labels = {
         key: value
         for key, value in (service["metadata"].get("labels") or {}).items()
@@ -92,9 +92,9 @@ def _identity(endpoint: Object) -> tuple[str, str]:
     return endpoint["addresses"][0], (endpoint.get("targetRef") or {}).get("uid") or ""
 
 
-def _ports_key(ports: Sequence[Object]) -> tuple[PortOf, ...]:
+def _ports_key(ports: Sequence[Object]) -> tuple[ResolvedPort, ...]:
     return tuple(
-        PortOf(p.get("name") or "", p.get("protocol") or "TCP", p.get("port"), p.get("appProtocol") or "")
+        ResolvedPort(p.get("name") or "", p.get("protocol") or "TCP", p.get("port"), p.get("appProtocol") or "")
         for p in ports
     )
 
@@ -107,14 +107,14 @@ def plan_slices(
     zones: Mapping[str, str] = MappingProxyType({}),
 ) -> SlicePlan:
     """
-    Slices of one address family to create, update and delete.
+    Return the slices of one IP family to create, update and delete.
 
     Args:
-        zones: For which zone an address is, where they are shared out.
+        zones: The zone hint for each address, when topology-aware routing is enabled.
     """
     groups = by_ports(backends)
     if not groups:
-        groups = {(): []}  # one empty slice says: known, and nothing behind it
+        groups = {(): []}  # a placeholder slice shows that the Service has no endpoints
     left = {_slice_key(s): s for s in existing}
     create: list[Object] = []
     update: list[Object] = []
@@ -122,12 +122,12 @@ def plan_slices(
         same = [s for s in existing if _slice_key(s) in left and _ports_key(s.get("ports") or ()) == ports]
         for obj in same:
             del left[_slice_key(obj)]
-        made, changed, emptied = _place(service, ports, members, same, family, zones)
+        made, changed, emptied = _distribute(service, ports, members, same, family, zones)
         create += made
         update += changed
         left |= {_slice_key(s): s for s in emptied}
     reusable = list(left.values())
-    for position, made_slice in enumerate(create):  # a changed port rewrites a slice instead of replacing it
+    for position, made_slice in enumerate(create):  # on a port change, reuse a slice rather than replace it
         if not reusable:
             return SlicePlan(tuple(create[position:]), tuple(update), ())
         update.append(_rewritten(reusable.pop(), made_slice))
@@ -138,15 +138,15 @@ def _slice_key(obj: Object) -> str:
     return str(obj["metadata"]["name"])
 
 
-def _place(
+def _distribute(
     service: Object,
-    ports: tuple[PortOf, ...],
+    ports: tuple[ResolvedPort, ...],
     members: Sequence[Backend],
     same: Sequence[Object],
     family: str,
     zones: Mapping[str, str],
 ) -> tuple[list[Object], list[Object], list[Object]]:
-    """Keep everybody where it is, fill the gaps, open new slices for the rest."""
+    """Keep endpoints in their current slices, fill free slots, and create slices for the rest."""
     wanted = {_identity(endpoint): endpoint for endpoint in (endpoint_of(service, member, zones) for member in members)}
     contents: list[tuple[Object, list[Object]]] = []
     for obj in same:
@@ -154,9 +154,9 @@ def _place(
         contents.append((obj, stay))
     rest = list(wanted.values())
     for _, stay in sorted(contents, key=lambda entry: len(entry[1]), reverse=True):
-        room = MAX_ENDPOINTS - len(stay)
-        stay += rest[:room]
-        rest = rest[room:]
+        free = MAX_ENDPOINTS - len(stay)
+        stay += rest[:free]
+        rest = rest[free:]
     labels = labels_of(service)
     update, emptied = [], []
     for obj, stay in contents:
@@ -184,7 +184,7 @@ def _rewritten(old: Object, made: Object) -> Object:
 
 
 def _new_slice(
-    service: Object, labels: Mapping[str, str], ports: tuple[PortOf, ...], endpoints: list[Object], family: str
+    service: Object, labels: Mapping[str, str], ports: tuple[ResolvedPort, ...], endpoints: list[Object], family: str
 ) -> Object:
     namespace, name = key_of(service)
     return {
@@ -221,8 +221,8 @@ class EndpointSliceController:
         self._slices.add_index("by-service", service_of_slice)
         self._events = context.events("endpoint-slice-controller")
         self._written = WrittenVersions()
-        self._shared_out: dict[tuple[Key, str], str] = {}
-        """What was last told about sharing out the endpoints of a Service and family among the zones."""
+        self._hint_messages: dict[tuple[Key, str], str] = {}
+        """The last topology hint Event message for each Service and IP family."""
         self.controller = Controller("endpoint-slice", self.reconcile, workers=5)
         enqueue_all(self.controller, self._services)
         watch_pods_of_services(context, self.controller)
@@ -234,18 +234,18 @@ class EndpointSliceController:
 
     def _slice_updated(self, old: Object, new: Object) -> None:
         if old["metadata"].get("labels") != new["metadata"].get("labels"):
-            self._enqueue_service(old)  # somebody took it away from its Service
+            self._enqueue_service(old)  # the slice may have been relabelled away from its Service
         self._enqueue_service(new)
 
     def _node_updated(self, old: Object, new: Object) -> None:
         moved = zones_of([old]) != zones_of([new])
         if moved or _capacity(old) != _capacity(new):
-            self._wake(lambda service: moved or is_automatic(service))
+            self._enqueue_services(lambda service: moved or is_automatic(service))
 
     def _node_count_changed(self, _: Object) -> None:
-        self._wake(is_automatic)
+        self._enqueue_services(is_automatic)
 
-    def _wake(self, concerned: Callable[[Object], bool]) -> None:
+    def _enqueue_services(self, concerned: Callable[[Object], bool]) -> None:
         for service in self._services.list():
             if concerned(service):
                 self.controller.enqueue(service)
@@ -266,7 +266,7 @@ class EndpointSliceController:
         service = self._services.get(key)
         if service is None:
             for family in ("IPv4", "IPv6"):
-                self._shared_out.pop((key, family), None)
+                self._hint_messages.pop((key, family), None)
         if service is None or service["metadata"].get("deletionTimestamp") or not is_managed(service):
             if service is not None and not service["metadata"].get("deletionTimestamp"):
                 return None
@@ -281,14 +281,14 @@ class EndpointSliceController:
         for family in families:
             mine = [s for s in existing if s.get("addressType") == family]
             backends = backends_of(service, pods, family, zones)
-            hints = self._share_out(service, backends, mine, family, shares)
-            await self._carry_out(key, plan_slices(service, backends, mine, family, hints))
+            hints = self._zone_hints(service, backends, mine, family, shares)
+            await self._apply(key, plan_slices(service, backends, mine, family, hints))
         for obj in existing:
             if obj.get("addressType") not in families:
                 await self._delete(key, obj)
         return None
 
-    def _share_out(
+    def _zone_hints(
         self,
         service: Object,
         backends: Sequence[Backend],
@@ -296,7 +296,7 @@ class EndpointSliceController:
         family: str,
         shares: Shares | None,
     ) -> dict[str, str]:
-        """The zone that each address is for; `shares` is None where nobody asks for that."""
+        """Return the zone hint for each address. `shares` is None if topology-aware routing is disabled."""
         found: dict[str, str] = {}
         kind, reason, why = "Warning", "TopologyAwareHintsDisabled", "Topology Aware Hints has been disabled"
         if shares is not None:
@@ -307,19 +307,19 @@ class EndpointSliceController:
                 if (hints := endpoint.get("hints") or {}).get("forZones")
             }
             try:
-                found = share_out(backends, shares, current)
+                found = allocate_zones(backends, shares, current)
                 kind, reason, why = "Normal", "TopologyAwareHintsEnabled", "Topology Aware Hints has been enabled"
-            except NoFairHints as unfair:
-                why = str(unfair)
+            except NoFairHints as error:
+                why = str(error)
         place = key_of(service), family
-        before = self._shared_out.pop(place, None)
+        before = self._hint_messages.pop(place, None)
         if shares is not None:
-            self._shared_out[place] = why
+            self._hint_messages[place] = why
         if before != why and (shares is not None or before is not None):
             self._events.record(service, kind, reason, f"{why}, addressType: {family}")
         return found
 
-    async def _carry_out(self, key: Key, plan: SlicePlan) -> None:
+    async def _apply(self, key: Key, plan: SlicePlan) -> None:
         stamp = format_time(datetime.datetime.now(datetime.UTC))
         for obj in (*plan.create, *plan.update):
             obj["metadata"].setdefault("annotations", {})[TRIGGER_TIME] = stamp
@@ -363,7 +363,7 @@ def service_of_slice(obj: Object) -> list[str]:
 
 
 def watch_pods_of_services(context: Context, controller: Controller) -> None:
-    """A Pod that changes in a way a Service could see brings in the Services that select it, before and after."""
+    """Enqueue the Services that select a Pod, before and after any change that affects endpoints."""
     services = context.informers.of(resources.SERVICES)
 
     def concerned(pod: Object) -> None:
@@ -373,7 +373,7 @@ def watch_pods_of_services(context: Context, controller: Controller) -> None:
                 controller.enqueue(service)
 
     def updated(old: Object, new: Object) -> None:
-        if _what_counts(old) == _what_counts(new):
+        if _endpoint_fields(old) == _endpoint_fields(new):
             return
         if old["metadata"].get("labels") != new["metadata"].get("labels"):
             concerned(old)
@@ -382,7 +382,7 @@ def watch_pods_of_services(context: Context, controller: Controller) -> None:
     context.informers.of(resources.PODS).add_handler(concerned, updated, concerned)
 
 
-def _what_counts(pod: Object) -> object:
+def _endpoint_fields(pod: Object) -> object:
     status, metadata = pod.get("status") or {}, pod["metadata"]
     ready = next((c.get("status") for c in status.get("conditions") or () if c.get("type") == "Ready"), None)
     return (

@@ -1,7 +1,7 @@
 """
-Endpoints that somebody wrote by hand -> EndpointSlices, since kube-proxy and DNS read nothing else.
+Mirror manually created Endpoints to EndpointSlices, which are all that kube-proxy and DNS read.
 
-For Services without a selector, such as one in front of an external database. `mirrored` is pure.
+Applies to Services without a selector, such as one for an external database. `mirrored` is pure.
 Source: kube-controller-manager, pkg/controller/endpointslicemirroring.
 """
 
@@ -21,17 +21,17 @@ from cluster.machinery.status_errors import ApiError, NotFound
 MANAGER = "endpointslicemirroring-controller.k8s.io"
 SKIP = "endpointslice.kubernetes.io/skip-mirror"
 LEADER = "control-plane.alpha.kubernetes.io/leader"
-MAX_ADDRESSES = 1000  # of one subset
+MAX_ADDRESSES = 1000  # per subset
 _NOT_MIRRORED = frozenset({TRIGGER_TIME, "kubectl.kubernetes.io/last-applied-configuration"})
 
 
-def shall_mirror(endpoints: Object) -> bool:
+def should_mirror(endpoints: Object) -> bool:
     metadata = endpoints["metadata"]
     return (metadata.get("labels") or {}).get(SKIP) != "true" and LEADER not in (metadata.get("annotations") or {})
 
 
 def _family(address: Object) -> str | None:
-    """None for what is no address."""
+    """Return the address's IP family, or None if it is invalid."""
     try:
         return f"IPv{ipaddress.ip_address(address.get('ip') or '').version}"
     except ValueError:
@@ -45,9 +45,9 @@ def _endpoint(address: Object, *, ready: bool) -> Object:
 
 def repacked(subsets: Sequence[Object]) -> list[Object]:
     """
-    The same endpoints with all ports of an address together: people write one subset a port.
+    Merge subsets so that all ports of an address are together; users often write one subset per port.
 
-    An address that is ready in one subset and not in another is not.
+    An address that is not ready in any subset counts as not ready.
     """
     places: dict[tuple[str, str], Object] = {}
     by_port: dict[str, tuple[list[Object], dict[tuple[str, str], bool]]] = {}
@@ -87,9 +87,9 @@ def _ports(subset: Object) -> list[Object]:
 
 def mirrored(endpoints: Object) -> tuple[list[Object], int, int]:
     """
-    The slices that say the same, one for each subset and address family.
+    Build the equivalent slices, one per subset and IP family.
 
-    Returns them without a name, how many addresses are none, and how many are too many.
+    Return the unnamed slices, the number of invalid addresses, and the number of addresses over the limit.
     """
     metadata = endpoints["metadata"]
     namespace, name = key_of(endpoints)
@@ -125,13 +125,13 @@ def mirrored(endpoints: Object) -> tuple[list[Object], int, int]:
     return list(slices.values()), invalid, surplus
 
 
-def _same(wanted: Object, there: Object) -> bool:
+def _same(wanted: Object, existing: Object) -> bool:
     def content(obj: Object) -> object:
         metadata = obj["metadata"]
         kept = {name: obj.get(name) for name in ("addressType", "ports", "endpoints")}
         return without_empty([kept, metadata.get("labels"), metadata.get("annotations"), metadata["ownerReferences"]])
 
-    return bool(content(wanted) == content(there))
+    return bool(content(wanted) == content(existing))
 
 
 class EndpointSliceMirroringController:
@@ -159,7 +159,7 @@ class EndpointSliceMirroringController:
     async def reconcile(self, key: Key) -> Requeue | None:
         if not self._written.seen(key):
             return Requeue(CATCH_UP)
-        there = [
+        existing = [
             s
             for s in self._slices.by_index("by-service", str(key))
             if s["metadata"]["labels"].get(MANAGED_BY) == MANAGER
@@ -170,15 +170,15 @@ class EndpointSliceMirroringController:
             endpoints is not None
             and service is not None
             and not service["spec"].get("selector")
-            and shall_mirror(endpoints)
+            and should_mirror(endpoints)
             and not is_being_deleted(endpoints)
         ):
             wanted, invalid, surplus = mirrored(endpoints)
-            self._tell_skipped(endpoints, invalid, surplus)
-        await self._carry_out(key, wanted, there)
+            self._report_skipped(endpoints, invalid, surplus)
+        await self._apply(key, wanted, existing)
         return None
 
-    def _tell_skipped(self, endpoints: Object, invalid: int, surplus: int) -> None:
+    def _report_skipped(self, endpoints: Object, invalid: int, surplus: int) -> None:
         if invalid:
             why = f"Skipped {invalid} invalid IP addresses when mirroring to EndpointSlices"
             self._events.record(endpoints, "Warning", "InvalidIPAddress", why)
@@ -189,14 +189,14 @@ class EndpointSliceMirroringController:
             )
             self._events.record(endpoints, "Warning", "TooManyAddressesToMirror", why)
 
-    async def _carry_out(self, key: Key, wanted: Sequence[Object], there: Sequence[Object]) -> None:
-        left = list(there)
+    async def _apply(self, key: Key, wanted: Sequence[Object], existing: Sequence[Object]) -> None:
+        left = list(existing)
         for made in wanted:
             if (same := next((s for s in left if _same(made, s)), None)) is not None:
                 left.remove(same)
                 continue
             alike = next((s for s in left if s["addressType"] == made["addressType"]), None)
-            if alike is not None:  # rewritten, since nobody shall miss it for a moment
+            if alike is not None:  # update in place, so that the endpoints never disappear
                 left.remove(alike)
                 await self._rewrite(key, alike, made)
             elif not await self._create(key, made):
@@ -215,7 +215,7 @@ class EndpointSliceMirroringController:
         self._written.wrote(key, self._slices, await self._client.update(resources.ENDPOINT_SLICES, changed))
 
     async def _create(self, key: Key, made: Object) -> bool:
-        """False in a namespace that is being emptied."""
+        """Create a slice. Return False if the namespace is terminating."""
         try:
             created = await self._client.create(resources.ENDPOINT_SLICES, made)
         except ApiError as error:

@@ -1,5 +1,5 @@
 """
-Service selector + Pods -> Endpoints, the older form, for whoever still reads it.
+The Endpoints controller: lists the Pods that a Service selects, for clients of the legacy API.
 
 `plan_subsets` is pure. Source: kube-controller-manager, pkg/controller/endpoint.
 """
@@ -28,7 +28,7 @@ MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 MANAGER = "endpoint-controller"
 MAX_ADDRESSES = 1000
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
-"""Annotation that tells of addresses left out: EndpointSlices have them all."""
+"""Annotation that marks truncated Endpoints. The EndpointSlices list all addresses."""
 
 
 def _address(backend: Backend) -> Object:
@@ -41,13 +41,13 @@ def _address(backend: Backend) -> Object:
 
 
 def plan_subsets(backends: Sequence[Backend]) -> list[Object]:
-    """Subsets in canonical form: addresses with the same ports together, sorted, at most 1000 in all."""
+    """Return canonical subsets: grouped by ports, sorted, and limited to 1000 addresses."""
     counted = [b for b in backends if b.ready or not b.terminating]
     ports_of: dict[tuple[str, str], list[Object]] = {}
-    who: dict[tuple[str, str], Backend] = {}
+    backend_of: dict[tuple[str, str], Backend] = {}
     for backend in sorted(counted, key=lambda b: not b.ready)[:MAX_ADDRESSES]:
         key = (backend.address, backend.uid)
-        who[key] = backend
+        backend_of[key] = backend
         ports_of[key] = [port.as_object() for port in backend.ports]
     groups: dict[str, tuple[list[Object], list[Backend]]] = {}
     for key, ports in ports_of.items():
@@ -55,7 +55,7 @@ def plan_subsets(backends: Sequence[Backend]) -> list[Object]:
         for port in ordered:
             if not port["name"]:
                 del port["name"]
-        groups.setdefault(repr(ordered), (ordered, []))[1].append(who[key])
+        groups.setdefault(repr(ordered), (ordered, []))[1].append(backend_of[key])
     subsets = []
     for _, (ports, members) in sorted(groups.items()):
         members.sort(key=lambda b: (b.address, b.uid))
@@ -112,7 +112,7 @@ class EndpointsController:
             else:
                 await self._client.update(resources.ENDPOINTS, wanted)
         except AlreadyExists:
-            return  # made a moment ago; the watch brings it
+            return  # just created; the watch will deliver it
         except ApiError as error:
             if not is_being_emptied(error):
                 raise

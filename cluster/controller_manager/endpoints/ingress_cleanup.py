@@ -1,9 +1,9 @@
 """
-Takes back what the ingress of the nodes has written, once no node serves Ingresses any more: addresses of Ingresses and
-Gateways, and the Services that Gateways had. What other controllers wrote stays.
+Clean up after the built-in ingress is disabled on all nodes.
 
-The Lease by which nodes agree who of them writes is there as long as something may be left, and goes last. In a cluster
-without it there is nothing to do, and nothing is watched that is not watched anyway.
+Removes the addresses of Ingresses and Gateways, and the Gateways' Services. Status written by other controllers is
+kept. The ingress leader election Lease marks that cleanup may be needed and is deleted last. Without the Lease this
+controller does nothing, and it adds no watches.
 """
 
 import contextlib
@@ -24,48 +24,50 @@ log = logging.getLogger(__name__)
 
 INGRESSES = resources.named("ingresses.networking.k8s.io")
 CLASSES = resources.named("ingressclasses.networking.k8s.io")
-LOOK_AGAIN = 5.0
-"""Seconds; so long as well after a node has given the Lease back, which others would take at once."""
-UNHELD = 20.0
-"""Seconds without a change of the Lease after which no node writes; who leads renews it each two seconds."""
+RECHECK_INTERVAL = 5.0
+"""Seconds between checks, and the wait after the Lease is released (another node would acquire it immediately)."""
+LEASE_TIMEOUT = 20.0
+"""Seconds without a renewal after which the Lease has no live holder. The leader renews every two seconds."""
 
 
 class IngressCleanupController:
     def __init__(self, context: Context) -> None:
         self._client = context.client
         self._services = context.informers.of(resources.SERVICES)
-        self._services.add_handler(on_delete=self._service_gone)
+        self._services.add_handler(on_delete=self._service_deleted)
         self._seen = ("", 0.0)
-        """The Lease's version, and when it was new."""
-        self.controller = Controller("ingress-cleanup", self._look, workers=1)
+        """The Lease's last resourceVersion, and when it was first seen."""
+        self.controller = Controller("ingress-cleanup", self._sync, workers=1)
         self.controller.queue.add(SERVICE)
 
     async def run(self) -> None:
         await self.controller.run()
 
-    def _service_gone(self, service: Object) -> None:
+    def _service_deleted(self, service: Object) -> None:
         if key_of(service) == SERVICE:
             self.controller.queue.add(SERVICE)
 
-    async def _look(self, _: Key) -> Requeue | None:
+    async def _sync(self, _: Key) -> Requeue | None:
         if self._services.get(SERVICE) is not None:
-            return None  # nodes serve Ingresses
+            return None  # the ingress is still enabled
         try:
             lease = await self._client.get(resources.LEASES, SERVICE.name, namespace=SERVICE.namespace)
         except NotFound:
             return None
         if (version := lease["metadata"]["resourceVersion"]) != self._seen[0]:
             self._seen = version, time.monotonic()
-        if time.monotonic() - self._seen[1] < (UNHELD if lease["spec"].get("holderIdentity") else LOOK_AGAIN):
-            return Requeue(LOOK_AGAIN)
+        if time.monotonic() - self._seen[1] < (
+            LEASE_TIMEOUT if lease["spec"].get("holderIdentity") else RECHECK_INTERVAL
+        ):
+            return Requeue(RECHECK_INTERVAL)
         await self._clean()
         with contextlib.suppress(NotFound):
             await self._client.delete(resources.LEASES, SERVICE.name, namespace=SERVICE.namespace)
-        log.info("no node serves Ingresses any more: their addresses and those of Gateways are gone")
+        log.info("the ingress is disabled on all nodes: removed the addresses of Ingresses and Gateways")
         return None
 
     async def _clean(self) -> None:
-        """May be repeated. Raises ApiError."""
+        """Remove the status and Services that the ingress wrote. Idempotent. Raises ApiError."""
         classes = {one["metadata"]["name"]: one for one in (await self._client.list(CLASSES))["items"]}
         for ingress in (await self._client.list(INGRESSES))["items"]:
             if is_ours(ingress, classes) and ((ingress.get("status") or {}).get("loadBalancer") or {}).get("ingress"):
@@ -76,15 +78,21 @@ class IngressCleanupController:
                     key = key_of(service)
                     await self._client.delete(resources.SERVICES, key.name, namespace=key.namespace)
         gateway_classes = await self._items(kinds.GATEWAY_CLASSES)
-        ours = kinds.our_classes(gateway_classes)
+        managed = kinds.our_classes(gateway_classes)
         for one in gateway_classes:
-            if one["metadata"]["name"] in ours:
+            if one["metadata"]["name"] in managed:
                 await self._write(
-                    kinds.GATEWAY_CLASSES, one, {"conditions": waiting("Accepted"), "supportedFeatures": None}
+                    kinds.GATEWAY_CLASSES,
+                    one,
+                    {"conditions": pending_conditions("Accepted"), "supportedFeatures": None},
                 )
         for gateway in await self._items(kinds.GATEWAYS):
-            if gateway["spec"]["gatewayClassName"] in ours:
-                status = {"conditions": waiting("Accepted", "Programmed"), "addresses": None, "listeners": None}
+            if gateway["spec"]["gatewayClassName"] in managed:
+                status = {
+                    "conditions": pending_conditions("Accepted", "Programmed"),
+                    "addresses": None,
+                    "listeners": None,
+                }
                 await self._write(kinds.GATEWAYS, gateway, status)
         for kind in kinds.ROUTES:
             for route in await self._items(kind):
@@ -94,7 +102,7 @@ class IngressCleanupController:
                     await self._write(kind, route, {"parents": others})
 
     async def _items(self, kind: Resource) -> list[Object]:
-        """None of a kind that nobody has defined."""
+        """List the objects of a kind; empty if its CRD is not installed."""
         try:
             return list((await self._client.list(kind))["items"])
         except NotFound:
@@ -107,7 +115,7 @@ class IngressCleanupController:
             await self._client.patch(resource, key.name, change, namespace=key.namespace, subresource="status")
 
 
-def waiting(*types: str) -> list[Object]:
-    """As Gateway API's definitions have it for what no controller has seen."""
+def pending_conditions(*types: str) -> list[Object]:
+    """Return the default conditions that the Gateway API CRDs define for unreconciled objects."""
     common = {"status": "Unknown", "reason": "Pending", "message": "Waiting for controller"}
     return [{"type": one, **common, "lastTransitionTime": "1970-01-01T00:00:00Z"} for one in types]

@@ -1,8 +1,8 @@
 """
-Gives Services of type LoadBalancer an address from the cluster's pools, and says in their status who has which.
+Assign pool addresses to Services of type LoadBalancer and record them in the Services' status.
 
-Nodes bring the address to their network: cluster/kube_proxy/load_balancer/. Where there is no pool, nothing is done:
-another component may have Services of this type.
+Nodes announce the addresses (cluster/kube_proxy/load_balancer/). Without a pool this controller does nothing, because
+another component may handle these Services.
 """
 
 import datetime
@@ -32,7 +32,7 @@ from cluster.net.families import IPV4, IPV6, Family, Network
 log = logging.getLogger(__name__)
 
 BALANCED = "hanse.io/Balanced"
-"""Condition of a Service: True while its address is one of ours."""
+"""Service condition that is True while the Service has a pool address."""
 
 
 class LoadBalancerController:
@@ -42,8 +42,8 @@ class LoadBalancerController:
         self._pools = context.informers.of(resources.CONFIG_MAPS, namespace="kube-system")
         self._nodes = context.informers.of(resources.NODES)
         self._events = context.events("service-controller")
-        self._given: dict[Key, tuple[str, ...]] = {}
-        """What was written, which the cache may not show yet."""
+        self._assigned: dict[Key, tuple[str, ...]] = {}
+        """Addresses already assigned, which the cache may not show yet."""
         self.controller = Controller("service-lb", self.reconcile, workers=1)
         enqueue_all(self.controller, self._services)
         self._services.add_handler(on_delete=self._retry)
@@ -58,7 +58,7 @@ class LoadBalancerController:
                 self.controller.enqueue(service)
 
     def _retry(self, _: Object) -> None:
-        """Services that wait for an address may have one, now that another went."""
+        """Requeue Services that are waiting for an address, because one may have been freed."""
         for service in self._services.list():
             if is_balanced(service) and len(_addresses_of(service)) < len(_families_of(service)):
                 self.controller.enqueue(service)
@@ -66,57 +66,59 @@ class LoadBalancerController:
     async def reconcile(self, key: Key) -> None:
         service = self._services.get(key)
         if service is None or is_being_deleted(service):
-            self._given.pop(key, None)
+            self._assigned.pop(key, None)
             return
-        ours = condition(service, BALANCED) is not None
+        managed = condition(service, BALANCED) is not None
         pools = self._known_pools()
         if not is_balanced(service):
-            self._given.pop(key, None)
-            if ours:
+            self._assigned.pop(key, None)
+            if managed:
                 await self._write(service, (), "", "")
             return
-        if not pools and not ours:
+        if not pools and not managed:
             return
         try:
             addresses = self._addresses(service, pools)
         except NoAddress as refusal:
-            self._given.pop(key, None)
+            self._assigned.pop(key, None)
             if (condition(service, BALANCED) or {}).get("message") != str(refusal):
-                self._events.record(service, "Warning", "SyncLoadBalancerFailed", f"No address: {refusal}")
+                self._events.record(
+                    service, "Warning", "SyncLoadBalancerFailed", f"Cannot assign an address: {refusal}"
+                )
                 await self._write(service, (), "NoAddress", str(refusal))
             return
-        self._given[key] = addresses
-        if addresses == _addresses_of(service) and ours:
+        self._assigned[key] = addresses
+        if addresses == _addresses_of(service) and managed:
             return
-        self._events.record(service, "Normal", "EnsuredLoadBalancer", f"Its address is {' and '.join(addresses)}")
+        self._events.record(service, "Normal", "EnsuredLoadBalancer", f"Assigned address {' and '.join(addresses)}")
         await self._write(service, addresses, "Assigned", "")
 
     def _addresses(self, service: Object, pools: list[Network]) -> tuple[str, ...]:
-        """One of each family that it has and that the pools have. Raises NoAddress when that is none."""
+        """Return one address per IP family that the Service and the pools share. Raises NoAddress if there is none."""
         named, known = _families_of(service), {pool.version for pool in pools}
         families = [family for family in named if family.version in known] or named[:1]
         prefers = service["spec"].get("ipFamilyPolicy") == "PreferDualStack"
         found: list[str] = []
-        refusals: list[NoAddress] = []
+        errors: list[NoAddress] = []
         for family in families:
             try:
                 found.append(self._address(service, pools, family))
             except NoAddress as refusal:
                 if not prefers or wanted_address(service, family):
                     raise
-                refusals.append(refusal)
+                errors.append(refusal)
         if not found:
-            raise refusals[0]
+            raise errors[0]
         return tuple(found)
 
     def _address(self, service: Object, pools: list[Network], family: Family) -> str:
-        """The one it has, as long as nothing speaks against it; else another. Raises NoAddress."""
+        """Return the Service's current address if it is still valid, otherwise a new one. Raises NoAddress."""
         taken: dict[str, list[Object]] = {}
         for other in self._services.list():
             if key_of(other) != key_of(service) and is_balanced(other):
-                for address in {*_addresses_of(other), *self._given.get(key_of(other), ())}:
+                for address in {*_addresses_of(other), *self._assigned.get(key_of(other), ())}:
                     taken.setdefault(address, []).append(other)
-        present = family.first_of(self._given.get(key_of(service)) or _addresses_of(service))
+        present = family.first_of(self._assigned.get(key_of(service)) or _addresses_of(service))
         wanted = wanted_address(service, family)
         inside = present and any(ip_address(present) in pool for pool in pools)
         if inside and wanted in ("", present) and all(may_share(service, each) for each in taken.get(present, ())):
@@ -135,11 +137,13 @@ class LoadBalancerController:
                 try:
                     found += read_pool(pool)
                 except ValueError as error:
-                    self._events.record(pool, "Warning", "InvalidAddressPool", f"This pool is not used: {error}")
+                    self._events.record(
+                        pool, "Warning", "InvalidAddressPool", f"Ignoring invalid address pool: {error}"
+                    )
         return found
 
     async def _write(self, service: Object, addresses: Sequence[str], reason: str, message: str) -> None:
-        """Without a reason the Service is none of ours any more."""
+        """Write the Service's addresses and condition. An empty `reason` removes the condition."""
         status = service.get("status") or {}
         conditions = [each for each in status.get("conditions") or () if each.get("type") != BALANCED]
         if reason:

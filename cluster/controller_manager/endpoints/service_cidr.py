@@ -1,7 +1,7 @@
 """
-Ranges of cluster addresses: ready once they are guarded, and kept while Services have addresses of theirs alone.
+The ServiceCIDR controller: marks a range ready and blocks its deletion while its addresses are in use.
 
-`keeps_addresses` is pure. Source: kube-controller-manager, pkg/controller/servicecidrs.
+`would_orphan_addresses` is pure. Source: kube-controller-manager, pkg/controller/servicecidrs.
 """
 
 import datetime
@@ -22,7 +22,7 @@ SERVICE_CIDRS = resources.named("servicecidrs.networking.k8s.io")
 IP_ADDRESSES = resources.named("ipaddresses.networking.k8s.io")
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"
 MANAGED_BY, ALLOCATOR = "ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io"
-DELETION_PAUSE = 10.0  # seconds in which every apiserver hears that the range gives no more addresses
+DELETION_PAUSE = 10.0  # seconds for all API servers to stop allocating from the range
 _IN_USE = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR"
 
 
@@ -34,26 +34,27 @@ def _contains(outer: Network, inner: Network) -> bool:
     return outer.version == inner.version and inner.subnet_of(outer)  # type: ignore[arg-type]  # of one version
 
 
-def gives(network: Network, address: str) -> bool:
-    """Whether a Service can have the address from there: not the first, nor the last of IPv4."""
+def is_allocatable(network: Network, address: str) -> bool:
+    """Return whether the address is allocatable from the network: not its first, nor the IPv4 broadcast address."""
     host = ipaddress.ip_address(address)
     last = network.broadcast_address if network.version == 4 else None
     return host in network and host not in (network.network_address, last)
 
 
-def keeps_addresses(going: Object, every: Iterable[Object], addresses: Iterable[str]) -> bool:
-    """Whether a Service would be left with an address that lies in no other range."""
+def would_orphan_addresses(terminating: Object, every: Iterable[Object], addresses: Iterable[str]) -> bool:
+    """Return whether deleting the range would leave a Service address outside all other ranges."""
     others = [
         network
         for other in every
-        if other["metadata"]["name"] != going["metadata"]["name"]
+        if other["metadata"]["name"] != terminating["metadata"]["name"]
         for network in networks_of(other)
     ]
-    alone = [own for own in networks_of(going) if not any(_contains(other, own) for other in others)]
+    alone = [own for own in networks_of(terminating) if not any(_contains(other, own) for other in others)]
     if not alone:
         return False
     return any(
-        any(gives(own, address) for own in alone) and not any(gives(other, address) for other in others)
+        any(is_allocatable(own, address) for own in alone)
+        and not any(is_allocatable(other, address) for other in others)
         for address in addresses
     )
 
@@ -65,14 +66,14 @@ class ServiceCidrController:
         self._addresses = context.informers.of(IP_ADDRESSES)
         self.controller = Controller("service-cidr", self.reconcile, workers=1)
         enqueue_all(self.controller, self._ranges)
-        self._ranges.add_handler(self._wake_others, on_delete=self._wake_others)
-        self._addresses.add_handler(on_delete=self._wake_others)
+        self._ranges.add_handler(self._enqueue_terminating, on_delete=self._enqueue_terminating)
+        self._addresses.add_handler(on_delete=self._enqueue_terminating)
 
     async def run(self) -> None:
         await self.controller.run()
 
-    def _wake_others(self, _: Object) -> None:
-        """Another range or an address fewer may free one that is to go."""
+    def _enqueue_terminating(self, _: Object) -> None:
+        """Requeue terminating ranges, which a new range or a released address may unblock."""
         for service_cidr in self._ranges.list():
             if is_being_deleted(service_cidr):
                 self.controller.enqueue(service_cidr)
@@ -83,12 +84,12 @@ class ServiceCidrController:
             return None
         guarded = FINALIZER in (service_cidr["metadata"].get("finalizers") or ())
         if not is_being_deleted(service_cidr):
-            await self._tell(service_cidr, "True", "", "Kubernetes Service CIDR is ready", guard=not guarded)
+            await self._set_ready(service_cidr, "True", "", "Kubernetes Service CIDR is ready", guard=not guarded)
             return None
         if not guarded:
             return None
-        if keeps_addresses(service_cidr, self._ranges.list(), self._allocated()):
-            await self._tell(service_cidr, "False", "Terminating", _IN_USE)
+        if would_orphan_addresses(service_cidr, self._ranges.list(), self._allocated()):
+            await self._set_ready(service_cidr, "False", "Terminating", _IN_USE)
             return None
         deleted = parse_time(service_cidr["metadata"]["deletionTimestamp"])
         left = DELETION_PAUSE - (datetime.datetime.now(datetime.UTC) - deleted).total_seconds()
@@ -104,17 +105,19 @@ class ServiceCidrController:
             if (address["metadata"].get("labels") or {}).get(MANAGED_BY) == ALLOCATOR
         ]
 
-    async def _tell(self, service_cidr: Object, holds: str, reason: str, message: str, *, guard: bool = False) -> None:
-        """With the finalizer first where `guard` asks for it: no range is ready without."""
+    async def _set_ready(
+        self, service_cidr: Object, status: str, reason: str, message: str, *, guard: bool = False
+    ) -> None:
+        """Set the Ready condition. With `guard`, add the finalizer first, because a ready range must have it."""
         name = service_cidr["metadata"]["name"]
         if guard:
             await self._patch(name, {"metadata": {"finalizers": [FINALIZER]}})
         before = condition(service_cidr, "Ready") or {}
-        if (before.get("status"), before.get("reason") or "", before.get("message")) == (holds, reason, message):
+        if (before.get("status"), before.get("reason") or "", before.get("message")) == (status, reason, message):
             return
         now = format_time(datetime.datetime.now(datetime.UTC))
-        told = {"type": "Ready", "status": holds, "reason": reason, "message": message, "lastTransitionTime": now}
-        await self._patch(name, {"status": {"conditions": [told]}}, "status")
+        ready = {"type": "Ready", "status": status, "reason": reason, "message": message, "lastTransitionTime": now}
+        await self._patch(name, {"status": {"conditions": [ready]}}, "status")
 
     async def _patch(self, name: str, patch: Object, subresource: str = "") -> None:
         try:

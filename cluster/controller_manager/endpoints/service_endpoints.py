@@ -1,5 +1,5 @@
 """
-Which Pods stand behind a Service, and at which ports. Pure; shared by EndpointSlices and Endpoints.
+Find the Pods and ports that back a Service. Pure; shared by the EndpointSlice and Endpoints controllers.
 
 Source: kube-controller-manager, pkg/controller/endpointslice, k8s.io/endpointslice.
 """
@@ -17,8 +17,8 @@ TOLERATE_UNREADY = "service.alpha.kubernetes.io/tolerate-unready-endpoints"
 
 
 @dataclass(frozen=True, slots=True)
-class PortOf:
-    """One port of a Service as it is at certain Pods; hashable, since Pods may differ in named ports."""
+class ResolvedPort:
+    """A Service port resolved for a Pod. Hashable, because named ports may differ between Pods."""
 
     name: str
     protocol: str
@@ -39,7 +39,7 @@ class Backend:
     """One Pod behind a Service."""
 
     address: str
-    ports: tuple[PortOf, ...]
+    ports: tuple[ResolvedPort, ...]
     ready: bool
     serving: bool
     terminating: bool
@@ -61,7 +61,7 @@ def selector_of_service(service: Object) -> Selector:
 
 
 def is_managed(service: Object) -> bool:
-    """Whether its endpoints are ours to write: not without selector, not for a name elsewhere."""
+    """Return whether the controllers manage the Service's endpoints: it has a selector and is not ExternalName."""
     return bool(service["spec"].get("selector")) and service["spec"].get("type") != "ExternalName"
 
 
@@ -70,7 +70,7 @@ def is_headless(service: Object) -> bool:
 
 
 def families_of(service: Object) -> list[str]:
-    """IPv4, IPv6 or both."""
+    """Return the Service's IP families."""
     families = service["spec"].get("ipFamilies")
     if families:
         return list(families)
@@ -83,14 +83,14 @@ def publishes_unready(service: Object) -> bool:
     return bool(service["spec"].get("publishNotReadyAddresses")) or annotations.get(TOLERATE_UNREADY) == "true"
 
 
-def ports_at(service: Object, pod: Object) -> tuple[PortOf, ...]:
-    """The Service's ports with named targets looked up in the Pod; ports it does not have are left out."""
+def ports_at(service: Object, pod: Object) -> tuple[ResolvedPort, ...]:
+    """Return the Service's ports resolved for a Pod, omitting named ports that the Pod lacks."""
     found = []
     for port in service["spec"].get("ports") or ():
         protocol = port.get("protocol") or "TCP"
         number = _target_port(port, protocol, pod)
         if number is not None:
-            found.append(PortOf(port.get("name") or "", protocol, number, port.get("appProtocol") or ""))
+            found.append(ResolvedPort(port.get("name") or "", protocol, number, port.get("appProtocol") or ""))
     return tuple(found)
 
 
@@ -117,7 +117,7 @@ def addresses_of(pod: Object, family: str) -> list[str]:
 
 
 def backends_of(service: Object, pods: Iterable[Object], family: str, zones: dict[str, str]) -> list[Backend]:
-    """The Pods behind the Service with an address of the family, in a stable order."""
+    """Return the Service's Pods that have an address of this family, in a stable order."""
     found = []
     unready = publishes_unready(service)
     for pod in pods:
@@ -147,9 +147,9 @@ def backends_of(service: Object, pods: Iterable[Object], family: str, zones: dic
     return sorted(found, key=lambda backend: (backend.namespace, backend.name))
 
 
-def by_ports(backends: Sequence[Backend]) -> dict[tuple[PortOf, ...], list[Backend]]:
-    """Backends that share their ports share a slice."""
-    found: dict[tuple[PortOf, ...], list[Backend]] = {}
+def by_ports(backends: Sequence[Backend]) -> dict[tuple[ResolvedPort, ...], list[Backend]]:
+    """Group backends by their ports. Each group gets its own slices."""
+    found: dict[tuple[ResolvedPort, ...], list[Backend]] = {}
     for backend in backends:
         found.setdefault(backend.ports, []).append(backend)
     return found

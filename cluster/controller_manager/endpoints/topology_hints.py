@@ -1,5 +1,5 @@
 """
-For whom kube-proxy shall keep an endpoint: those nearby, or as many endpoints a zone as it has CPU. Pure.
+Compute topology hints for kube-proxy: same zone or node, or in proportion to each zone's CPU. Pure.
 
 Source: k8s.io/endpointslice, trafficdist and topologycache.
 """
@@ -15,37 +15,37 @@ from cluster.machinery.quantity import parse_quantity
 
 ZONE = "topology.kubernetes.io/zone"
 OVERLOAD = 0.2
-"""By how much more than its share an endpoint may have to do."""
+"""The fraction by which an endpoint's expected load may exceed its fair share."""
 _MODES = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
 _CONTROL_PLANE = {"node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"}
 
 Shares = Mapping[str, float]
-"""Part of the cluster's CPU by zone."""
+"""Each zone's fraction of the cluster's CPU."""
 
 
 class NoFairHints(Exception):
-    """Traffic that stayed in its zone would overload somebody; the message is upstream's."""
+    """Zone hints cannot be allocated without overloading an endpoint. The message is upstream's."""
 
 
 def is_automatic(service: Object) -> bool:
-    """Whether endpoints are shared out among the zones. The older annotation counts first."""
+    """Return whether topology-aware routing is enabled. The older annotation takes precedence."""
     annotations = service["metadata"].get("annotations") or {}
     return next((annotations[mode] for mode in _MODES if mode in annotations), "") in ("Auto", "auto")
 
 
-def nearby(service: Object, backend: Backend) -> Object:
-    """Hints of a ready endpoint, where the Service asks for near ones."""
-    wish = service["spec"].get("trafficDistribution")
-    if wish not in ("PreferClose", "PreferSameZone", "PreferSameNode") or not backend.ready:
+def distribution_hints(service: Object, backend: Backend) -> Object:
+    """Return a ready endpoint's hints for the Service's `trafficDistribution`."""
+    distribution = service["spec"].get("trafficDistribution")
+    if distribution not in ("PreferClose", "PreferSameZone", "PreferSameNode") or not backend.ready:
         return {}
     hints: Object = {"forZones": [{"name": backend.zone}]} if backend.zone else {}
-    if wish == "PreferSameNode" and backend.node_name:
+    if distribution == "PreferSameNode" and backend.node_name:
         hints["forNodes"] = [{"name": backend.node_name}]
     return hints
 
 
 def shares_of(nodes: Sequence[Object]) -> Shares:
-    """Empty when a Node does not say its zone or its CPU, or when there is one zone only."""
+    """Return each zone's CPU share; empty if a Node lacks a zone or CPU, or if there is only one zone."""
     amounts: Counter[str] = Counter()
     for node in nodes:
         labels = node["metadata"].get("labels") or {}
@@ -58,17 +58,17 @@ def shares_of(nodes: Sequence[Object]) -> Shares:
     return {zone: amount / amounts.total() for zone, amount in amounts.items()} if len(amounts) > 1 else {}
 
 
-def share_out(backends: Sequence[Backend], shares: Shares, current: Mapping[str, str]) -> dict[str, str]:
+def allocate_zones(backends: Sequence[Backend], shares: Shares, current: Mapping[str, str]) -> dict[str, str]:
     """
-    The zone that each ready endpoint is for, by address. What is fair enough stays as it is.
+    Return the zone hint for each ready address, keeping the current hints if they are balanced enough.
 
     Args:
-        current: The same as it is now.
+        current: The current hints.
 
     Raises NoFairHints.
     """
     ready = sorted((b for b in backends if b.ready), key=lambda b: b.address)
-    least = _least(len(ready), shares)
+    least = _minimum_per_zone(len(ready), shares)
     if any(not backend.zone for backend in ready):
         raise NoFairHints("One or more endpoints do not have a zone specified")
     kept = {b.address: current[b.address] for b in ready if current.get(b.address) in shares}
@@ -90,8 +90,8 @@ def share_out(backends: Sequence[Backend], shares: Shares, current: Mapping[str,
         surplus[receiving] += 1
 
 
-def _least(number: int, shares: Shares) -> dict[str, int]:
-    """How many endpoints each zone needs. Raises NoFairHints."""
+def _minimum_per_zone(number: int, shares: Shares) -> dict[str, int]:
+    """Return the minimum number of endpoints per zone. Raises NoFairHints."""
     if not shares:
         why = "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes"
         raise NoFairHints(why)

@@ -1,8 +1,8 @@
 """
-Delete what its owners left behind: in the background, before the owner (foreground), or let it go (orphan).
+The garbage collector: implements background, foreground and orphan deletion of dependents.
 
-Watches the metadata of everything that discovery serves, custom resources too. An owner that the graph does not know
-is asked for live before anything is deleted on its behalf.
+Watches the metadata of every discovered resource, including custom resources. An owner that is missing from the graph
+is read from the API server before its dependents are deleted.
 Source: kube-controller-manager, pkg/controller/garbagecollector.
 """
 
@@ -35,20 +35,20 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 log = logging.getLogger(__name__)
 
 DISCOVERY_PERIOD = 30.0  # seconds
-SETTLING = 1.0
-"""Seconds between a change of what is served and the look at it: definitions seldom come alone."""
+DISCOVERY_DELAY = 1.0
+"""Seconds between a CRD or APIService change and rediscovery, so that related changes are batched."""
 WORKERS = 20
-ABSENT_KEPT = 500
-"""Owners known to be gone; thousands of dependents of one owner ask once."""
+ABSENT_CACHE_SIZE = 500
+"""Size of the cache of deleted owners, which saves one request per dependent."""
 IGNORED = frozenset({"events", "events.events.k8s.io"})
-"""They own nothing and are owned by nobody, and there are many of them."""
+"""Events are numerous and have no owners or dependents."""
 SERVING = frozenset({"customresourcedefinitions.apiextensions.k8s.io", "apiservices.apiregistration.k8s.io"})
-"""Their changes add kinds."""
+"""Resources whose changes can add kinds."""
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
-    """How the owners of an object are: `solid` ones keep it, `waiting` ones are deleted in the foreground."""
+class OwnerStates:
+    """An object's owners by state: `solid` owners exist, and `waiting` owners are in foreground deletion."""
 
     solid: tuple[OwnerRef, ...]
     gone: tuple[OwnerRef, ...]
@@ -56,11 +56,11 @@ class Verdict:
 
 
 class InvalidOwner(Exception):
-    """A cluster-scoped object names a namespaced owner: nobody can say which one, so the object is kept."""
+    """A cluster-scoped object references a namespaced owner. The owner cannot be resolved, so the object is kept."""
 
 
 def propagation(node: Node) -> str:
-    """How an object that is collected takes its own dependents along: as it was asked to itself."""
+    """Return the propagation policy for deleting an object, according to its finalizers."""
     if ORPHAN in node.finalizers:
         return "Orphan"
     return "Foreground" if FOREGROUND in node.finalizers else "Background"
@@ -75,18 +75,18 @@ class GarbageCollector:
         self._watched: dict[tuple[str, str, str], tuple[Informer, asyncio.Task[None] | None]] = {}
         self._kinds: dict[tuple[str, str], Resource] = {}
         self._absent: OrderedDict[tuple[OwnerRef, str], None] = OrderedDict()
-        """References that lead nowhere, each with the namespace it was followed in, "" for cluster-scoped owners."""
+        """Dangling owner references, each with its namespace ("" for cluster-scoped owners)."""
         self._events = context.events("garbage-collector-controller")
         self._kept: set[str] = set()
-        """uids of what has an owner of a kind that nobody serves."""
+        """UIDs of objects with an owner whose kind is not served."""
         self._served = asyncio.Event()
-        """Set when that may have changed."""
+        """Set when the served kinds may have changed."""
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
-            await self._follow_discovery(tasks)
+            await self._sync_resources(tasks)
             for informer, _ in list(self._watched.values()):
-                # One resource that cannot be listed must not keep the rest from being collected.
+                # A resource that cannot be listed must not block collection of the others.
                 try:
                     async with asyncio.timeout(30):
                         await informer.wait_synced()
@@ -96,23 +96,23 @@ class GarbageCollector:
                 tasks.create_task(self._work(), name=f"garbage collector {number}")
             while True:
                 await self._wait_served()
-                await self._follow_discovery(tasks)
+                await self._sync_resources(tasks)
 
-    # --- watching everything -------------------------------------------------------------------------------
+    # --- discovery and watches ---
 
     async def _wait_served(self) -> None:
-        """Until other kinds may be served."""
+        """Wait until the served kinds may have changed."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DISCOVERY_PERIOD):
                 await self._served.wait()
-        await asyncio.sleep(SETTLING)
+        await asyncio.sleep(DISCOVERY_DELAY)
         self._served.clear()
 
-    async def _follow_discovery(self, tasks: asyncio.TaskGroup) -> None:
+    async def _sync_resources(self, tasks: asyncio.TaskGroup) -> None:
         try:
             found, missing = await preferred_resources(self._client)
         except ApiError as error:
-            log.warning("garbage collection goes on with the resources known: %s", error)
+            log.warning("discovery failed, continuing garbage collection with the known resources: %s", error)
             return
         wanted = {
             (r.group, r.version, r.plural): r
@@ -127,7 +127,7 @@ class GarbageCollector:
             self._kept.clear()
         for key in self._watched.keys() - wanted.keys():
             if f"{key[0]}/{key[1]}" in missing:
-                continue  # not gone, only silent
+                continue  # discovery failed for this group, which may still exist
             informer, task = self._watched.pop(key)
             if task is not None:
                 task.cancel()
@@ -135,7 +135,7 @@ class GarbageCollector:
                 self._deleted(obj)
         for key in new:
             shared = self._shared.existing(wanted[key])
-            if shared is not None:  # somebody watches it whole already
+            if shared is not None:  # reuse the shared informer
                 self._connect(shared)
                 self._watched[key] = (shared, None)
                 continue
@@ -153,10 +153,10 @@ class GarbageCollector:
             node = self._graph.put(resource, obj)
             if node.owners or node.waits_for_dependents or node.orphans_dependents:
                 self._queue.add(node.uid)
-            # Owners that no longer block: their foreground deletion may go on.
+            # A removed reference may unblock the former owner's foreground deletion.
             for owner in before.owners if before is not None else ():
                 if owner not in node.owners:
-                    self._nudge(owner.uid)
+                    self._enqueue_if_waiting(owner.uid)
             if node.waits_for_dependents:
                 for dependent in self._graph.dependents(node.uid):
                     self._queue.add(dependent.uid)
@@ -174,16 +174,16 @@ class GarbageCollector:
         for dependent in dependents:
             self._queue.add(dependent)
         for owner in owners:
-            self._nudge(owner)
+            self._enqueue_if_waiting(owner)
 
-    def _nudge(self, uid: str) -> None:
+    def _enqueue_if_waiting(self, uid: str) -> None:
         node = self._graph.get(uid)
         if node is not None and node.waits_for_dependents:
             self._queue.add(uid)
 
     def _note_absent(self, owner: OwnerRef, namespace: str) -> None:
         self._absent[dataclasses.replace(owner, blocks=False), namespace] = None
-        if len(self._absent) > ABSENT_KEPT:
+        if len(self._absent) > ABSENT_CACHE_SIZE:
             self._absent.popitem(last=False)
 
     # --- deciding ------------------------------------------------------------------------------------------
@@ -225,25 +225,25 @@ class GarbageCollector:
             return None
         node = self._graph.put(node.resource, latest)
         try:
-            verdict = await self._judge(node)
+            states = await self._classify_owners(node)
         except InvalidOwner as error:
             log.info("%s %s is kept: %s", node.resource.qualified, node.key, error)
-            self._tell_invalid(node, str(error))
+            self._report_invalid_owner(node, str(error))
             return None
-        if verdict.solid:
-            if verdict.gone or verdict.waiting:
-                await self._drop_owners(node, {o.uid for o in (*verdict.gone, *verdict.waiting)})
+        if states.solid:
+            if states.gone or states.waiting:
+                await self._drop_owners(node, {o.uid for o in (*states.gone, *states.waiting)})
             return None
         dependents = self._graph.dependents(uid)
-        if verdict.waiting and dependents:
+        if states.waiting and dependents:
             if any(dependent.waits_for_dependents for dependent in dependents):
-                latest = await self._unblock_owners(node, latest)  # they may wait for each other in a circle
-            await self._delete(node, latest, "Foreground")  # whoever waits for it waits for its dependents too
-        elif verdict.waiting or verdict.gone:
+                latest = await self._unblock_owners(node, latest)  # break a possible ownership cycle
+            await self._delete(node, latest, "Foreground")  # the waiting owner must also wait for these dependents
+        elif states.waiting or states.gone:
             await self._delete(node, latest, propagation(node))
         return None
 
-    async def _judge(self, node: Node) -> Verdict:
+    async def _classify_owners(self, node: Node) -> OwnerStates:
         solid, gone, waiting = [], [], []
         for owner in node.owners:
             state = await self._state_of(owner, node)
@@ -253,12 +253,12 @@ class GarbageCollector:
                 waiting.append(owner)
             else:
                 solid.append(owner)
-        return Verdict(tuple(solid), tuple(gone), tuple(waiting))
+        return OwnerStates(tuple(solid), tuple(gone), tuple(waiting))
 
     async def _state_of(self, owner: OwnerRef, dependent: Node) -> bool | None:
-        """None: gone. True: being deleted and waiting for its dependents. False: alive. Raises InvalidOwner."""
+        """Return None if the owner is deleted, else whether it is waiting for dependents. Raises InvalidOwner."""
         known = self._graph.get(owner.uid)
-        if known is not None and known.is_meant_by(owner, dependent.key.namespace):
+        if known is not None and known.matches_reference(owner, dependent.key.namespace):
             return known.waits_for_dependents
         plain = dataclasses.replace(owner, blocks=False)
         if (plain, "") in self._absent or (plain, dependent.key.namespace) in self._absent:
@@ -268,12 +268,12 @@ class GarbageCollector:
             self._kept.add(dependent.uid)
             raise NotFound(
                 f"{dependent.resource.qualified} {dependent.key} is owned by a {owner.api_version} {owner.kind} "
-                f"{owner.name}, which the apiserver does not serve: it is kept"
+                f"{owner.name}, whose kind is not served; keeping the object"
             )
         if resource.namespaced and not dependent.key.namespace:
             raise InvalidOwner(
                 f"ownerRef [{owner.api_version}/{owner.kind}, name: {owner.name}, uid: {owner.uid}] is namespaced, "
-                "and owns nothing that is cluster-scoped"
+                "and cannot own a cluster-scoped object"
             )
         namespace = dependent.key.namespace if resource.namespaced else ""
         try:
@@ -281,8 +281,10 @@ class GarbageCollector:
         except NotFound:
             self._note_absent(owner, namespace)
             if known is not None and known.key.namespace not in ("", dependent.key.namespace):
-                where = f"does not exist in namespace {namespace!r}, and others' owners own nothing here"
-                self._tell_invalid(dependent, f"{owner.api_version}/{owner.kind} {owner.name} ({owner.uid}) {where}")
+                where = f"does not exist in namespace {namespace!r}; cross-namespace owner references are not allowed"
+                self._report_invalid_owner(
+                    dependent, f"{owner.api_version}/{owner.kind} {owner.name} ({owner.uid}) {where}"
+                )
             return None
         if live["metadata"]["uid"] != owner.uid:
             self._note_absent(owner, namespace)
@@ -290,7 +292,7 @@ class GarbageCollector:
         being_deleted = bool(live["metadata"].get("deletionTimestamp"))
         return being_deleted and FOREGROUND in (live["metadata"].get("finalizers") or ())
 
-    def _tell_invalid(self, node: Node, message: str) -> None:
+    def _report_invalid_owner(self, node: Node, message: str) -> None:
         about = {
             "apiVersion": node.resource.api_version,
             "kind": node.resource.kind,
@@ -299,7 +301,7 @@ class GarbageCollector:
         self._events.record(about, "Warning", "OwnerRefInvalidNamespace", message)
 
     async def _look_up(self, owner: OwnerRef) -> Resource | None:
-        """A version that is served but not preferred."""
+        """Find the owner's resource when the reference uses a non-preferred version."""
         group = owner.api_version.rpartition("/")[0]
         for (api_version, kind), resource in self._kinds.items():
             if kind == owner.kind and api_version.rpartition("/")[0] == group:
@@ -315,17 +317,17 @@ class GarbageCollector:
 
     # --- acting --------------------------------------------------------------------------------------------
 
-    async def _delete(self, node: Node, judged: Object, policy: str) -> None:
-        """Delete the object as it was judged. Whoever has been given another owner since is judged anew."""
-        preconditions = {"uid": node.uid, "resourceVersion": judged["metadata"]["resourceVersion"]}
+    async def _delete(self, node: Node, classified: Object, policy: str) -> None:
+        """Delete the object, unless its owners changed since it was classified; then raise Conflict to retry."""
+        preconditions = {"uid": node.uid, "resourceVersion": classified["metadata"]["resourceVersion"]}
         try:
             try:
                 await self._delete_if(node, preconditions, policy)
             except Conflict:
                 live = await self._latest(node)
-                if live is not None and owners_of(live) != owners_of(judged):
+                if live is not None and owners_of(live) != owners_of(classified):
                     raise
-                # Only something else has changed. What changes often must not outrun its collection.
+                # The owners are unchanged. A frequently updated object must still be collected.
                 await self._delete_if(node, {"uid": node.uid}, policy)
         except NotFound:
             self._forget(node.uid)
@@ -337,7 +339,7 @@ class GarbageCollector:
         await self._client.delete(node.resource, node.key.name, namespace=node.key.namespace, options=options)
 
     async def _unblock_owners(self, node: Node, latest: Object) -> Object:
-        """No owner of the object waits for it any longer."""
+        """Clear blockOwnerDeletion on all of the object's owner references."""
         owners = [{**o, "blockOwnerDeletion": False} for o in latest["metadata"].get("ownerReferences") or ()]
         patch = {
             "metadata": {
@@ -349,7 +351,7 @@ class GarbageCollector:
         return await self._client.patch(node.resource, node.key.name, patch, namespace=node.key.namespace)
 
     async def _drop_owners(self, node: Node, uids: set[str]) -> None:
-        """Take references out of an object that has other, living owners."""
+        """Remove the given owner references from an object."""
         live = await self._latest(node)
         if live is None:
             return
@@ -369,7 +371,7 @@ class GarbageCollector:
         await self._remove_finalizer(node, ORPHAN)
 
     async def _finish_foreground(self, node: Node) -> Requeue | None:
-        """Once no blocking dependent is left, the owner may go."""
+        """Remove the foreground finalizer once no blocking dependent is left."""
         blocking = [
             d
             for d in self._graph.dependents(node.uid)

@@ -1,4 +1,4 @@
-"""Empty a Namespace that is being deleted, then let it go. How: cluster.client.namespace_deletion."""
+"""The Namespace controller: empties and finalizes terminating Namespaces (see cluster.client.namespace_deletion)."""
 
 from cluster.api import resources
 from cluster.api.resources import Resource
@@ -7,10 +7,10 @@ from cluster.client.namespace_deletion import EmptyNamespaces
 from cluster.controller_manager.context import Context, enqueue_all
 from cluster.machinery.objects import Key
 
-RETRY = 5.0  # seconds until the next look at what was not yet gone
-SOON = 1.0  # seconds, while only those are left that go by themselves
-GOING = {"pods", "persistentvolumeclaims"}
-"""Pods stop, and let go of their claims."""
+RETRY = 5.0  # seconds between checks for remaining objects
+SHORT_RETRY = 1.0  # seconds, when only SELF_TERMINATING resources remain
+SELF_TERMINATING = {"pods", "persistentvolumeclaims"}
+"""Resources that finish deleting by themselves: Pods stop and release their claims."""
 
 
 class NamespaceController:
@@ -27,9 +27,9 @@ class NamespaceController:
         remains = await self._emptying.end(self._namespaces.get(key))
         if remains.empty:
             return None
-        return Requeue(SOON if set(remains.counts) <= GOING else RETRY)
+        return Requeue(SHORT_RETRY if set(remains.counts) <= SELF_TERMINATING else RETRY)
 
 
 def pods_first(resource: Resource) -> int:
-    """While one still runs, what it may be using stays."""
+    """Order Pods first for deletion, so that the resources they use outlive them."""
     return 0 if resource.qualified == "pods" else 1

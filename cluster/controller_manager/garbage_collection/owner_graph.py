@@ -1,7 +1,7 @@
 """
-Who owns whom, and what has to go because of it. Pure: told of objects, it answers questions.
+The graph of owners and dependents. Pure.
 
-Owners that no list has shown are *virtual* until somebody has looked for them live.
+An owner that no informer has delivered is *virtual* until it is read from the API server.
 Source: kube-controller-manager, pkg/controller/garbagecollector/graph.go.
 """
 
@@ -27,7 +27,7 @@ class OwnerRef:
 
 @dataclass(slots=True)
 class Node:
-    """One object, as far as ownership goes."""
+    """The ownership metadata of one object."""
 
     uid: str
     resource: Resource
@@ -38,11 +38,11 @@ class Node:
 
     @property
     def reference(self) -> OwnerRef:
-        """How a dependent refers to it."""
+        """The owner reference that points to this object."""
         return OwnerRef(self.resource.api_version, self.resource.kind, self.key.name, self.uid)
 
-    def is_meant_by(self, owner: OwnerRef, namespace: str) -> bool:
-        """Whether a reference from an object of the namespace is true in all it says, and not in its uid alone."""
+    def matches_reference(self, owner: OwnerRef, namespace: str) -> bool:
+        """Return whether a reference from `namespace` matches this object in all fields, not only the UID."""
         return dataclasses.replace(owner, blocks=False) == self.reference and self.key.namespace in ("", namespace)
 
     @property
@@ -65,7 +65,7 @@ class OwnerGraph:
     def __init__(self) -> None:
         self._nodes: dict[str, Node] = {}
         self._dependents: dict[str, set[str]] = {}
-        """Objects by the uid of an owner, whether that owner has been seen or not."""
+        """Dependent UIDs by owner UID, including owners that are not in the graph."""
 
     def __len__(self) -> int:
         return len(self._nodes)
@@ -97,7 +97,7 @@ class OwnerGraph:
         return node
 
     def remove(self, uid: str) -> tuple[Sequence[str], Sequence[str]]:
-        """Forget an object; returns the uids of its dependents and of its owners, whose fate it may decide."""
+        """Remove an object and return the UIDs of its dependents and owners, which need to be rechecked."""
         node = self._nodes.pop(uid, None)
         if node is None:
             return (), ()

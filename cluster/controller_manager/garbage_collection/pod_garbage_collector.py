@@ -1,8 +1,8 @@
 """
-Delete Pods that nobody else will: on Nodes that are gone or out of service, terminating without a Node, finished
-beyond the limit.
+The Pod garbage collector.
 
-The choices are pure. Source: kube-controller-manager, pkg/controller/podgc.
+Deletes Pods on deleted or out-of-service Nodes, unscheduled terminating Pods, and terminated Pods over the threshold.
+The selection functions are pure. Source: kube-controller-manager, pkg/controller/podgc.
 """
 
 import asyncio
@@ -20,11 +20,11 @@ log = logging.getLogger(__name__)
 
 PERIOD = 20.0  # seconds
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
-QUARANTINE = 40.0  # seconds a missing Node must stay missing before its Pods go
+QUARANTINE = 40.0  # seconds a Node must be missing before its Pods are deleted
 
 
-def finished_beyond(pods: Sequence[Object], threshold: int) -> list[Object]:
-    """The oldest finished Pods over the limit, the evicted ones first: nobody reads their logs any more."""
+def terminated_over_threshold(pods: Sequence[Object], threshold: int) -> list[Object]:
+    """Return the terminated Pods over the threshold: evicted Pods first, then the oldest."""
     finished = sorted(
         (p for p in pods if is_terminal(p)),
         key=lambda p: (not _is_evicted(p), p["metadata"].get("creationTimestamp") or "", p["metadata"]["name"]),
@@ -39,7 +39,7 @@ def _is_evicted(pod: Object) -> bool:
 
 
 def out_of_service(pods: Sequence[Object], nodes: Mapping[str, Object]) -> list[Object]:
-    """Terminating Pods on Nodes that an administrator has declared dead: their volumes may be attached elsewhere."""
+    """Return terminating Pods on Nodes tainted out-of-service. Deleting them frees their volumes."""
     return [
         pod
         for pod in pods
@@ -50,8 +50,8 @@ def out_of_service(pods: Sequence[Object], nodes: Mapping[str, Object]) -> list[
     ]
 
 
-def never_placed(pods: Sequence[Object]) -> list[Object]:
-    """Terminating Pods that no kubelet will ever finish."""
+def unscheduled_terminating(pods: Sequence[Object]) -> list[Object]:
+    """Return terminating Pods that were never scheduled, which no kubelet will delete."""
     return [p for p in pods if p["metadata"].get("deletionTimestamp") and not p["spec"].get("nodeName")]
 
 
@@ -80,17 +80,21 @@ class PodGarbageCollector:
     async def collect(self, now: float) -> None:
         pods = self._pods.list()
         nodes = {node["metadata"]["name"]: node for node in self._nodes.list()}
-        doomed = [*finished_beyond(pods, self._threshold), *never_placed(pods), *out_of_service(pods, nodes)]
+        to_delete = [
+            *terminated_over_threshold(pods, self._threshold),
+            *unscheduled_terminating(pods),
+            *out_of_service(pods, nodes),
+        ]
         missing = on_missing_nodes(pods, nodes)
         self._missing_since = {name: self._missing_since.get(name, now) for name in missing}
-        for pod in {key_of(pod): pod for pod in doomed}.values():
+        for pod in {key_of(pod): pod for pod in to_delete}.values():
             await self._delete(pod)
         for name, stranded in missing.items():
-            if now - self._missing_since[name] >= QUARANTINE and await self._is_gone(name):
+            if now - self._missing_since[name] >= QUARANTINE and await self._is_node_deleted(name):
                 for pod in stranded:
                     await self._delete(pod, "DeletionByPodGC", "PodGC: node no longer exists")
 
-    async def _is_gone(self, name: str) -> bool:
+    async def _is_node_deleted(self, name: str) -> bool:
         if self._nodes.get(Key("", name)) is not None:
             return False
         try:
@@ -98,7 +102,7 @@ class PodGarbageCollector:
         except NotFound:
             return True
         except ApiError as error:
-            log.warning("node %s could not be asked for: %s", name, error)
+            log.warning("cannot get node %s: %s", name, error)
         return False
 
     async def _delete(self, pod: Object, reason: str = "", message: str = "") -> None:
@@ -107,4 +111,4 @@ class PodGarbageCollector:
         except (NotFound, Conflict):
             return
         except ApiError as error:
-            log.warning("pod %s could not be collected: %s", key_of(pod), error)
+            log.warning("cannot delete pod %s: %s", key_of(pod), error)

@@ -1,5 +1,5 @@
 """
-A Job on schedule.
+The CronJob controller: creates Jobs on a schedule.
 
 Source: kube-controller-manager, pkg/controller/cronjob.
 """
@@ -27,12 +27,12 @@ from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 
 CRON_JOBS = resources.named("cronjobs.batch")
-SKEW = 0.1  # seconds after a strike, for clocks that are set back a little
+SKEW = 0.1  # seconds added to a scheduled time, to tolerate clock skew
 SCHEDULED_AT = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 
 
 def outcome(job: Object) -> str:
-    """Complete, Failed or empty while it runs."""
+    """Return "Complete", "Failed", or "" for a running Job."""
     for kind in ("Complete", "Failed"):
         entry = condition(job, kind)
         if entry is not None and entry["status"] == "True":
@@ -41,7 +41,7 @@ def outcome(job: Object) -> str:
 
 
 def surplus_history(cron_job: Object, jobs: Sequence[Object]) -> list[Object]:
-    """The oldest finished Jobs beyond the two limits."""
+    """Return the oldest finished Jobs that exceed the history limits."""
     found: list[Object] = []
     for kind, field, default in (
         ("Complete", "successfulJobsHistoryLimit", 3),
@@ -56,8 +56,8 @@ def surplus_history(cron_job: Object, jobs: Sequence[Object]) -> list[Object]:
     return found
 
 
-def job_of(cron_job: Object, strike: datetime.datetime) -> Object:
-    """The Job of one strike. Its name comes from the time, so that no strike makes two."""
+def job_of(cron_job: Object, scheduled: datetime.datetime) -> Object:
+    """Build the Job for one scheduled time. The name derives from the time, which prevents duplicates."""
     template = copy_object(cron_job["spec"]["jobTemplate"])
     metadata = template.get("metadata") or {}
     namespace, name = key_of(cron_job)
@@ -66,18 +66,18 @@ def job_of(cron_job: Object, strike: datetime.datetime) -> Object:
         "kind": "Job",
         "metadata": {
             "namespace": namespace,
-            "name": f"{name}-{int(strike.timestamp()) // 60}",
+            "name": f"{name}-{int(scheduled.timestamp()) // 60}",
             "labels": metadata.get("labels") or {},
-            "annotations": {**(metadata.get("annotations") or {}), SCHEDULED_AT: _local_time(cron_job, strike)},
+            "annotations": {**(metadata.get("annotations") or {}), SCHEDULED_AT: _local_time(cron_job, scheduled)},
             "ownerReferences": [owner_reference(cron_job, CRON_JOBS)],
         },
         "spec": template["spec"],
     }
 
 
-def _local_time(cron_job: Object, strike: datetime.datetime) -> str:
-    """In the time zone of the schedule."""
-    text = strike.astimezone(zone_of(cron_job["spec"].get("timeZone"))).isoformat(timespec="seconds")
+def _local_time(cron_job: Object, scheduled: datetime.datetime) -> str:
+    """Format a time in the CronJob's time zone."""
+    text = scheduled.astimezone(zone_of(cron_job["spec"].get("timeZone"))).isoformat(timespec="seconds")
     return text.replace("+00:00", "Z")
 
 
@@ -97,7 +97,7 @@ class CronJobController:
         await self.controller.run()
 
     def _updated(self, old: Object, new: Object) -> None:
-        """A new schedule begins with its next strike; what it would have struck before is not made up for."""
+        """Requeue an updated CronJob. A new schedule starts at its next time; earlier times are not run."""
         if all(old["spec"].get(name) == new["spec"].get(name) for name in ("schedule", "timeZone")):
             self.controller.enqueue(new)
             return
@@ -125,11 +125,11 @@ class CronJobController:
         status = copy_object(cron_job.get("status") or {})
         requeue: Requeue | None = None
         try:
-            await self._note_jobs(cron_job, status, jobs)
+            await self._update_active_jobs(cron_job, status, jobs)
             for job in surplus_history(cron_job, jobs):
                 await self._delete(cron_job, job)
             if not cron_job["spec"].get("suspend"):
-                requeue = await self._strike(cron_job, status, jobs, now)
+                requeue = await self._run_schedule(cron_job, status, jobs, now)
         finally:
             if not status.get("active"):
                 status.pop("active", None)
@@ -139,11 +139,11 @@ class CronJobController:
                 self._written.wrote(cron_job["metadata"]["uid"], self._cron_jobs, written)
         return requeue
 
-    async def _note_jobs(self, cron_job: Object, status: Object, jobs: Sequence[Object]) -> None:
-        """Which of the Jobs that were started still run. Those that somebody else made, as kubectl can, count not."""
+    async def _update_active_jobs(self, cron_job: Object, status: Object, jobs: Sequence[Object]) -> None:
+        """Update the list of active Jobs. Jobs created by others, such as kubectl, are not added."""
         active = {reference["uid"]: reference for reference in status.get("active") or ()}
-        there = {job["metadata"]["uid"]: job for job in jobs}
-        for uid, job in there.items():
+        existing = {job["metadata"]["uid"]: job for job in jobs}
+        for uid, job in existing.items():
             name, result = job["metadata"]["name"], outcome(job)
             if not result:
                 if uid not in active:
@@ -157,20 +157,20 @@ class CronJobController:
             if ended and ended > str(status.get("lastSuccessfulTime") or ""):
                 status["lastSuccessfulTime"] = ended
         for uid, reference in list(active.items()):
-            if uid not in there and await self._is_gone(reference):
+            if uid not in existing and await self._is_deleted(reference):
                 del active[uid]
                 why = f"Active job went missing: {reference['name']}"
                 self._events.record(cron_job, "Normal", "MissingJob", why)
         status["active"] = list(active.values())
 
-    async def _is_gone(self, reference: Object) -> bool:
+    async def _is_deleted(self, reference: Object) -> bool:
         try:
             await self._client.get(JOBS, reference["name"], namespace=reference["namespace"])
         except NotFound:
             return True
         return False
 
-    async def _strike(
+    async def _run_schedule(
         self, cron_job: Object, status: Object, jobs: Sequence[Object], now: datetime.datetime
     ) -> Requeue | None:
         spec = cron_job["spec"]
@@ -178,7 +178,7 @@ class CronJobController:
             zone = zone_of(spec.get("timeZone"))
         except ZoneInfoNotFoundError:
             self._events.record(
-                cron_job, "Warning", "UnknownTimeZone", f"invalid timeZone: {spec['timeZone']!r} is not known here"
+                cron_job, "Warning", "UnknownTimeZone", f"invalid timeZone: unknown time zone {spec['timeZone']!r}"
             )
             return None
         schedule = Schedule.parse(spec["schedule"])
@@ -216,7 +216,7 @@ class CronJobController:
             active.clear()
         try:
             job = await self._client.create(JOBS, wanted)
-        except AlreadyExists:  # made by us a moment before we were stopped, or by somebody else
+        except AlreadyExists:  # created just before a restart, or by another client
             job = await self._client.get(JOBS, name, namespace=key_of(cron_job).namespace)
             if (controller_of(job) or {}).get("uid") != cron_job["metadata"]["uid"]:
                 return

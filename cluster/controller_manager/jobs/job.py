@@ -1,8 +1,8 @@
 """
-Pods until enough have succeeded.
+The Job controller: runs Pods until enough have succeeded.
 
-First what has ended is written into the status as uncounted, then the finalizers come off, then the counts go up: so
-no Pod is lost and none counts twice, wherever we are stopped. job_status.py decides.
+Finished Pods are first listed as uncounted in the status, then their finalizers are removed, then the counters are
+increased. A restart at any point therefore neither loses a Pod nor counts it twice. job_status.py has the logic.
 Source: kube-controller-manager, pkg/controller/job.
 """
 
@@ -16,7 +16,7 @@ from cluster.client.written_versions import WrittenVersions
 from cluster.controller_manager.context import CATCH_UP, Context, enqueue_all
 from cluster.controller_manager.jobs import job_indexes, job_status
 from cluster.controller_manager.jobs.job_backoff import Backoff, wait_for_index
-from cluster.controller_manager.jobs.job_policies import judge_failure
+from cluster.controller_manager.jobs.job_policies import match_failure_policy
 from cluster.controller_manager.jobs.job_status import FINALIZER, Ending, Tally, is_tracked
 from cluster.controller_manager.owned_pods import OwnedPods, set_selector
 from cluster.controller_manager.ownership import (
@@ -34,7 +34,7 @@ from cluster.machinery.status_errors import ApiError, NotFound
 
 JOBS = resources.named("jobs.batch")
 TRACKED = "tracked-by-job"
-"""Index: Pods with our finalizer, by the Job that they name."""
+"""Index of Pods with the tracking finalizer, by the key of their Job."""
 
 
 def _job_of_tracked(pod: Object) -> list[str]:
@@ -50,7 +50,7 @@ class JobController:
         self._events = context.events("job-controller")
         self._written = WrittenVersions()
         self._backoffs: dict[str, Backoff] = {}
-        """By the Job's uid."""
+        """Backoff state by Job UID."""
         self._jobs = context.informers.of(JOBS)
         self._pods = context.informers.of(resources.PODS)
         self._pods.add_index(BY_CONTROLLER, controller_index)
@@ -69,7 +69,7 @@ class JobController:
             tasks.create_task(self.controller.run())
             tasks.create_task(self.strays.run())
 
-    # --- Pods that nobody will count -----------------------------------------------------------------------
+    # --- orphaned Pods ---
 
     def _ended(self, job: Object) -> None:
         if job_status.is_finished(job):
@@ -91,7 +91,7 @@ class JobController:
         return self._jobs.get(Key(key_of(pod).namespace, (controller_of(pod) or {}).get("name") or ""))
 
     def _is_stray(self, pod: Object, job: Object | None) -> bool:
-        """Whether our finalizer keeps a Pod whose Job does not wait for it."""
+        """Return whether the tracking finalizer holds a Pod that no Job will count."""
         reference = controller_of(pod)
         if reference is None:
             return True
@@ -106,7 +106,7 @@ class JobController:
         if pod is None or not is_tracked(pod) or not self._is_stray(pod, self._named_job(pod)):
             return
         reference = controller_of(pod)
-        if reference is not None:  # our list of Jobs may be behind that of Pods
+        if reference is not None:  # the Job cache may lag behind the Pod cache
             try:
                 live = await self._client.get(JOBS, reference["name"], namespace=key.namespace)
             except NotFound:
@@ -115,7 +115,7 @@ class JobController:
                 return
         await self._untrack(pod, {"resourceVersion": pod["metadata"]["resourceVersion"]})
 
-    # --- one pass ------------------------------------------------------------------------------------------
+    # --- reconciliation ---
 
     async def reconcile(self, key: Key) -> Requeue | None:
         job = self._jobs.get(key)
@@ -150,7 +150,7 @@ class JobController:
         return Requeue(min(waits)) if waits else None
 
     def _backoff_of(self, uid: str, pods: Sequence[Object]) -> Backoff:
-        """What was before our time is read from the Pods that are left of it."""
+        """Return the Job's backoff state. After a restart it is rebuilt from the remaining Pods."""
         known = self._backoffs.get(uid)
         if known is not None:
             return known
@@ -167,29 +167,29 @@ class JobController:
     # --- counting ------------------------------------------------------------------------------------------
 
     async def _track(self, tally: Tally, ending: Ending | None, now: datetime.datetime) -> None:
-        """Carry what has ended into the status, let go of it, and tell the Job's end."""
+        """Record finished Pods in the status, remove their finalizers, and set the Job's final condition."""
         status = tally.job["status"]
         job_status.note_numbers(status, active=len(tally.active), ready=tally.ready, terminating=tally.terminating)
-        released, whole = job_status.note_ended_pods(tally, ending)
+        released, complete = job_status.note_ended_pods(tally, ending)
         if ending is not None:
             job_status.announce(status, ending, now)
         stored = self._jobs.get(key_of(tally.job)) or {}
         job = await self._write(tally.job, stored.get("status"))
         results = await asyncio.gather(*(self._untrack(pod, {}, job) for pod in released), return_exceptions=True)
         kept = {pod["metadata"]["uid"] for pod, result in zip(released, results, strict=True) if result is not None}
-        let_go = {pod["metadata"]["uid"] for pod in released} - kept
-        tracked = {pod["metadata"]["uid"] for pod in tally.pods if is_tracked(pod)} - let_go
+        untracked = {pod["metadata"]["uid"] for pod in released} - kept
+        tracked = {pod["metadata"]["uid"] for pod in tally.pods if is_tracked(pod)} - untracked
         stored, job = job, copy_object(job)
         job_status.settle_counts(job["status"], tracked)
-        ended = whole and not kept and ending is not None and job_status.conclude(job["status"], ending, now)
+        ended = complete and not kept and ending is not None and job_status.conclude(job["status"], ending, now)
         job = await self._write(job, stored["status"])
         if ended and ending is not None:
-            self._tell_end(job, ending)
+            self._record_finish_event(job, ending)
         for result in results:
             if isinstance(result, BaseException):
                 raise result
 
-    def _tell_end(self, job: Object, ending: Ending) -> None:
+    def _record_finish_event(self, job: Object, ending: Ending) -> None:
         if ending.final == job_status.FAILED:
             self._events.record(job, "Warning", ending.reason, ending.message)
             return
@@ -200,7 +200,7 @@ class JobController:
         self._events.record(job, "Normal", "Completed", "Job completed")
 
     async def _write(self, job: Object, stored: Object | None) -> Object:
-        """Raises Conflict when somebody else wrote: the next pass counts again, from what is stored then."""
+        """Update the status if it changed. Raises Conflict on a concurrent write; the next sync recounts."""
         if job["status"] == stored:
             return job
         written = await self._client.update(JOBS, job, subresource="status")
@@ -208,7 +208,7 @@ class JobController:
         return written
 
     async def _untrack(self, pod: Object, precondition: Object, job: Object | None = None) -> None:
-        """Take our finalizer off; `job` is the one that has counted the Pod."""
+        """Remove the tracking finalizer. `job` is the Job that counted the Pod."""
         if not is_tracked(pod):
             return
         namespace, name = key_of(pod)
@@ -225,7 +225,7 @@ class JobController:
     # --- starting and stopping -----------------------------------------------------------------------------
 
     async def _stop(self, tally: Tally) -> ApiError | None:
-        """Delete what runs of a Job that is over. The finalizers stay until it is counted."""
+        """Delete the active Pods of a finishing Job. Their finalizers stay until they are counted."""
         failure = await delete_all(self._writer, tally.job, tally.active)
         if failure is None:
             self._note_deleted(tally, tally.active)
@@ -238,14 +238,14 @@ class JobController:
         tally.ready -= sum(is_ready(pod) for pod in pods)
 
     async def _manage(self, tally: Tally, backoff: Backoff, now: datetime.datetime) -> tuple[float, ApiError | None]:
-        """Bring the active Pods to their number. Returns the seconds that a back-off asks for, and what failed."""
+        """Create or delete Pods to reach the desired count. Return the backoff delay in seconds and any error."""
         job = tally.job
         wanted = job_status.wanted_active(job, tally.succeeded, len(tally.active))
         surplus = self._surplus(tally, wanted)
         if surplus:
             return 0.0, await self._discard(tally, surplus)
-        going = tally.terminating if job_status.replaces_failed_only(job) else 0
-        missing = min(wanted - going - len(tally.active), BURST)
+        terminating = tally.terminating if job_status.replaces_failed_only(job) else 0
+        missing = min(wanted - terminating - len(tally.active), BURST)
         if missing <= 0:
             return 0.0, None
         per_index = job_indexes.has_limit_per_index(job)
@@ -265,12 +265,12 @@ class JobController:
             return []
         ordered = in_order_of_deletion(tally.active)
         surplus = job_indexes.surplus_indexed(tally.job, ordered) if job_indexes.is_indexed(tally.job) else []
-        doomed = {pod["metadata"]["uid"] for pod in surplus}
-        rest = [pod for pod in ordered if pod["metadata"]["uid"] not in doomed]
+        selected = {pod["metadata"]["uid"] for pod in surplus}
+        rest = [pod for pod in ordered if pod["metadata"]["uid"] not in selected]
         return [*surplus, *rest[: max(len(ordered) - wanted - len(surplus), 0)]][:BURST]
 
     async def _discard(self, tally: Tally, pods: Sequence[Object]) -> ApiError | None:
-        """Delete Pods that are too many: they count neither as failed nor as succeeded."""
+        """Delete excess Pods without counting them as failed or succeeded."""
         for result in await asyncio.gather(
             *(self._untrack(pod, {}, tally.job) for pod in pods), return_exceptions=True
         ):
@@ -299,7 +299,7 @@ class JobController:
 
 
 def pod_for(job: Object, index: int | None, replaced: Object | None = None) -> Object:
-    """The Pod to create; `replaced` is the failed one of its index that it takes over from."""
+    """Build a Pod for the Job. `replaced` is the failed Pod with the same index, if any."""
     name, template = job["metadata"]["name"], job["spec"]["template"]
     prefix = f"{name}-" if index is None else job_indexes.name_prefix(name, index)
     pod = pod_from_template(template, job, owner_reference(job, JOBS), prefix)
@@ -311,7 +311,7 @@ def pod_for(job: Object, index: int | None, replaced: Object | None = None) -> O
     pod["metadata"]["annotations"][job_indexes.INDEX] = str(index)
     pod["metadata"]["labels"][job_indexes.INDEX] = str(index)
     if job_indexes.has_limit_per_index(job):
-        counts = replaced is None or judge_failure(job["spec"].get("podFailurePolicy"), replaced).counts
+        counts = replaced is None or match_failure_policy(job["spec"].get("podFailurePolicy"), replaced).counts
         pod["metadata"]["annotations"] |= job_indexes.failure_annotations(replaced, counts=counts)
     pod["spec"]["hostname"] = f"{name}-{index}"
     source = {"fieldRef": {"fieldPath": f"metadata.labels['{job_indexes.INDEX}']"}}

@@ -1,5 +1,5 @@
 """
-How long a Job waits after failures before it makes the next Pod: 10 s, 20 s, 40 s … 10 min. Pure.
+The delay before a Job replaces a failed Pod: 10 s, 20 s, 40 s, up to 10 min. Pure.
 
 Source: kube-controller-manager, pkg/controller/job/backoff_utils.go.
 """
@@ -17,7 +17,7 @@ FIRST_BACKOFF, LAST_BACKOFF = 10.0, 600.0  # seconds
 
 
 def finished_at(pod: Object) -> datetime.datetime:
-    """When its last container ended; without that, when it stopped being ready, or was to go, or was made."""
+    """Return when the Pod's last container exited, falling back to its unready, deletion or creation time."""
     status, metadata = pod.get("status") or {}, pod["metadata"]
     sidecars = {c["name"] for c in pod["spec"].get("initContainers") or () if is_sidecar(c)}
     containers = [*(status.get("containerStatuses") or ())]
@@ -35,7 +35,7 @@ def finished_at(pod: Object) -> datetime.datetime:
 
 
 def wait_after(failures: int, last: datetime.datetime | None, now: datetime.datetime) -> float:
-    """Seconds left."""
+    """Return the remaining backoff in seconds."""
     if not failures or last is None:
         return 0.0
     wait = min(FIRST_BACKOFF * 2.0 ** min(failures - 1, 10), LAST_BACKOFF)
@@ -43,7 +43,7 @@ def wait_after(failures: int, last: datetime.datetime | None, now: datetime.date
 
 
 def wait_for_index(replaced: Object | None, now: datetime.datetime) -> float:
-    """Seconds until the failed Pod of an index may be replaced, where each index has a limit of its own."""
+    """Return the seconds until an index's failed Pod may be replaced, with backoffLimitPerIndex."""
     if replaced is None:
         return 0.0
     return wait_after(all_failures_before(replaced) + 1, finished_at(replaced), now)
@@ -57,7 +57,7 @@ class Backoff:
     last: datetime.datetime | None = None
 
     def after(self, succeeded: Iterable[Object], failed: Iterable[Object]) -> "Backoff":
-        """With Pods that ended since."""
+        """Return the state updated with newly finished Pods."""
         success = max(map(finished_at, succeeded), default=None)
         ends = sorted(map(finished_at, failed))
         if success is None:

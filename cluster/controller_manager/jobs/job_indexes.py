@@ -1,5 +1,5 @@
 """
-Completion indexes of an Indexed Job: which are done, which have failed for good, and which come next. Pure.
+Track the completed, failed and pending indexes of an Indexed Job. Pure.
 
 Source: kube-controller-manager, pkg/controller/job/indexed_job_utils.go.
 """
@@ -12,8 +12,8 @@ from cluster.machinery.objects import Object
 INDEX = "batch.kubernetes.io/job-completion-index"
 FAILURES = "batch.kubernetes.io/job-index-failure-count"
 IGNORED_FAILURES = "batch.kubernetes.io/job-index-ignored-failure-count"
-"""Annotations of a Pod: how often its index had failed before, by failures that count and by those that do not."""
-_MAX_PREFIX = 58  # letters of a generateName
+"""Pod annotations with the index's previous counted and ignored failures."""
+_MAX_PREFIX = 58  # maximum length of a generateName
 
 
 def is_indexed(job: Object) -> bool:
@@ -25,7 +25,7 @@ def has_limit_per_index(job: Object) -> bool:
 
 
 def parse_indexes(text: str, completions: int | None = None) -> set[int]:
-    """`0-2,5` -> {0, 1, 2, 5}; those from `completions` on no longer count, and what makes no sense is left out."""
+    """Parse `0-2,5` as {0, 1, 2, 5}, ignoring malformed parts and indexes of `completions` or more."""
     found: set[int] = set()
     for part in text.split(","):
         first, dash, last = part.partition("-")
@@ -37,7 +37,7 @@ def parse_indexes(text: str, completions: int | None = None) -> set[int]:
 
 
 def format_indexes(indexes: Iterable[int]) -> str:
-    """Ranges of two stay apart with a comma in upstream's form `1,2`; longer ones are `1-3`."""
+    """Format indexes as upstream does: `1,2` for two consecutive indexes and `1-3` for more."""
     parts: list[list[int]] = []
     for index in sorted(indexes):
         if parts and index == parts[-1][-1] + 1:
@@ -57,13 +57,13 @@ def index_of(pod: Object) -> int | None:
 
 
 def valid_index(job: Object, pod: Object) -> int | None:
-    """The Pod's index, when the Job has one so high."""
+    """Return the Pod's index, or None if it is missing or out of range."""
     index = index_of(pod)
     return index if index is not None and index < int(job["spec"].get("completions") or 0) else None
 
 
 def next_indexes(completions: int, taken: Collection[int], count: int) -> list[int]:
-    """The lowest ones that are neither done, nor given up, nor being worked on."""
+    """Return the lowest indexes that are not completed, failed or active."""
     free: Iterator[int] = (index for index in range(completions) if index not in taken)
     return list(itertools.islice(free, count))
 
@@ -74,7 +74,7 @@ def _number(pod: Object, annotation: str) -> int:
 
 
 def failures_before(pod: Object) -> int:
-    """Failures of its index that counted."""
+    """Return the number of previous counted failures of the Pod's index."""
     return _number(pod, FAILURES)
 
 
@@ -83,7 +83,7 @@ def all_failures_before(pod: Object) -> int:
 
 
 def failure_annotations(replaced: Object | None, *, counts: bool) -> dict[str, str]:
-    """What a new Pod says of its index; `counts` is whether the failure of the Pod that it replaces does."""
+    """Return a new Pod's failure count annotations. `counts` is whether the replaced Pod's failure counts."""
     if replaced is None:
         return {FAILURES: "0"}
     ignored = _number(replaced, IGNORED_FAILURES) + (not counts)
@@ -92,17 +92,17 @@ def failure_annotations(replaced: Object | None, *, counts: bool) -> dict[str, s
 
 
 def name_prefix(job_name: str, index: int) -> str:
-    """A generateName in which the index survives a long name of the Job."""
+    """Return a generateName that keeps the index even if the Job name is truncated."""
     end = f"-{index}-"
     return job_name[: _MAX_PREFIX - len(end)] + end
 
 
 def surplus_indexed(job: Object, active: Iterable[Object]) -> list[Object]:
     """
-    Active Pods that must go whatever the parallelism: without a valid index, or second of one.
+    Return the active Pods with an invalid or duplicate index, which are deleted regardless of parallelism.
 
     Args:
-        active: Those first that are missed least.
+        active: The active Pods, in deletion order.
     """
     active = list(active)
     last_of: dict[int, str] = {}

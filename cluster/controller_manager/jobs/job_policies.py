@@ -1,5 +1,5 @@
 """
-What a Job's podFailurePolicy makes of a failed Pod, and whether its successPolicy is met. Pure.
+Evaluate a Job's podFailurePolicy and successPolicy. Pure.
 
 Source: kube-controller-manager, pkg/controller/job/{pod_failure_policy,success_policy}.go.
 """
@@ -12,22 +12,22 @@ from cluster.machinery.objects import Object, key_of
 
 
 @dataclass(frozen=True, slots=True)
-class Judgement:
-    """Of one failed Pod."""
+class FailureMatch:
+    """The result of the podFailurePolicy for one failed Pod."""
 
     action: str = ""
-    """FailJob, FailIndex, Ignore or Count; empty when no rule speaks of it."""
+    """FailJob, FailIndex, Ignore or Count; empty if no rule matches."""
     message: str = ""
     """Why the Job fails."""
 
     @property
     def counts(self) -> bool:
-        """Towards the back-off limits."""
+        """Whether the failure counts towards the backoff limits."""
         return self.action != "Ignore"
 
 
-def judge_failure(policy: Object | None, pod: Object) -> Judgement:
-    """The first rule that matches decides."""
+def match_failure_policy(policy: Object | None, pod: Object) -> FailureMatch:
+    """Return the action of the first rule that matches the failed Pod."""
     for number, rule in enumerate((policy or {}).get("rules") or ()):
         action = rule["action"]
         if rule.get("onExitCodes") is not None:
@@ -41,12 +41,12 @@ def judge_failure(policy: Object | None, pod: Object) -> Judgement:
             if condition is None:
                 continue
             why = f"Pod {key_of(pod)} has condition {condition['type']}"
-        return Judgement(action, f"{why} matching {action} rule at index {number}" if action == "FailJob" else "")
-    return Judgement()
+        return FailureMatch(action, f"{why} matching {action} rule at index {number}" if action == "FailJob" else "")
+    return FailureMatch()
 
 
 def _matching_container(pod: Object, wanted: Object) -> Object | None:
-    """Its status; containers that ended well match nothing."""
+    """Return the status of the first matching container. Exit code 0 never matches."""
     status = pod.get("status") or {}
     for container in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):
         code = ((container.get("state") or {}).get("terminated") or {}).get("exitCode") or 0
@@ -68,7 +68,7 @@ def _matching_condition(pod: Object, patterns: Collection[Object]) -> Object | N
 
 
 def met_success_rule(job: Object, succeeded: Collection[int]) -> int | None:
-    """The number of the first rule of the successPolicy that the succeeded indexes meet."""
+    """Return the index of the first successPolicy rule that the succeeded indexes satisfy."""
     completions = int(job["spec"].get("completions") or 0)
     for number, rule in enumerate((job["spec"].get("successPolicy") or {}).get("rules") or ()):
         count = rule.get("succeededCount")

@@ -1,9 +1,9 @@
 """
-How far a Job is: what its Pods come to, whether that is its end, and what of it goes into its status. Pure.
+Compute a Job's status from its Pods. Pure.
 
-Every Pod carries a finalizer until it is counted, so that one deleted in between is not lost. `Tally` is one look at a
-Job with its Pods; `find_end` judges it; `note_ended_pods` writes into the status what has ended, and names the Pods
-whose finalizer may come off; `settle_counts` moves those without finalizer into the counts.
+Every Pod has a finalizer until it is counted, so deleted Pods are not lost. `Tally` is a snapshot of a Job and its
+Pods. `find_end` decides whether the Job is finished. `note_ended_pods` lists finished Pods in the status and returns
+those whose finalizer can be removed. `settle_counts` adds Pods without the finalizer to the counters.
 Source: kube-controller-manager, pkg/controller/job/job_controller.go.
 """
 
@@ -21,7 +21,7 @@ from cluster.controller_manager.jobs.job_indexes import (
     parse_indexes,
     valid_index,
 )
-from cluster.controller_manager.jobs.job_policies import judge_failure, met_success_rule
+from cluster.controller_manager.jobs.job_policies import match_failure_policy, met_success_rule
 from cluster.controller_manager.pods import (
     condition,
     is_active,
@@ -36,7 +36,7 @@ from cluster.machinery.timestamps import format_time, parse_time
 FINALIZER = "batch.kubernetes.io/job-tracking"
 CONTROLLER = "kubernetes.io/job-controller"
 MAX_UNCOUNTED = 500
-"""Pods on their way into the counts at once: the status lists them."""
+"""Maximum number of Pods listed in `uncountedTerminatedPods`."""
 
 SUCCEEDING, COMPLETE = "SuccessCriteriaMet", "Complete"
 FAILING, FAILED = "FailureTarget", "Failed"
@@ -44,7 +44,7 @@ FAILING, FAILED = "FailureTarget", "Failed"
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """Why a Job is over. It is announced first, and the end itself told when its last Pod is gone."""
+    """Why a Job is finishing. An interim condition is set first, and the final one once all Pods have terminated."""
 
     kind: str
     """SuccessCriteriaMet or FailureTarget."""
@@ -73,12 +73,12 @@ def is_tracked(pod: Object) -> bool:
 
 
 def replaces_failed_only(job: Object) -> bool:
-    """A Pod that terminates is replaced when it has ended, not when it begins to."""
+    """Return whether a terminating Pod is replaced only after it has fully terminated."""
     return job["spec"].get("podReplacementPolicy") == "Failed" or bool(job["spec"].get("podFailurePolicy"))
 
 
 def has_failed(job: Object, pod: Object) -> bool:
-    """One that is being deleted counts as failed, since it may never say so, unless its end is waited for."""
+    """Return whether the Pod counts as failed. A terminating Pod does, unless the Job waits for it to terminate."""
     if phase(pod) == "Failed":
         return True
     return not replaces_failed_only(job) and is_terminating(pod)
@@ -86,7 +86,7 @@ def has_failed(job: Object, pod: Object) -> bool:
 
 @dataclass(slots=True)
 class Tally:
-    """One look at a Job and its Pods. `job` is a copy, whose status grows into the one to write."""
+    """A snapshot of a Job and its Pods. `job` is a copy whose status is updated in place."""
 
     job: Object
     pods: Sequence[Object]
@@ -97,14 +97,14 @@ class Tally:
     new_failed: list[Object] = field(init=False)
     succeeded: int = field(init=False)
     failed: int = field(init=False)
-    """Both with what is not yet in the counts."""
+    """`succeeded` and `failed` include Pods that are not yet in the status counters."""
     known_indexes: set[int] = field(default_factory=set)
-    """Completed ones that the status names."""
+    """Completed indexes already recorded in the status."""
     completed: set[int] = field(default_factory=set)
-    given_up: set[int] = field(default_factory=set)
-    """Indexes that failed too often, or once in a way that the policy has as final."""
+    failed_indexes: set[int] = field(default_factory=set)
+    """Indexes that reached their backoff limit or matched a FailIndex rule."""
     awaiting: dict[int, Object] = field(default_factory=dict)
-    """The last failed Pod of an index that will be tried again: its replacement counts on from it."""
+    """The last failed Pod of each index that will be retried. Its replacement inherits the failure count."""
 
     def __post_init__(self) -> None:
         job = self.job
@@ -118,7 +118,7 @@ class Tally:
         fresh = [pod for pod in self.pods if is_tracked(pod) and self._has_place(pod)]
         self.new_succeeded = [p for p in fresh if phase(p) == "Succeeded" and _uid(p) not in noted["succeeded"]]
         self.new_failed = [p for p in fresh if has_failed(job, p) and _uid(p) not in noted["failed"]]
-        counting = sum(judge_failure(job["spec"].get("podFailurePolicy"), pod).counts for pod in self.new_failed)
+        counting = sum(match_failure_policy(job["spec"].get("podFailurePolicy"), pod).counts for pod in self.new_failed)
         self.succeeded = int(status.get("succeeded") or 0) + len(self.new_succeeded) + len(noted["succeeded"])
         self.failed = int(status.get("failed") or 0) + counting + len(noted["failed"])
         if is_indexed(job):
@@ -136,12 +136,12 @@ class Tally:
         self.succeeded = len(self.completed)
         if has_limit_per_index(job):
             lost = {valid_index(job, pod) for pod in fresh if _fails_index(job, pod)}
-            self.given_up = parse_indexes(status.get("failedIndexes") or "", completions)
-            self.given_up |= {index for index in lost if index is not None}
+            self.failed_indexes = parse_indexes(status.get("failedIndexes") or "", completions)
+            self.failed_indexes |= {index for index in lost if index is not None}
             self._read_awaiting(fresh)
 
     def _read_awaiting(self, fresh: Sequence[Object]) -> None:
-        settled = self.completed | self.given_up | self.indexes_of(self.active)
+        settled = self.completed | self.failed_indexes | self.indexes_of(self.active)
         for pod in fresh:
             index = valid_index(self.job, pod)
             if index is None or index in settled or not has_failed(self.job, pod):
@@ -156,11 +156,11 @@ class Tally:
         return {index for pod in pods if (index := valid_index(self.job, pod)) is not None}
 
     def settled_indexes(self) -> set[int]:
-        """Indexes that need no new Pod: done, given up or being worked on."""
+        """Return the indexes that need no new Pod: completed, failed or active."""
         busy = self.indexes_of(self.active)
         if replaces_failed_only(self.job):
             busy |= self.indexes_of([pod for pod in self.pods if is_terminating(pod)])
-        return self.completed | self.given_up | busy
+        return self.completed | self.failed_indexes | busy
 
 
 def _uid(pod: Object) -> str:
@@ -170,27 +170,27 @@ def _uid(pod: Object) -> str:
 def _fails_index(job: Object, pod: Object) -> bool:
     if not has_failed(job, pod):
         return False
-    judgement = judge_failure(job["spec"].get("podFailurePolicy"), pod)
-    if judgement.action == "FailIndex":
+    result = match_failure_policy(job["spec"].get("podFailurePolicy"), pod)
+    if result.action == "FailIndex":
         return True
-    return judgement.counts and failures_before(pod) >= int(job["spec"]["backoffLimitPerIndex"])
+    return result.counts and failures_before(pod) >= int(job["spec"]["backoffLimitPerIndex"])
 
 
-# --- the end -----------------------------------------------------------------------------------------------------
+# --- completion and failure ---
 
 
 def find_end(tally: Tally, now: datetime.datetime) -> Ending | None:
-    """Whether the Job is over by failures, by time or by its successPolicy; one that is announced stays as it is."""
+    """Return why the Job is finishing (failures, deadline or successPolicy). An interim condition is final."""
     job, spec = tally.job, tally.job["spec"]
     for kind in (SUCCEEDING, FAILING):
-        told = condition(job, kind)
-        if told is not None and told["status"] == "True":
-            return Ending(kind, told.get("reason") or "", told.get("message") or "")
+        existing = condition(job, kind)
+        if existing is not None and existing["status"] == "True":
+            return Ending(kind, existing.get("reason") or "", existing.get("message") or "")
     for pod in tally.pods:
         if spec.get("podFailurePolicy") and has_failed(job, pod):
-            judgement = judge_failure(spec["podFailurePolicy"], pod)
-            if judgement.action == "FailJob":
-                return Ending(FAILING, "PodFailurePolicy", judgement.message)
+            result = match_failure_policy(spec["podFailurePolicy"], pod)
+            if result.action == "FailJob":
+                return Ending(FAILING, "PodFailurePolicy", result.message)
     if tally.failed > backoff_limit(job) or _restarted_too_often(job, tally.pods):
         return Ending(FAILING, "BackoffLimitExceeded", "Job has reached the specified backoff limit")
     if seconds_to_deadline(job, now) == 0.0:
@@ -199,7 +199,7 @@ def find_end(tally: Tally, now: datetime.datetime) -> Ending | None:
 
 
 def _end_by_indexes(tally: Tally) -> Ending | None:
-    spec, lost = tally.job["spec"], len(tally.given_up)
+    spec, lost = tally.job["spec"], len(tally.failed_indexes)
     most = spec.get("maxFailedIndexes")
     if most is not None and lost > int(most):
         why = "Job has exceeded the specified maximal number of failed indexes"
@@ -211,7 +211,7 @@ def _end_by_indexes(tally: Tally) -> Ending | None:
 
 
 def completed_end(job: Object, succeeded: int, active: int) -> Ending | None:
-    """The ordinary end: enough have succeeded, or of a work queue one, and nobody runs any more."""
+    """Return the normal completion: enough Pods succeeded (one, for a work queue) and none is active."""
     completions = job["spec"].get("completions")
     enough = succeeded > 0 if completions is None else succeeded >= int(completions)
     if not enough or active:
@@ -225,7 +225,7 @@ def backoff_limit(job: Object) -> int:
 
 
 def _restarted_too_often(job: Object, pods: Sequence[Object]) -> bool:
-    """With restartPolicy OnFailure it is restarts of containers that count."""
+    """Return whether container restarts reached the backoff limit, with restartPolicy OnFailure."""
     if job["spec"]["template"]["spec"].get("restartPolicy") != "OnFailure":
         return False
     restarts = sum(
@@ -245,29 +245,29 @@ def seconds_to_deadline(job: Object, now: datetime.datetime) -> float | None:
     return max(float(deadline) - (now - parse_time(started)).total_seconds(), 0.0)
 
 
-# --- how many run ------------------------------------------------------------------------------------------------
+# --- parallelism ---
 
 
 def wanted_active(job: Object, succeeded: int, active: int) -> int:
-    """How many Pods shall run now."""
+    """Return the desired number of active Pods."""
     spec = job["spec"]
     if is_suspended(job):
         return 0
     parallelism = 1 if spec.get("parallelism") is None else int(spec["parallelism"])
     completions = spec.get("completions")
     if completions is None:
-        return active if succeeded > 0 else parallelism  # a work queue: once one has finished, no more are made
+        return active if succeeded > 0 else parallelism  # work queue: no new Pods after the first success
     return min(parallelism, max(int(completions) - succeeded, 0))
 
 
-# --- into the status ---------------------------------------------------------------------------------------------
+# --- status updates ---
 
 
 def note_ended_pods(tally: Tally, ending: Ending | None) -> tuple[list[Object], bool]:
     """
-    Write those that have ended into the status, as on their way into the counts.
+    Add finished Pods to `uncountedTerminatedPods`.
 
-    Returns the Pods whose finalizer may come off once that is stored, and whether that is all of them.
+    Return the Pods whose finalizer can be removed once the status is stored, and whether all Pods were processed.
     """
     job, status = tally.job, tally.job["status"]
     uncounted: dict[str, list[str]] = {
@@ -275,7 +275,7 @@ def note_ended_pods(tally: Tally, ending: Ending | None) -> tuple[list[Object], 
     }
     indexed, new_indexes = is_indexed(job), 0
     released: list[Object] = []
-    whole = True
+    complete = True
     for pod in sorted(tally.pods, key=lambda p: _order(job, p)) if indexed else tally.pods:
         if not is_tracked(pod) or not _may_be_released(tally, pod, ending):
             continue
@@ -283,26 +283,27 @@ def note_ended_pods(tally: Tally, ending: Ending | None) -> tuple[list[Object], 
         uid, index = _uid(pod), valid_index(job, pod)
         if phase(pod) == "Succeeded" and uid not in uncounted["failed"]:
             if indexed:
-                new_indexes += index is not None and index not in tally.known_indexes  # enough not to count it twice
+                # the index prevents double counting
+                new_indexes += index is not None and index not in tally.known_indexes
             elif uid not in uncounted["succeeded"]:
                 uncounted["succeeded"].append(uid)
         elif has_failed(job, pod) or (ending is not None and ending.kind == FAILING):
-            # When a Job has failed, so has all that still runs.
-            counts = judge_failure(job["spec"].get("podFailurePolicy"), pod).counts
+            # When a Job fails, its running Pods count as failed.
+            counts = match_failure_policy(job["spec"].get("podFailurePolicy"), pod).counts
             if uid not in uncounted["failed"] and counts and (not indexed or index is not None):
                 uncounted["failed"].append(uid)
         if new_indexes + len(uncounted["succeeded"]) + len(uncounted["failed"]) >= MAX_UNCOUNTED:
-            whole = False
+            complete = False
             break
     status["uncountedTerminatedPods"] = {kind: uids for kind, uids in uncounted.items() if uids}
     if indexed:
         _put(status, "succeeded", len(tally.completed))
         _put(status, "completedIndexes", format_indexes(tally.completed))
         if has_limit_per_index(job):
-            status["failedIndexes"] = format_indexes(tally.given_up)
+            status["failedIndexes"] = format_indexes(tally.failed_indexes)
         else:
             status.pop("failedIndexes", None)
-    return released, whole
+    return released, complete
 
 
 def _order(job: Object, pod: Object) -> int:
@@ -320,7 +321,7 @@ def _may_be_released(tally: Tally, pod: Object, ending: Ending | None) -> bool:
 
 
 def settle_counts(status: Object, tracked: Collection[str]) -> None:
-    """Uncounted Pods go into the counts once our finalizer is off; `tracked` are the uids of those that have it."""
+    """Move uncounted Pods into the counters, except those in `tracked`, which still have the finalizer."""
     uncounted = status.get("uncountedTerminatedPods") or {}
     left = {}
     for kind in ("succeeded", "failed"):
@@ -333,7 +334,7 @@ def settle_counts(status: Object, tracked: Collection[str]) -> None:
 
 
 def _put(status: Object, name: str, value: object) -> None:
-    """Zero and nothing are left out, as upstream's JSON leaves them out."""
+    """Set a status field, omitting zero values as upstream's JSON does."""
     if value:
         status[name] = value
     else:
@@ -346,7 +347,7 @@ def note_numbers(status: Object, *, active: int, ready: int, terminating: int) -
 
 
 def set_condition(status: Object, kind: str, holds: str, reason: str, message: str, now: datetime.datetime) -> bool:
-    """Returns whether anything changed. What never held is not said not to hold."""
+    """Set a condition and return whether it changed. An absent condition is not added as False."""
     stamp = format_time(now)
     fresh = {
         "type": kind,
@@ -372,13 +373,13 @@ def set_condition(status: Object, kind: str, holds: str, reason: str, message: s
 
 
 def announce(status: Object, ending: Ending, now: datetime.datetime) -> None:
-    told = next((c for c in status.get("conditions") or () if c["type"] == ending.kind), None)
-    if told is None or told["status"] != "True":
+    existing = next((c for c in status.get("conditions") or () if c["type"] == ending.kind), None)
+    if existing is None or existing["status"] != "True":
         set_condition(status, ending.kind, "True", ending.reason, ending.message, now)
 
 
 def conclude(status: Object, ending: Ending, now: datetime.datetime) -> bool:
-    """The end itself, unless Pods are still to be counted or to end. Returns whether it is told now."""
+    """Set the final condition unless Pods are uncounted or terminating. Return whether it was set."""
     if any(status["uncountedTerminatedPods"].values()) or status.get("terminating"):
         return False
     set_condition(status, ending.final, "True", ending.reason, ending.message, now)
@@ -389,9 +390,9 @@ def conclude(status: Object, ending: Ending, now: datetime.datetime) -> bool:
 
 def note_suspension(job: Object, status: Object, now: datetime.datetime) -> str:
     """
-    The Suspended condition, and the start time, which a suspended Job does not have and a resumed one has anew.
+    Update the Suspended condition and the start time, which is cleared on suspend and reset on resume.
 
-    Returns Suspended or Resumed when it has just been, else nothing.
+    Return "Suspended" or "Resumed" on a transition, otherwise "".
     """
     if is_suspended(job):
         if not set_condition(status, "Suspended", "True", "JobSuspended", "Job suspended", now):
@@ -405,7 +406,7 @@ def note_suspension(job: Object, status: Object, now: datetime.datetime) -> str:
 
 
 def take_tally(job: Object, pods: Sequence[Object], now: datetime.datetime) -> Tally:
-    """Of a copy of the Job, which starts now unless it is suspended or has started."""
+    """Return a Tally of a copy of the Job, setting its start time unless it is suspended or already started."""
     copied = copy_object(job)
     if not is_suspended(job):
         copied.setdefault("status", {}).setdefault("startTime", format_time(now))

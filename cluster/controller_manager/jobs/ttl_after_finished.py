@@ -1,5 +1,5 @@
 """
-Finished Jobs go when their ttlSecondsAfterFinished are over, with all they own.
+Delete finished Jobs and their dependents after ttlSecondsAfterFinished.
 
 Source: kube-controller-manager, pkg/controller/ttlafterfinished.
 """
@@ -19,7 +19,7 @@ JOBS = resources.named("jobs.batch")
 
 
 def seconds_to_live(job: Object, now: datetime.datetime) -> float | None:
-    """None for a Job that runs, goes already, or stays."""
+    """Return the remaining TTL, or None if the Job is running, terminating or has no TTL."""
     ends = [c for kind in ("Complete", "Failed") if (c := condition(job, kind)) is not None and c["status"] == "True"]
     seconds = job["spec"].get("ttlSecondsAfterFinished")
     if not ends or seconds is None or is_being_deleted(job):
@@ -39,7 +39,7 @@ class TtlAfterFinishedController:
 
     async def reconcile(self, key: Key) -> Requeue | None:
         job = self._jobs.get(key)
-        for fresh in (False, True):  # somebody may just have given it more time
+        for fresh in (False, True):  # recheck live: the TTL may have been extended
             if fresh:
                 try:
                     job = await self._client.get(JOBS, key.name, namespace=key.namespace)

@@ -1,7 +1,7 @@
 """
-Tokens that new nodes join with: they end when they said they would, and each signs the public `cluster-info`.
+Delete expired bootstrap tokens, and sign the public `cluster-info` ConfigMap with each valid token.
 
-A joining node knows the token alone. By the signature it knows that the CA in `cluster-info` is the cluster's.
+A joining node has only the token, and uses the signature to verify the CA in `cluster-info`.
 Source: kube-controller-manager, pkg/controller/bootstrap; k8s.io/cluster-bootstrap.
 """
 
@@ -38,7 +38,7 @@ def _field(secret: Object, name: str) -> str:
 
 
 def seconds_to_live(secret: Object, now: datetime.datetime) -> float | None:
-    """None for ever. A time that cannot be read is over: nobody may join for ever by a typing error."""
+    """Return the token's remaining lifetime, or None if unlimited. An invalid expiration counts as expired."""
     expiration = _field(secret, "expiration")
     if not expiration:
         return None
@@ -49,7 +49,7 @@ def seconds_to_live(secret: Object, now: datetime.datetime) -> float | None:
 
 
 def signing_token(secret: Object, now: datetime.datetime) -> tuple[str, str] | None:
-    """Id and secret of a token that may sign."""
+    """Return the ID and secret of a token that is valid for signing."""
     token_id, token_secret = _field(secret, "token-id"), _field(secret, "token-secret")
     usable = (
         secret.get("type") == SECRET_TYPE
@@ -63,7 +63,7 @@ def signing_token(secret: Object, now: datetime.datetime) -> tuple[str, str] | N
 
 
 def detached_signature(content: str, token_id: str, token_secret: str) -> str:
-    """A JWS with HS256 without its content (RFC 7515, appendix F); kubeadm makes it anew and compares."""
+    """Return a detached HS256 JWS (RFC 7515, appendix F). kubeadm recomputes and compares it."""
     head = _base64url(orjson.dumps({"alg": "HS256", "kid": token_id}))
     signed = f"{head}.{_base64url(content.encode())}".encode()
     return f"{head}..{_base64url(hmac.digest(token_secret.encode(), signed, 'sha256'))}"

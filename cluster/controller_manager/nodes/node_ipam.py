@@ -1,5 +1,5 @@
 """
-A range of Pod addresses for each Node, out of the cluster's; one of each family, where it has two.
+Allocate a Pod CIDR to each Node from the cluster CIDR, one per IP family.
 
 Source: kube-controller-manager, pkg/controller/nodeipam/ipam/range_allocator.go.
 """
@@ -16,11 +16,11 @@ from cluster.net.families import Network, networks_by_family
 
 
 class RangeExhausted(Exception):
-    """Every range is taken: the cluster has more Nodes than --cluster-cidr has room for."""
+    """No Pod CIDR is free: --cluster-cidr is too small for the number of Nodes."""
 
 
 class Ranges:
-    """Which Node has which range of one family; pure. The lowest free one is given first."""
+    """The Pod CIDR allocations of one IP family. Allocates the lowest free CIDR first."""
 
     def __init__(self, cluster: str, mask_size: int) -> None:
         self._cluster: Network = ipaddress.ip_network(cluster)
@@ -41,9 +41,9 @@ class Ranges:
 
     def allocate(self, node: str) -> str:
         """
-        The range of `node`: the one it was given before, as long as it was not released. Raises RangeExhausted.
+        Return the node's existing CIDR, or allocate one. Raises RangeExhausted.
 
-        The Node that was seen may be older than the last allocation; a second range for it would be lost.
+        The cached Node may predate the last allocation, and allocating again would leak a CIDR.
         """
         for network, owner in self._owner.items():
             if owner == node:
@@ -76,14 +76,14 @@ class NodeIpamController:
             for family, cidr in networks_by_family(context.settings.cluster_cidr).items()
         ]
         self._nodes = context.informers.of(resources.NODES)
-        self._nodes.add_handler(self._seen, lambda _, new: self._seen(new), self._gone)
+        self._nodes.add_handler(self._node_observed, lambda _, new: self._node_observed(new), self._node_deleted)
         self.controller = Controller("node-ipam", self.reconcile, workers=1)
         enqueue_all(self.controller, self._nodes)
 
-    def _seen(self, node: Object) -> None:
+    def _node_observed(self, node: Object) -> None:
         self._occupy(node["metadata"]["name"], ranges_of(node))
 
-    def _gone(self, node: Object) -> None:
+    def _node_deleted(self, node: Object) -> None:
         self._release(node["metadata"]["name"])
 
     def _occupy(self, node: str, cidrs: Iterable[str]) -> None:
@@ -98,7 +98,7 @@ class NodeIpamController:
         await self.controller.run()
 
     async def reconcile(self, key: Key) -> None:
-        """One worker, after the first list: what all Nodes have is known before anything is given away."""
+        """Allocate a Node's CIDRs. Runs in one worker after the cache has synced, so all allocations are known."""
         node = self._nodes.get(key)
         if node is None or ranges_of(node):
             return
@@ -114,11 +114,11 @@ class NodeIpamController:
         try:
             await self._client.patch(resources.NODES, key.name, patch, patch_type="strategic")
         except ApiError:
-            await self._recall(key.name)
+            await self._resync_node(key.name)
             raise
 
-    async def _recall(self, name: str) -> None:
-        """After a refused or unanswered write: what the Node has by now is what it owns, and nothing else."""
+    async def _resync_node(self, name: str) -> None:
+        """Reread a Node after a failed write and make the allocations match its CIDRs."""
         try:
             node = await self._client.get(resources.NODES, name)
         except NotFound:

@@ -1,9 +1,9 @@
 """
-A Node that stays silent is marked unknown, then tainted, so that its Pods move.
+The node lifecycle controller: marks unresponsive Nodes Unknown and taints them, so that their Pods are evicted.
 
-A Node is heard from when its Lease or its status changes, by our own clock. Conditions become taints: NoSchedule at
-once; NoExecute for not-ready and unreachable, at a limited rate while a zone is partly down and not at all while all
-of it is: then it is we who are cut off. `judge` and `taints_for` are pure.
+A heartbeat is a change of the Node's Lease or status, timed by the controller's clock. Conditions become NoSchedule
+taints immediately. NoExecute taints for not-ready and unreachable Nodes are rate limited while a zone is partly down,
+and suspended while all Nodes are down, because the control plane itself may be partitioned. `taints_for` is pure.
 Source: kube-controller-manager, pkg/controller/nodelifecycle.
 """
 
@@ -30,12 +30,12 @@ UNREACHABLE = "node.kubernetes.io/unreachable"
 LEASES_NAMESPACE = "kube-node-lease"
 WATCHED = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 EXCLUDED = "node.kubernetes.io/exclude-disruption"
-"""Label of Nodes that say nothing about how their zone is."""
+"""Label that excludes a Node from zone health calculations."""
 UNHEALTHY_ZONE = 0.55
-"""Share of not ready Nodes from which a zone counts as disrupted."""
+"""The fraction of unready Nodes at which a zone counts as disrupted."""
 LARGE_ZONE = 50
-"""Nodes; in a smaller zone a disruption stops eviction altogether."""
-SECONDARY_RATE = 0.01  # Nodes a second in a disrupted large zone
+"""In a disrupted zone with at most this many Nodes, eviction stops."""
+SECONDARY_RATE = 0.01  # Nodes per second in a disrupted large zone
 
 _CONDITION_TAINTS: Mapping[tuple[str, str], str] = {
     ("Ready", "False"): NOT_READY,
@@ -50,13 +50,13 @@ _MANAGED = frozenset({*_CONDITION_TAINTS.values(), _UNSCHEDULABLE})
 
 
 def readiness(node: Object) -> str:
-    """True, False or Unknown."""
+    """Return the status of the Ready condition: True, False or Unknown."""
     ready = condition(node, "Ready")
     return str(ready["status"]) if ready is not None else "Unknown"
 
 
 def no_schedule_keys(node: Object) -> set[str]:
-    """Keys of the NoSchedule taints that the Node's conditions call for."""
+    """Return the keys of the NoSchedule taints that the Node's conditions require."""
     found = {
         key
         for c in (node.get("status") or {}).get("conditions") or ()
@@ -69,15 +69,15 @@ def no_schedule_keys(node: Object) -> set[str]:
 
 def taints_for(node: Object, *, execute: bool | None, now: datetime.datetime) -> list[Object]:
     """
-    All taints the Node shall have.
+    Return all taints that the Node should have.
 
     Args:
-        execute: Whether a bad Node may be given its NoExecute taint now; one that has it keeps it while bad. None
-            takes it away: nobody is evicted.
+        execute: Whether an unready Node may be given its NoExecute taint now. An existing taint is kept while
+            the Node is unready. None removes the taint, which stops evictions.
     """
     before: Sequence[Object] = (node.get("spec") or {}).get("taints") or ()
     wanted = {(key, "NoSchedule") for key in no_schedule_keys(node)}
-    # A Node that has never reported is no worse off for it until its grace period makes it Unknown.
+    # A Node that has never reported is not tainted until its grace period ends and it becomes Unknown.
     reported = condition(node, "Ready") is not None
     bad = {"False": NOT_READY, "Unknown": UNREACHABLE}.get(readiness(node)) if reported else None
     if bad is not None:
@@ -88,13 +88,13 @@ def taints_for(node: Object, *, execute: bool | None, now: datetime.datetime) ->
         (key, "NoExecute") for key in (NOT_READY, UNREACHABLE)
     }
     kept = [t for t in before if (t["key"], t["effect"]) not in managed_effects or (t["key"], t["effect"]) in wanted]
-    there = {(t["key"], t["effect"]) for t in kept}
+    present = {(t["key"], t["effect"]) for t in kept}
     stamp = format_time(now)
-    return kept + [{"key": key, "effect": effect, "timeAdded": stamp} for key, effect in sorted(wanted - there)]
+    return kept + [{"key": key, "effect": effect, "timeAdded": stamp} for key, effect in sorted(wanted - present)]
 
 
-def silent_conditions(node: Object, now: datetime.datetime) -> list[Object]:
-    """The Node's conditions after it was not heard from for too long."""
+def unknown_conditions(node: Object, now: datetime.datetime) -> list[Object]:
+    """Return the Node's conditions after its heartbeats have timed out."""
     stamp = format_time(now)
     found = []
     conditions = list((node.get("status") or {}).get("conditions") or ())
@@ -127,8 +127,8 @@ def silent_conditions(node: Object, now: datetime.datetime) -> list[Object]:
 
 
 @dataclass(slots=True)
-class Heard:
-    """When a Node last gave a sign of life, by our clock, and what the sign was."""
+class NodeHealth:
+    """A Node's last heartbeat: the local time it was observed, and its timestamps."""
 
     at: float
     renewed: str = ""
@@ -145,11 +145,11 @@ class NodeLifecycleController:
         self._leases = context.informers.of(resources.LEASES)
         self._pods = context.informers.of(resources.PODS)
         self._pods.add_index("by-node", lambda pod: [pod["spec"].get("nodeName") or ""])
-        self._heard: dict[str, Heard] = {}
+        self._health: dict[str, NodeHealth] = {}
         self._may_execute_at: dict[str, float] = {}
         self._all_down = False
         self._unmarked: set[str] = set()
-        """Nodes that went silent and whose Pods may still be said to be ready."""
+        """Unresponsive Nodes whose Pods may still be marked ready."""
         self._changed = asyncio.Event()
         self._nodes.add_handler(self._wake, self._node_changed)
 
@@ -163,38 +163,38 @@ class NodeLifecycleController:
 
     async def run(self) -> None:
         while True:
-            await self.look_at_all(time.monotonic())
+            await self.monitor_nodes(time.monotonic())
             try:
                 async with asyncio.timeout(self._settings.node_monitor_period):
                     await self._changed.wait()
-                await asyncio.sleep(0.1)  # what changes together is looked at together
+                await asyncio.sleep(0.1)  # batch related changes
             except TimeoutError:
                 pass
             self._changed.clear()
 
-    async def look_at_all(self, now: float) -> None:
+    async def monitor_nodes(self, now: float) -> None:
         nodes = self._nodes.list()
         names = {node["metadata"]["name"] for node in nodes}
-        for name in self._heard.keys() - names:
-            del self._heard[name]
+        for name in self._health.keys() - names:
+            del self._health[name]
             self._unmarked.discard(name)
-            self._tell(name, "Normal", "RemovingNode", f"Removing Node {name} from Controller")
+            self._record_event(name, "Normal", "RemovingNode", f"Removing Node {name} from Controller")
         for node in nodes:
-            await self._guarded(self._judge(node, now), node)
-        judged = self._nodes.list()
-        rates = self._zone_rates(judged)
+            await self._guarded(self._check_health(node, now), node)
+        checked = self._nodes.list()
+        rates = self._zone_rates(checked)
         if self._all_down and rates is not None:
-            log.info("some nodes are ready again: evictions go on")
-            for heard in self._heard.values():
-                heard.at = now  # we were cut off as well, and know nothing of the time since
+            log.info("some nodes are ready again: resuming evictions")
+            for health in self._health.values():
+                health.at = now  # the control plane was partitioned: restart the grace period
         elif rates is None and not self._all_down:
-            log.warning("no node is ready: it may be we who are cut off, so nothing is evicted")
+            log.warning("no node is ready: suspending evictions, because the control plane may be partitioned")
         self._all_down = rates is None
-        for node in judged:
+        for node in checked:
             await self._guarded(self._taint(node, rates, now), node)
 
     async def _guarded(self, work: Awaitable[None], node: Object) -> None:
-        """One Node's trouble must not keep the others from being looked at."""
+        """Await `work`, logging API errors so that one Node cannot block the others."""
         try:
             await work
         except (Conflict, NotFound) as stale:
@@ -202,19 +202,19 @@ class NodeLifecycleController:
         except ApiError as error:
             log.warning("node %s: %s", node["metadata"]["name"], error)
 
-    # --- silence -------------------------------------------------------------------------------------------
+    # --- heartbeats ---
 
-    async def _judge(self, node: Object, now: float) -> None:
+    async def _check_health(self, node: Object, now: float) -> None:
         name = node["metadata"]["name"]
-        heard = self._listen(node, now)
+        health = self._observe_heartbeat(node, now)
         if readiness(node) == "True":
             self._unmarked.discard(name)
         elif name in self._unmarked:
             await self._mark_pods_not_ready(name)
-        grace = self._settings.node_monitor_grace_period if heard.ever else self._settings.node_startup_grace_period
-        if now - heard.at <= grace:
+        grace = self._settings.node_monitor_grace_period if health.ever else self._settings.node_startup_grace_period
+        if now - health.at <= grace:
             return
-        conditions = silent_conditions(node, datetime.datetime.now(datetime.UTC))
+        conditions = unknown_conditions(node, datetime.datetime.now(datetime.UTC))
         if conditions == list((node.get("status") or {}).get("conditions") or ()):
             return
         was_ready = readiness(node) == "True"
@@ -226,30 +226,30 @@ class NodeLifecycleController:
             self._unmarked.add(name)
             await self._mark_pods_not_ready(name)
 
-    def _listen(self, node: Object, now: float) -> Heard:
+    def _observe_heartbeat(self, node: Object, now: float) -> NodeHealth:
         name = node["metadata"]["name"]
         lease = self._leases.get(Key(LEASES_NAMESPACE, name)) or {}
         renewed = str((lease.get("spec") or {}).get("renewTime") or "")
         ready = condition(node, "Ready") or {}
         heartbeat = str(ready.get("lastHeartbeatTime") or "") if ready.get("status") != "Unknown" else ""
-        heard = self._heard.get(name)
-        if heard is None:
-            heard = self._heard[name] = Heard(now, renewed, heartbeat, bool(heartbeat or renewed))
-            self._tell(name, "Normal", "RegisteredNode", f"Registered Node {name} in Controller")
+        health = self._health.get(name)
+        if health is None:
+            health = self._health[name] = NodeHealth(now, renewed, heartbeat, bool(heartbeat or renewed))
+            self._record_event(name, "Normal", "RegisteredNode", f"Registered Node {name} in Controller")
             if ready.get("status") == "Unknown":
-                self._unmarked.add(name)  # whoever said so may not have come to its Pods
-        elif (renewed and renewed != heard.renewed) or (heartbeat and heartbeat != heard.heartbeat):
-            heard.at, heard.ever = now, True
-            heard.renewed, heard.heartbeat = renewed or heard.renewed, heartbeat or heard.heartbeat
-        return heard
+                self._unmarked.add(name)  # the previous leader may not have marked its Pods
+        elif (renewed and renewed != health.renewed) or (heartbeat and heartbeat != health.heartbeat):
+            health.at, health.ever = now, True
+            health.renewed, health.heartbeat = renewed or health.renewed, heartbeat or health.heartbeat
+        return health
 
-    def _tell(self, name: str, kind: str, reason: str, message: str) -> None:
+    def _record_event(self, name: str, kind: str, reason: str, message: str) -> None:
         node = self._nodes.get(Key("", name)) or {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}
         self._events.record(node, kind, reason, message)
 
     async def _mark_pods_not_ready(self, node_name: str) -> None:
-        """Nobody knows how the Pods are: Services shall not count on them. What fails is tried in the next round."""
-        whole = True
+        """Mark the Node's Pods not ready, so that Services stop using them. Failures are retried next round."""
+        complete = True
         for pod in self._pods.by_index("by-node", node_name):
             if not is_ready(pod):
                 continue
@@ -258,11 +258,11 @@ class NodeLifecycleController:
             except (NotFound, Conflict):
                 continue
             except ApiError as error:
-                log.warning("pod %s on silent node %s is still said to be ready: %s", key_of(pod), node_name, error)
-                whole = False
+                log.warning("cannot mark pod %s on unreachable node %s as not ready: %s", key_of(pod), node_name, error)
+                complete = False
                 continue
             self._events.record(pod, "Warning", "NodeNotReady", "Node is not ready")
-        if whole:
+        if complete:
             self._unmarked.discard(node_name)
 
     # --- taints --------------------------------------------------------------------------------------------
@@ -272,7 +272,7 @@ class NodeLifecycleController:
         return f"{labels.get('topology.kubernetes.io/region', '')}/{labels.get('topology.kubernetes.io/zone', '')}"
 
     def _zone_rates(self, nodes: Sequence[Object]) -> dict[str, float] | None:
-        """Nodes a second that may be tainted NoExecute, by zone; None while no Node at all is ready."""
+        """Return the NoExecute taint rate (Nodes per second) by zone, or None while no Node is ready."""
         totals: Counter[str] = Counter()
         bad: Counter[str] = Counter()
         for node in nodes:

@@ -1,5 +1,5 @@
 """
-How long a kubelet may keep Secrets and ConfigMaps before it asks again: the longer, the more Nodes there are.
+Set the TTL for which kubelets may cache Secrets and ConfigMaps. It grows with the number of Nodes.
 
 `ttl_for` is pure. Source: kube-controller-manager, pkg/controller/ttl.
 """
@@ -12,11 +12,11 @@ from cluster.machinery.status_errors import NotFound
 
 ANNOTATION = "node.alpha.kubernetes.io/ttl"
 _STEPS = ((0, 100, 0), (90, 500, 15), (450, 1000, 30), (900, 2000, 60), (1800, 2**31, 300))
-"""Fewest and most Nodes, and seconds. They overlap, so that one Node more or less does not change all the others."""
+"""Minimum Nodes, maximum Nodes and TTL in seconds. The ranges overlap to prevent flapping."""
 
 
 def ttl_for(nodes: int, before: int) -> int:
-    """Seconds; `before` stays while it fits."""
+    """Return the TTL in seconds, keeping `before` while it is valid for the Node count."""
     fitting = [seconds for fewest, most, seconds in _STEPS if fewest <= nodes <= most]
     return before if before in fitting else fitting[0]
 

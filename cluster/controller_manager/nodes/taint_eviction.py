@@ -1,5 +1,5 @@
 """
-Delete Pods from Nodes with NoExecute taints they do not tolerate, now or when their patience ends.
+Delete Pods from Nodes with NoExecute taints, immediately or when their tolerationSeconds expire.
 
 `seconds_left` is pure. Source: kube-controller-manager, pkg/controller/tainteviction.
 """
@@ -26,24 +26,24 @@ def seconds_left(
     pod: Object, taints: Sequence[Object], since: datetime.datetime, now: datetime.datetime
 ) -> float | None:
     """
-    How long the Pod may stay: 0 not at all, None for ever. For each taint its first toleration counts.
+    Return the seconds until the Pod is evicted, or None for never. Each taint uses its first matching toleration.
 
     Args:
-        since: When Pod and taints were first seen together: patience begins then, however old the taint is.
+        since: When the Pod and the taints first coincided. tolerationSeconds count from this time.
     """
     tolerations = pod["spec"].get("tolerations") or ()
-    patience: list[float] = []
+    limits: list[float] = []
     for taint in taints:
         first = next((t for t in tolerations if tolerates(t, taint)), None)
         if first is None:
             return 0.0
         if first.get("tolerationSeconds") is not None:
-            patience.append(float(first["tolerationSeconds"]))
-    return max(min(patience) - (now - since).total_seconds(), 0.0) if patience else None
+            limits.append(float(first["tolerationSeconds"]))
+    return max(min(limits) - (now - since).total_seconds(), 0.0) if limits else None
 
 
-def together_since(pod: Object, taints: Sequence[Object], now: datetime.datetime) -> datetime.datetime:
-    """What is known of the time before ours: the Pod was bound and the taints were added. Unknown times are now."""
+def toleration_start(pod: Object, taints: Sequence[Object], now: datetime.datetime) -> datetime.datetime:
+    """Return the latest of the Pod's binding time and the taints' times. Unknown times count as now."""
     bound = condition(pod, "PodScheduled") or {}
     times = [bound.get("lastTransitionTime"), *(taint.get("timeAdded") for taint in taints)]
     return min(max(parse_time(time) if time else now for time in times), now)
@@ -57,18 +57,18 @@ class TaintEvictionController:
         self._pods = context.informers.of(resources.PODS)
         self._pods.add_index("by-node", lambda pod: [pod["spec"].get("nodeName") or ""])
         self._since: dict[str, datetime.datetime] = {}
-        """Pods whose patience is running out, by uid: from when it counts."""
+        """When the toleration period of each Pod started, by UID."""
         self._until: dict[str, datetime.datetime] = {}
-        """When each of them goes. A toleration lengthened meanwhile delays nothing, as upstream."""
+        """Each Pod's eviction time. As upstream, extending a toleration does not postpone it."""
         self.controller = Controller("taint-eviction", self.reconcile, workers=8)
         enqueue_all(self.controller, self._pods)
-        self._pods.add_handler(on_delete=self._pod_gone)
+        self._pods.add_handler(on_delete=self._pod_deleted)
         self._nodes.add_handler(self._node_tainted, self._node_updated)
 
     async def run(self) -> None:
         await self.controller.run()
 
-    def _pod_gone(self, pod: Object) -> None:
+    def _pod_deleted(self, pod: Object) -> None:
         self._forget(pod["metadata"]["uid"])
 
     def _forget(self, uid: str) -> bool:
@@ -94,7 +94,7 @@ class TaintEvictionController:
         node = self._nodes.get(Key("", pod["spec"].get("nodeName") or ""))
         taints, now = no_execute(node) if node is not None else [], datetime.datetime.now(datetime.UTC)
         uid = pod["metadata"]["uid"]
-        since = self._since.get(uid) or together_since(pod, taints, now)
+        since = self._since.get(uid) or toleration_start(pod, taints, now)
         left = seconds_left(pod, taints, since, now)
         if left is None:
             if self._forget(uid):
@@ -108,8 +108,8 @@ class TaintEvictionController:
         self._events.record(pod, "Normal", "TaintManagerEviction", f"Marking for deletion Pod {key}")
         try:
             why = "Taint manager: deleting due to NoExecute taint"
-            told = pod_condition(pod, TARGET, "True", "DeletionByTaintManager", why)
-            await patch_pod_status(self._client, pod, {"conditions": [told]})
+            disruption = pod_condition(pod, TARGET, "True", "DeletionByTaintManager", why)
+            await patch_pod_status(self._client, pod, {"conditions": [disruption]})
             options = {"preconditions": {"uid": uid}}
             await self._client.delete(resources.PODS, key.name, namespace=key.namespace, options=options)
         except (NotFound, Conflict):

@@ -1,5 +1,5 @@
 """
-Fill ClusterRoles that gather the rules of others. `gathered_rules` is pure.
+Fill in the rules of aggregated ClusterRoles. `aggregated_rules` is pure.
 
 Source: kube-controller-manager, pkg/controller/clusterroleaggregation.
 """
@@ -15,8 +15,8 @@ from cluster.machinery.objects import Key, Object, key_of
 CLUSTER_ROLES = resources.named("clusterroles.rbac.authorization.k8s.io")
 
 
-def gathered_rules(role: Object, others: Iterable[Object]) -> list[Object]:
-    """The rules of all roles that the selectors choose, by name, each once."""
+def aggregated_rules(role: Object, others: Iterable[Object]) -> list[Object]:
+    """Return the rules of all selected roles, ordered by role name and deduplicated."""
     selectors = [selector_of(s) for s in role["aggregationRule"].get("clusterRoleSelectors") or ()]
     rules: list[Object] = []
     for other in sorted(others, key=lambda o: str(o["metadata"]["name"])):
@@ -46,7 +46,7 @@ class ClusterRoleAggregationController:
         role = self._roles.get(key)
         if role is None or not role.get("aggregationRule"):
             return
-        rules = gathered_rules(role, self._roles.list())
+        rules = aggregated_rules(role, self._roles.list())
         if rules == (role.get("rules") or []):
             return
         applied = {

@@ -1,5 +1,5 @@
 """
-How many Pods of a PodDisruptionBudget may be evicted at the moment.
+The disruption controller: computes how many Pods of a PodDisruptionBudget may be evicted.
 
 `budget_status` is pure. Source: kube-controller-manager, pkg/controller/disruption.
 """
@@ -22,11 +22,11 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
 
 BUDGETS = resources.named("poddisruptionbudgets.policy")
-DELETION_TIMEOUT = 120.0  # seconds an eviction counts before the Pod is seen going
+DELETION_TIMEOUT = 120.0  # seconds to wait for an evicted Pod to start terminating
 
 
 def budget_status(budget: Object, pods: Sequence[Object], expected: int, now: datetime.datetime) -> Object:
-    """The status; evictions the apiserver noted count until their Pod is gone."""
+    """Return the budget's status. Evictions recorded by the API server count until their Pod is deleted."""
     spec, before = budget["spec"], budget.get("status") or {}
     if spec.get("minAvailable") is not None:
         desired = scaled_value(spec["minAvailable"], expected, round_up=True)
@@ -52,19 +52,19 @@ def budget_status(budget: Object, pods: Sequence[Object], expected: int, now: da
     }
     if disrupted:
         status["disruptedPods"] = disrupted
-    status["conditions"] = _with(budget, _condition(budget, allowed, now))
+    status["conditions"] = _with_condition(budget, _condition(budget, allowed, now))
     return status
 
 
 def failed_status(budget: Object, why: str, now: datetime.datetime) -> Object:
-    """Nothing may be disrupted while nobody knows how many Pods there shall be."""
+    """Return a status that allows no disruptions, for when the expected Pod count is unknown."""
     status = {**(budget.get("status") or {}), "disruptionsAllowed": 0}
-    return status | {"conditions": _with(budget, _condition(budget, 0, now, "SyncFailed", why))}
+    return status | {"conditions": _with_condition(budget, _condition(budget, 0, now, "SyncFailed", why))}
 
 
-def _with(budget: Object, told: Object) -> list[Object]:
-    """Other conditions are other people's."""
-    return [c for c in (budget.get("status") or {}).get("conditions") or () if c["type"] != told["type"]] + [told]
+def _with_condition(budget: Object, entry: Object) -> list[Object]:
+    """Return the budget's conditions with one replaced, keeping those of other controllers."""
+    return [c for c in (budget.get("status") or {}).get("conditions") or () if c["type"] != entry["type"]] + [entry]
 
 
 def _condition(
@@ -85,19 +85,19 @@ def _condition(
 
 
 def needs_scale(budget: Object) -> bool:
-    """Whether it refers to what the controllers of its Pods want, and not to the Pods that there are."""
+    """Return whether the budget depends on the controllers' desired replicas rather than the existing Pods."""
     spec = budget["spec"]
     return spec.get("maxUnavailable") is not None or isinstance(spec.get("minAvailable"), str)
 
 
 def stale_after(pod: Object, now: datetime.datetime) -> float | None:
-    """Seconds until nobody believes any more that a Pod said to be disrupted will go; None where nothing is stale."""
-    told = condition(pod, TARGET)
-    if told is None or told["status"] != "True" or told.get("reason") == "TerminationByKubelet":
+    """Return the seconds until a Pod's DisruptionTarget condition is stale, or None if it cannot become stale."""
+    entry = condition(pod, TARGET)
+    if entry is None or entry["status"] != "True" or entry.get("reason") == "TerminationByKubelet":
         return None
     if is_terminal(pod) or pod["metadata"].get("deletionTimestamp"):
         return None
-    return max(DELETION_TIMEOUT - (now - parse_time(told["lastTransitionTime"])).total_seconds(), 0.0)
+    return max(DELETION_TIMEOUT - (now - parse_time(entry["lastTransitionTime"])).total_seconds(), 0.0)
 
 
 class DisruptionController:
@@ -131,7 +131,7 @@ class DisruptionController:
                 self.controller.enqueue(budget)
 
     def _controller_changed(self, owner: Object) -> None:
-        """It may want another number of Pods now."""
+        """Requeue the budgets that depend on a controller's replica count."""
         for budget in self._budgets.list(key_of(owner).namespace):
             if needs_scale(budget):
                 self.controller.enqueue(budget)
@@ -163,7 +163,7 @@ class DisruptionController:
             await self._client.update(BUDGETS, {**copy_object(budget), "status": status}, subresource="status")
 
     async def _expected(self, budget: Object, pods: Sequence[Object]) -> int:
-        """What a percentage or maxUnavailable refers to. Raises ApiError when a controller has no scale."""
+        """Return the expected number of Pods. Raises ApiError if a controller has no scale subresource."""
         if not needs_scale(budget):
             return len(pods)
         scales: dict[str, int] = {}
@@ -185,7 +185,7 @@ class DisruptionController:
             self._events.record(budget, "Warning", "UnmanagedPods", why)
         return sum(scales.values())
 
-    # --- disruptions that did not come ---------------------------------------------------------------------
+    # --- stale DisruptionTarget conditions ---
 
     async def clear_stale(self, key: Key) -> Requeue | None:
         pod = self._pods.get(key)
@@ -194,9 +194,9 @@ class DisruptionController:
             return None
         if left:
             return Requeue(left)
-        told = {**pod_condition(pod, TARGET, "False"), "reason": None, "message": None}
+        entry = {**pod_condition(pod, TARGET, "False"), "reason": None, "message": None}
         try:
-            await patch_pod_status(self._client, pod, {"conditions": [told]})
+            await patch_pod_status(self._client, pod, {"conditions": [entry]})
         except (NotFound, Conflict):
             return None
         return None

@@ -1,8 +1,8 @@
 """
-Count what ResourceQuotas limit, and say in their status what may be used and what is. `counted_kinds` and `used_of`
-are pure.
+The ResourceQuota controller: writes limits and usage to each quota's status.
 
-The apiserver's admission books what is created; what goes away, ends or failed to be stored is given back here.
+Admission charges usage on creation. This controller releases the usage of objects that were deleted, terminated or
+never stored. `counted_kinds` and `used_of` are pure.
 Source: kube-controller-manager, pkg/controller/resourcequota.
 """
 
@@ -24,13 +24,13 @@ QUOTAS = resources.named("resourcequotas")
 CLAIMS = resources.named("persistentvolumeclaims")
 DEVICE_CLAIMS = "resourceclaims.resource.k8s.io"
 WATCHED = (resources.PODS, resources.SERVICES, CLAIMS)
-"""Their end is noticed at once; of everything else, every RECOUNT seconds while a quota limits it."""
+"""Changes to these resources trigger a recount. Other resources are recounted every RECOUNT seconds."""
 RECOUNT, RECOUNT_WATCHED = 30.0, 300.0  # seconds; the second is upstream's --resource-quota-sync-period
-_SETTLE = 0.2  # seconds: what ends together is counted once
+_SETTLE = 0.2  # seconds, to batch related changes
 
 
 def counted_kinds(hard: Iterable[str]) -> set[str]:
-    """Qualified names of the kinds that have to be counted for these names of a quota."""
+    """Return the qualified names of the resources to count for the given quota keys."""
     found = set()
     for name in hard:
         if name.startswith("count/"):
@@ -43,7 +43,7 @@ def counted_kinds(hard: Iterable[str]) -> set[str]:
             found.add(DEVICE_CLAIMS)
         elif name in ("persistentvolumeclaims", "requests.storage") or quota.STORAGE_CLASS_SUFFIX in name:
             found.add(CLAIMS.qualified)
-        else:  # pods, and what their containers ask for
+        else:  # pods and compute resources
             found.add(resources.PODS.qualified)
     return found
 
@@ -52,11 +52,11 @@ def used_of(
     existing: Object, found: Mapping[str, Sequence[Object]], now: datetime.datetime | None = None
 ) -> dict[str, str]:
     """
-    The quota's `status.used`.
+    Compute the quota's `status.used`.
 
     Args:
         existing: The quota.
-        found: Objects of its namespace by qualified kind: those that could be counted.
+        found: The countable objects in its namespace, by qualified resource name.
         now: As for `quota.usage_of`.
     """
     hard = (existing.get("spec") or {}).get("hard") or {}
@@ -70,7 +70,7 @@ def used_of(
 
 
 def _frees(before: Object, after: Object) -> bool:
-    """Whether a change may have given something back."""
+    """Return whether an update may have released quota."""
     if quota.is_terminal(after) != quota.is_terminal(before):
         return True
     return bool(before.get("spec") != after.get("spec"))
@@ -84,23 +84,23 @@ class ResourceQuotaController:
         self._quotas.add_handler(self.controller.enqueue, self._changed, lambda _: None)
         for resource in WATCHED:
             context.informers.of(resource).add_handler(
-                lambda _: None, self._perhaps_freed(resource), self._recount(resource)
+                lambda _: None, self._update_handler(resource), self._recount(resource)
             )
 
     async def run(self) -> None:
         await self.controller.run()
 
     def _changed(self, before: Object, after: Object) -> None:
-        """Bookings of the admission are no reason to count."""
+        """Requeue a quota whose limits changed. Usage updates from admission need no recount."""
         hard = (after.get("spec") or {}).get("hard") or {}
         if before.get("spec") != after.get("spec") or hard != (after.get("status") or {}).get("hard"):
             self.controller.enqueue(after)
 
-    def _perhaps_freed(self, resource: Resource) -> Callable[[Object, Object], None]:
+    def _update_handler(self, resource: Resource) -> Callable[[Object, Object], None]:
         recount = self._recount(resource)
 
         def updated(before: Object, after: Object) -> None:
-            # Pods change all the while, and mostly nobody limits them.
+            # Pods change often, and most clusters have no quotas.
             if len(self._quotas) and _frees(before, after):
                 recount(after)
 
@@ -115,7 +115,7 @@ class ResourceQuotaController:
         return recount
 
     async def reconcile(self, key: Key) -> Requeue | None:
-        # As it was before the counting: what the admission books meanwhile makes the write below a conflict.
+        # Read the quota before counting, so that a concurrent admission update makes the write below conflict.
         existing = self._quotas.get(key)
         if existing is None or existing["metadata"].get("deletionTimestamp"):
             return None
@@ -134,14 +134,14 @@ class ResourceQuotaController:
         return Requeue(RECOUNT_WATCHED if kinds <= watched else RECOUNT)
 
     async def _count(self, kinds: set[str], namespace: str) -> dict[str, Sequence[Object]]:
-        """Asks the apiserver, not the caches: what was booked a moment ago has to be seen."""
+        """List objects from the API server rather than the cache, so that newly admitted objects are included."""
         wanted = [resource for resource in await self._resources(kinds) if resource.namespaced]
 
         async def one(resource: Resource) -> tuple[str, Sequence[Object]]:
-            whole = resource.qualified in {DEVICE_CLAIMS, *(watched.qualified for watched in WATCHED)}
+            needs_spec = resource.qualified in {DEVICE_CLAIMS, *(watched.qualified for watched in WATCHED)}
             try:
-                page = await self._client.list(resource, namespace=namespace, metadata_only=not whole)
-            except NotFound:  # its definition has just gone
+                page = await self._client.list(resource, namespace=namespace, metadata_only=not needs_spec)
+            except NotFound:  # the CRD was just deleted
                 return resource.qualified, ()
             return resource.qualified, page.get("items") or ()
 
@@ -156,7 +156,7 @@ class ResourceQuotaController:
 
 
 def _amounts(status: Object) -> dict[str, dict[str, Quantity]]:
-    """To compare by value: 500m is 0.5."""
+    """Parse a status into quantities, so that 500m equals 0.5."""
     return {
         part: {name: Quantity.parse(str(text)) for name, text in (status.get(part) or {}).items()}
         for part in ("hard", "used")

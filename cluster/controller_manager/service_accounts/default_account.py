@@ -1,5 +1,7 @@
 """
-Every Namespace has a ServiceAccount `default`. Source: kube-controller-manager, pkg/controller/serviceaccount.
+Create the ServiceAccount `default` in every Namespace.
+
+Source: kube-controller-manager, pkg/controller/serviceaccount.
 """
 
 from cluster.api import resources

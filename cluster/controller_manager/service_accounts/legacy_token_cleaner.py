@@ -1,8 +1,8 @@
 """
-End endless ServiceAccount tokens that old clusters made by themselves and that nobody uses: refused, then deleted.
+Invalidate and later delete unused, automatically generated legacy ServiceAccount tokens.
 
-What a person has made stays. `verdict` is pure. Source: kube-controller-manager,
-pkg/controller/serviceaccount/legacy_serviceaccount_token_cleaner.go.
+Manually created tokens are kept. `verdict` is pure.
+Source: kube-controller-manager, pkg/controller/serviceaccount/legacy_serviceaccount_token_cleaner.go.
 """
 
 import asyncio
@@ -27,12 +27,12 @@ PERIOD = 86400.0  # seconds
 class Verdict(enum.Enum):
     KEEP = enum.auto()
     REFUSE = enum.auto()
-    """Mark it, so that its token is refused. Whoever misses it can take the mark off."""
+    """Label the Secret as invalid. An administrator can remove the label to restore the token."""
     DELETE = enum.auto()
 
 
 def verdict(secret: Object, account: Object | None, oldest: datetime.datetime, *, used_by_pods: bool) -> Verdict:
-    """`oldest`: what was made or used since then stays."""
+    """Decide what to do with a token. Tokens created or used since `oldest` are kept."""
     metadata = secret["metadata"]
     labels = metadata.get("labels") or {}
     last_used, refused_since = labels.get(LAST_USED), labels.get(INVALID_SINCE)
@@ -65,15 +65,15 @@ class LegacyTokenCleaner:
             try:
                 await self.clean(datetime.datetime.now(datetime.UTC))
             except ApiError as error:
-                log.warning("unused ServiceAccount tokens are looked for tomorrow again: %s", error)
+                log.warning("cannot clean up legacy ServiceAccount tokens, retrying in a day: %s", error)
             await asyncio.sleep(PERIOD)
 
     async def clean(self, now: datetime.datetime) -> None:
-        """Raises ApiError when it is not known since when uses are noted."""
+        """Run one cleanup pass. Raises ApiError if the token tracking ConfigMap cannot be read."""
         tracking = await self._client.get(resources.CONFIG_MAPS, TRACKING, namespace="kube-system")
         since = (tracking.get("data") or {}).get("since")
         if not is_day(since):
-            log.warning("ConfigMap %s says no day", TRACKING)
+            log.warning("ConfigMap %s has no valid date", TRACKING)
             return
         first_whole_day = datetime.datetime.fromisoformat(f"{since}T00:00:00+00:00") + datetime.timedelta(days=1)
         if now < first_whole_day + self._period:
@@ -83,7 +83,7 @@ class LegacyTokenCleaner:
             if secret.get("type") == SECRET_TYPE:
                 account, used = self._account_of(secret), tuple(key_of(secret)) in mounted
                 decided = verdict(secret, account, now - self._period, used_by_pods=used)
-                await self._carry_out(decided, secret, str(now.date()))
+                await self._apply(decided, secret, str(now.date()))
 
     def _account_of(self, secret: Object) -> Object | None:
         annotations = secret["metadata"].get("annotations") or {}
@@ -92,16 +92,16 @@ class LegacyTokenCleaner:
             return None
         return account
 
-    async def _carry_out(self, decided: Verdict, secret: Object, today: str) -> None:
+    async def _apply(self, decided: Verdict, secret: Object, today: str) -> None:
         metadata = secret["metadata"]
         namespace, name = key = key_of(secret)
         try:
             if decided is Verdict.REFUSE:
-                log.info("nobody uses the ServiceAccount token in secret %s: it is refused from now on", key)
+                log.info("invalidating the unused ServiceAccount token in secret %s", key)
                 patch = {"metadata": {"uid": metadata["uid"], "labels": {INVALID_SINCE: today}}}
                 await self._client.patch(resources.SECRETS, name, patch, namespace=namespace)
             if decided is Verdict.DELETE:
-                log.info("nobody has missed the ServiceAccount token in secret %s: it is deleted", key)
+                log.info("deleting the invalidated ServiceAccount token in secret %s", key)
                 options = {"preconditions": {"resourceVersion": metadata["resourceVersion"]}}
                 await self._client.delete(resources.SECRETS, name, namespace=namespace, options=options)
         except (NotFound, Conflict):

@@ -12,7 +12,7 @@ from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.controller_manager import credentials
 from cluster.controller_manager.catalogue import CONTROLLERS
-from cluster.controller_manager.credentials import AS_MANAGER, account_of, controller_logins
+from cluster.controller_manager.credentials import AS_MANAGER, account_of, controller_credentials
 from cluster.machinery.status_errors import ApiError
 
 
@@ -53,7 +53,7 @@ async def test_a_token_that_is_refused_is_had_anew(monkeypatch: pytest.MonkeyPat
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
     url = f"http://127.0.0.1:{runner.addresses[0][1]}"
-    async with ApiClient(ClientConfig(servers=(url,))) as client, controller_logins(client, ["a"]) as logins:
+    async with ApiClient(ClientConfig(servers=(url,))) as client, controller_credentials(client, ["a"]) as logins:
         renewing = asyncio.create_task(logins.run())
         await logins.client_of("a").request("GET", "/api/v1/pods")
         server.key = "new"

@@ -15,10 +15,10 @@ from cluster.controller_manager.endpoints.service_endpoints import backends_of
 from cluster.controller_manager.garbage_collection.owner_graph import OwnerGraph
 from cluster.controller_manager.nodes.node_ipam import RangeExhausted, Ranges
 from cluster.controller_manager.nodes.node_lifecycle import taints_for
-from cluster.controller_manager.nodes.taint_eviction import seconds_left, together_since
+from cluster.controller_manager.nodes.taint_eviction import seconds_left, toleration_start
 from cluster.controller_manager.ownership import plan_claims
 from cluster.controller_manager.pods import in_order_of_deletion
-from cluster.controller_manager.policy.cluster_role_aggregation import gathered_rules
+from cluster.controller_manager.policy.cluster_role_aggregation import aggregated_rules
 from cluster.controller_manager.policy.disruption import budget_status
 from cluster.controller_manager.workloads.replica_set import plan_replicas
 from cluster.controller_manager.workloads.stateful_rollout import Create, Step, plan_step
@@ -305,7 +305,7 @@ def test_patience_counts_from_when_pod_and_taint_met(bound: str, added: str | No
     scheduled = {"type": "PodScheduled", "status": "True", "lastTransitionTime": f"2026-01-01T{bound}:00Z"}
     taint: Obj = {"key": "k", "effect": "NoExecute"} | ({"timeAdded": f"2026-01-01T{added}:00Z"} if added else {})
 
-    met = together_since(pod("p", conditions=[scheduled]), [taint], NOW)
+    met = toleration_start(pod("p", conditions=[scheduled]), [taint], NOW)
 
     assert met == datetime.datetime.fromisoformat(f"2026-01-01T{since}:00+00:00")
 
@@ -348,7 +348,7 @@ def test_aggregated_rules_come_from_all_that_match_and_only_once() -> None:
         "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"to-view": "true"}}]},
     }
 
-    found = gathered_rules(
+    found = aggregated_rules(
         view, [role("b", [rule], {"to-view": "true"}), role("a", [rule], {"to-view": "true"}), role("c", [{}], {})]
     )
 

@@ -13,7 +13,7 @@ from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.controller_manager.context import ManagerSettings
 from cluster.controller_manager.endpoints.endpoint_slice_mirroring import mirrored
-from cluster.controller_manager.endpoints.service_cidr import IP_ADDRESSES, SERVICE_CIDRS, keeps_addresses
+from cluster.controller_manager.endpoints.service_cidr import IP_ADDRESSES, SERVICE_CIDRS, would_orphan_addresses
 from cluster.controller_manager.nodes.bootstrap_tokens import detached_signature
 from cluster.controller_manager.nodes.node_ttl import ttl_for
 from cluster.machinery.objects import Object
@@ -198,7 +198,7 @@ def test_a_range_stays_while_an_address_lies_in_it_alone(
     going = service_cidr("kubernetes", "192.168.0.0/24", "2001:db2::/64")
     every = [going, service_cidr("other", *others)]
 
-    assert keeps_addresses(going, every, [address] if address else []) is kept
+    assert would_orphan_addresses(going, every, [address] if address else []) is kept
 
 
 def test_a_range_is_ready_and_goes_with_its_last_address() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.api import defaults
 from cluster.controller_manager.autoscaling.horizontal import AUTOSCALERS
-from cluster.controller_manager.autoscaling.limits import Past, limited
+from cluster.controller_manager.autoscaling.limits import ScalingHistory, limited
 from cluster.machinery.objects import Object
 
 
@@ -22,7 +22,7 @@ def spec(least: int = 1, most: int = 1000, **behavior: Any) -> Object:
     return found
 
 
-def decided(past: Past, wanted_spec: Object, current: int, wanted: int, now: float) -> tuple[int, str, str]:
+def decided(past: ScalingHistory, wanted_spec: Object, current: int, wanted: int, now: float) -> tuple[int, str, str]:
     """Replicas and the two reasons; a change is made and remembered."""
     found = limited(past, wanted_spec, current, wanted, now)
     if found.replicas != current:
@@ -42,15 +42,15 @@ def policies(*given: tuple[str, int, int], select: str = "Max") -> Object:
 
 
 def test_without_behavior_replicas_double_at_most() -> None:
-    assert decided(Past(), spec(), 3, 20, 0) == (6, "ReadyForNewScale", "ScaleUpLimit")
-    assert decided(Past(), spec(), 1, 20, 0)[0] == 4
-    assert decided(Past(), spec(most=5), 3, 20, 0) == (5, "ReadyForNewScale", "TooManyReplicas")
-    assert decided(Past(), spec(least=2), 3, 1, 0) == (2, "ReadyForNewScale", "TooFewReplicas")
-    assert decided(Past(), spec(), 3, 2, 0) == (2, "ReadyForNewScale", "DesiredWithinRange")
+    assert decided(ScalingHistory(), spec(), 3, 20, 0) == (6, "ReadyForNewScale", "ScaleUpLimit")
+    assert decided(ScalingHistory(), spec(), 1, 20, 0)[0] == 4
+    assert decided(ScalingHistory(), spec(most=5), 3, 20, 0) == (5, "ReadyForNewScale", "TooManyReplicas")
+    assert decided(ScalingHistory(), spec(least=2), 3, 1, 0) == (2, "ReadyForNewScale", "TooFewReplicas")
+    assert decided(ScalingHistory(), spec(), 3, 2, 0) == (2, "ReadyForNewScale", "DesiredWithinRange")
 
 
 def test_without_behavior_the_highest_of_five_minutes_stays() -> None:
-    past = Past()
+    past = ScalingHistory()
     past.begin(10, 0)
     assert decided(past, spec(), 10, 3, 15) == (10, "ScaleDownStabilized", "DesiredWithinRange")
     assert decided(past, spec(), 10, 7, 100)[0] == 10
@@ -60,7 +60,7 @@ def test_without_behavior_the_highest_of_five_minutes_stays() -> None:
 
 def test_default_behavior_adds_four_or_doubles_in_fifteen_seconds() -> None:
     usual = spec(scaleUp={})
-    past = Past()
+    past = ScalingHistory()
     assert decided(past, usual, 3, 20, 0) == (7, "ReadyForNewScale", "ScaleUpLimit")
     assert decided(past, usual, 7, 20, 10)[0] == 7
     assert decided(past, usual, 7, 20, 15)[0] == 14
@@ -77,7 +77,7 @@ def test_default_behavior_adds_four_or_doubles_in_fifteen_seconds() -> None:
     ],
 )
 def test_policies_for_fewer(rules: Object, current: int, wanted: int, first: int) -> None:
-    past, limits = Past(), spec(scaleDown=rules)
+    past, limits = ScalingHistory(), spec(scaleDown=rules)
     assert decided(past, limits, current, wanted, 0)[0] == first
     assert decided(past, limits, first, wanted, 30)[0] == first  # the period is not over
     if first not in (current, wanted):
@@ -85,19 +85,21 @@ def test_policies_for_fewer(rules: Object, current: int, wanted: int, first: int
 
 
 def test_policies_for_more() -> None:
-    assert decided(Past(), spec(scaleUp=policies(("Percent", 10, 60))), 50, 90, 0)[0] == 56  # not 55: floating point
-    assert decided(Past(), spec(scaleUp=policies(("Pods", 3, 60))), 1, 90, 0)[0] == 4
-    assert decided(Past(), spec(scaleUp=policies(select="Disabled")), 5, 90, 0)[0] == 5
+    assert (
+        decided(ScalingHistory(), spec(scaleUp=policies(("Percent", 10, 60))), 50, 90, 0)[0] == 56
+    )  # not 55: floating point
+    assert decided(ScalingHistory(), spec(scaleUp=policies(("Pods", 3, 60))), 1, 90, 0)[0] == 4
+    assert decided(ScalingHistory(), spec(scaleUp=policies(select="Disabled")), 5, 90, 0)[0] == 5
 
 
 def test_what_was_taken_away_lately_may_come_back() -> None:
-    past, limits = Past(), spec(scaleUp=policies(("Pods", 1, 60)), scaleDown=DOWN_NOW)
+    past, limits = ScalingHistory(), spec(scaleUp=policies(("Pods", 1, 60)), scaleDown=DOWN_NOW)
     assert decided(past, limits, 10, 4, 0)[0] == 4
     assert decided(past, limits, 4, 20, 30)[0] == 11
 
 
 def test_windows_keep_what_is_there_between_the_lowest_and_the_highest_wish() -> None:
-    past = Past()
+    past = ScalingHistory()
     calm = spec(scaleUp={"stabilizationWindowSeconds": 60}, scaleDown={"stabilizationWindowSeconds": 120})
     past.begin(5, 0)
     assert decided(past, calm, 5, 9, 15) == (5, "ScaleUpStabilized", "DesiredWithinRange")
@@ -107,7 +109,7 @@ def test_windows_keep_what_is_there_between_the_lowest_and_the_highest_wish() ->
 
 
 def test_nothing_shrinks_right_after_a_restart() -> None:
-    past = Past()
+    past = ScalingHistory()
     past.begin(10, 0)
     assert decided(past, spec(scaleDown={}), 10, 2, 299)[0] == 10
     assert decided(past, spec(scaleDown={}), 10, 2, 601)[0] == 2

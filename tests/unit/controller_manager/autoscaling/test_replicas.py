@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cluster.controller_manager.autoscaling.replicas import (
-    MOST,
+    MAX_REPLICAS,
     MetricError,
     Proposal,
     Sample,
@@ -162,7 +162,7 @@ def test_metrics_that_are_no_pods_own() -> None:
     assert value_proposal(4, 100_000, 105_000, pods).replicas == 4
     assert share_proposal(4, 30_000, 250_000) == Proposal(9, 62_500)
     assert share_proposal(4, 30_000, 120_000).replicas == 4
-    assert value_proposal(1, 1, 2**70, pods).replicas == MOST
-    assert share_proposal(1, 1, 2**70) == Proposal(MOST, 2**63 - 1)
+    assert value_proposal(1, 1, 2**70, pods).replicas == MAX_REPLICAS
+    assert share_proposal(1, 1, 2**70) == Proposal(MAX_REPLICAS, 2**63 - 1)
     with pytest.raises(MetricError, match="unable to calculate ready pods: no pods returned"):
         value_proposal(4, 100, 1000, [])

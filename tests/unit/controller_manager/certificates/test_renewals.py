@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from cluster.controller_manager.certificates.cleaner import is_over
-from cluster.controller_manager.certificates.renewals import host_of, renewal_fault
+from cluster.controller_manager.certificates.cleaner import is_expired
+from cluster.controller_manager.certificates.renewals import host_of, renewal_error
 from cluster.pki.authority import make_private_key
 from cluster.pki.issue import CertificateContent
 from cluster.pki.signing_request import (
@@ -28,7 +28,7 @@ def fault(requester: tuple[str, ...], signer: str, name: str, groups: tuple[str,
     content = CertificateContent(name, groups, tuple(dns), tuple(addresses))
     spec = {"username": requester[0], "groups": list(requester[1:]), "signerName": signer}
     request = read_signing_request(make_signing_request(content, make_private_key()))
-    return renewal_fault(spec, request, host_of(spec), ("192.0.2.21",))
+    return renewal_error(spec, request, host_of(spec), ("192.0.2.21",))
 
 
 def test_a_node_gets_each_of_its_four_certificates_again() -> None:
@@ -93,4 +93,4 @@ def test_the_operators_word_for_an_address_survives_the_label() -> None:
 def test_requests_go_when_nobody_waits_for_them(hours: float, status: dict[str, Any], over: bool) -> None:
     request = {"metadata": {"creationTimestamp": "2026-11-01T12:00:00Z"}, "status": status}
 
-    assert is_over(request, dt.datetime(2026, 11, 1, 12, tzinfo=dt.UTC) + dt.timedelta(hours=hours)) is over
+    assert is_expired(request, dt.datetime(2026, 11, 1, 12, tzinfo=dt.UTC) + dt.timedelta(hours=hours)) is over

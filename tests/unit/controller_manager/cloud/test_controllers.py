@@ -12,7 +12,7 @@ from cluster.controller_manager.cloud import load_balancers, node_lifecycle
 from cluster.controller_manager.cloud.evictions import evict_pods
 from cluster.controller_manager.cloud.load_balancers import FINALIZER
 from cluster.controller_manager.cloud.node_lifecycle import SHUTDOWN
-from cluster.controller_manager.cloud.provider import Balancer, CloudFault
+from cluster.controller_manager.cloud.provider import Balancer, CloudError
 from cluster.controller_manager.context import Context, ManagerSettings, SharedInformers
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import InternalError
@@ -36,7 +36,7 @@ class FakeCloud:
     def ensure_balancer(self, wanted: Balancer) -> str:
         self.calls += 1
         if self.refuses:
-            raise CloudFault("quota")
+            raise CloudError("quota")
         self.balancers[wanted.uid] = wanted
         return "web.example.com"
 

@@ -8,7 +8,12 @@ import pytest
 
 from cluster.api import resources
 from cluster.controller_manager.endpoints.service_endpoints import Backend
-from cluster.controller_manager.endpoints.topology_hints import NoFairHints, nearby, share_out, shares_of
+from cluster.controller_manager.endpoints.topology_hints import (
+    NoFairHints,
+    allocate_zones,
+    distribution_hints,
+    shares_of,
+)
 from cluster.machinery.objects import Object
 from tests.fakes import virtual_time
 from tests.fakes.controller_stories import workload
@@ -43,7 +48,7 @@ def backend(number: int, zone: str, *, ready: bool = True) -> Backend:
     ],
 )
 def test_endpoints_are_for_near_clients_where_a_service_wishes_so(wish: str | None, hints: Object) -> None:
-    assert nearby({"spec": {"trafficDistribution": wish}}, backend(1, "a")) == hints
+    assert distribution_hints({"spec": {"trafficDistribution": wish}}, backend(1, "a")) == hints
 
 
 @pytest.mark.parametrize(
@@ -77,10 +82,10 @@ def test_zones_have_the_shares_of_their_cpu(nodes: list[Object], shares: dict[st
 def test_ready_endpoints_are_shared_out_by_cpu(zones: str, shares: dict[str, float], found: dict[str, int]) -> None:
     backends = [backend(number, zone) for number, zone in enumerate(zones)] + [backend(99, "a", ready=False)]
 
-    told = share_out(backends, shares, {})
+    told = allocate_zones(backends, shares, {})
 
     assert Counter(told.values()) == found
-    assert share_out(backends, shares, told) == told
+    assert allocate_zones(backends, shares, told) == told
 
 
 @pytest.mark.parametrize(
@@ -94,15 +99,15 @@ def test_ready_endpoints_are_shared_out_by_cpu(zones: str, shares: dict[str, flo
 )
 def test_nothing_is_shared_out_where_it_would_overload_somebody(zones: Any, shares: dict[str, float], why: str) -> None:
     with pytest.raises(NoFairHints, match=why):
-        share_out([backend(number, zone) for number, zone in enumerate(zones)], shares, {})
+        allocate_zones([backend(number, zone) for number, zone in enumerate(zones)], shares, {})
 
 
 def test_what_is_fair_enough_stays_as_it_is() -> None:
     shares = {"a": 0.5, "b": 0.5}
     before = {f"10.0.0.{number}": "ab"[number % 2] for number in range(10)}
 
-    assert share_out([backend(number, "a") for number in range(10)], shares, before) == before
-    assert Counter(share_out([backend(number, "a") for number in range(11)], shares, before).values())["b"] >= 5
+    assert allocate_zones([backend(number, "a") for number in range(10)], shares, before) == before
+    assert Counter(allocate_zones([backend(number, "a") for number in range(11)], shares, before).values())["b"] >= 5
 
 
 def test_a_service_in_automatic_mode_gets_its_hints_and_loses_them_with_its_annotation() -> None:

@@ -11,7 +11,7 @@ import pytest
 from cluster.api import resources
 from cluster.controller_manager.jobs import job_indexes
 from cluster.controller_manager.jobs.job_backoff import Backoff
-from cluster.controller_manager.jobs.job_policies import judge_failure
+from cluster.controller_manager.jobs.job_policies import match_failure_policy
 from cluster.controller_manager.jobs.job_status import FINALIZER, find_end, note_ended_pods, settle_counts, take_tally
 from cluster.machinery.objects import Object
 from tests.fakes import virtual_time
@@ -261,7 +261,7 @@ def test_rules_of_the_failure_policy(rule: Object, action: str) -> None:
     failed["status"]["conditions"] = CONDITIONS
     failed["status"]["containerStatuses"][0]["state"] = {"terminated": {"exitCode": 5}}
 
-    assert judge_failure({"rules": [{"action": "Ignore", **rule}]}, failed).action == action
+    assert match_failure_policy({"rules": [{"action": "Ignore", **rule}]}, failed).action == action
 
 
 @pytest.mark.parametrize("text", ["", "0", "0,1", "0-2", "0-2,5", "1,2,7-9"])
