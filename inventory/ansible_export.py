@@ -1,27 +1,24 @@
 """
-ClusterSpec -> the inventory that Ansible reads: groups of hosts, one a role, and each host's variables.
+Convert a ClusterSpec to an Ansible inventory with one group per role and each host's variables.
 
-Variables that the roles read:
-    hanse_cluster   name, service_cidr, pod_cidr, node_cidr_mask_size, dns_domain, dns_address, api_servers (URLs),
-                    virtual_address (or ""), pod_network, etcd (list of {name, address}),
-                    node_cidr_mask_size_ipv6 (of two families),
-                    service_account_issuer, etcd_heartbeat_ms, etcd_election_ms, etcd_quota_bytes,
-                    etcd_snapshots_kept, logs_to (a receiver's address, or "");
-                    monitoring (empty where there is none): url of Prometheus, masters, etcd, ingress and
-                    log_shippers (lists of {name, address}; nodes alone, whose kubelets tell of them),
-                    retention_days, retention_gigabytes, memory_megabytes, alertmanagers (a list), remote_write (list
-                    of {url, username, password}, the last two where it names them);
-                    of a federation dns_zone (or ""), zone_served (provider, servers, zone_id, private, secondaries)
-                    and name_servers (addresses of its own)
-    hanse_host      name, address, roles, labels, taints, interface, snapshot_times (as systemd's OnCalendar=),
-                    monitors (whether Prometheus runs there), measured (whether it tells Prometheus its load),
-                    ships_logs; of two families node_ips (both addresses, with a comma between);
-                    of a member of etcd etcd_release (the release that it runs from)
-    hanse_release   digest of the release below /opt/hanse/releases
-    hanse_renewed   certificates that hosts renew by themselves: paths below /etc/kubernetes/pki, without .crt and .key
-    hanse_log_files of a node: name below /etc/kubernetes/log-shipper -> file on the operator's machine
-    hanse_addons    of a master: path below /etc/kubernetes/addons -> file on the operator's machine
-    hanse_pki       path below /etc/kubernetes/pki -> file on the operator's machine: secrets are no variables
+The roles read these variables:
+
+- hanse_cluster: name, service_cidr, pod_cidr, node_cidr_mask_size, node_cidr_mask_size_ipv6 (dual-stack only),
+  dns_domain, dns_address, api_servers (URLs), virtual_address (or ""), pod_network, etcd (list of {name, address}),
+  service_account_issuer, etcd_heartbeat_ms, etcd_election_ms, etcd_quota_bytes, etcd_snapshots_kept, logs_to (the
+  receiver's URL, or ""). For a federation also dns_zone (or ""), zone_served (provider, servers, zone_id, private,
+  secondaries) and name_servers (the addresses of its own name servers).
+- hanse_cluster.monitoring (empty if disabled): url of Prometheus; masters, etcd, ingress and log_shippers (lists of
+  {name, address}; only nodes, whose kubelets expose their metrics); retention_days, retention_gigabytes,
+  memory_megabytes, alertmanagers (a list), remote_write (list of {url, username, password}, the last two optional).
+- hanse_host: name, address, roles, labels, taints, interface, snapshot_times (systemd OnCalendar= values), monitors
+  (whether it runs Prometheus), measured (whether Prometheus scrapes its host metrics), ships_logs, node_ips (dual-stack
+  only; both addresses, comma-separated), etcd_release (the release that its etcd member runs).
+- hanse_release: digest of the release under /opt/hanse/releases.
+- hanse_renewed: certificates that hosts renew themselves, as paths under /etc/kubernetes/pki without .crt or .key.
+- hanse_log_files (nodes): name under /etc/kubernetes/log-shipper -> file on the operator's machine.
+- hanse_addons (masters): path under /etc/kubernetes/addons -> file on the operator's machine.
+- hanse_pki: path under /etc/kubernetes/pki -> file on the operator's machine. Secrets are never put in variables.
 """
 
 import re
@@ -39,7 +36,7 @@ _WITH_LOGIN = re.compile(r"(https?://)([^/?#:]*)(?::([^/?#]*))?@(.*)")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ExportContext:
-    """What the description does not know and Ansible needs."""
+    """Values that Ansible needs and that are not part of the inventory."""
 
     release: str
     known_hosts: str
@@ -49,21 +46,21 @@ class ExportContext:
     interfaces: Mapping[str, str]
     """Host name -> interface that holds its address."""
     etcd_releases: Mapping[str, str] = field(default_factory=dict)
-    """Host name -> release that its member of etcd runs from, where that is another one."""
+    """Host name -> release that its etcd member runs, if it differs from `release`."""
     renewed: Sequence[str] = ()
-    """What `hanse_renewed` says."""
+    """The value of `hanse_renewed`."""
     provider_ids: Mapping[str, str] = field(default_factory=dict)
-    """Host name -> what its Node says in `spec.providerID`, in clouds."""
+    """Host name -> `spec.providerID` of its Node, in a cloud."""
     log_files: Mapping[str, str] = field(default_factory=dict)
-    """What `hanse_log_files` says."""
+    """The value of `hanse_log_files`."""
     addons: Mapping[str, str] = field(default_factory=dict)
-    """What `hanse_addons` says."""
+    """The value of `hanse_addons`."""
     keys: Mapping[str, str] = field(default_factory=dict)
-    """Private key as the hosts name it -> the name that OpenSSH is given, where that is another one."""
+    """Private key path in the inventory -> path to pass to OpenSSH, if it differs."""
 
 
 def ansible_inventory(spec: ClusterSpec, context: ExportContext) -> dict[str, Any]:
-    """Ansible's JSON inventory. Every host appears in `all`, and by name alone in the groups of its roles."""
+    """Return Ansible's JSON inventory. Host variables are under `all`; the role groups list only host names."""
     shared = {
         "hanse_cluster": cluster_variables(spec),
         "hanse_release": context.release,
@@ -135,7 +132,7 @@ def _monitoring(spec: ClusterSpec) -> dict[str, Any]:
 
 
 def _receiver(url: str) -> dict[str, str]:
-    """Prometheus writes URLs to its log, passwords in them too."""
+    """Split the credentials off a remote write URL, because Prometheus logs URLs including their passwords."""
     found = _WITH_LOGIN.fullmatch(url)
     if not found:
         return {"url": url}
@@ -149,14 +146,16 @@ def _snapshot_times(spec: ClusterSpec, host: HostSpec) -> list[str]:
 
 
 def _ssh_options(host: HostSpec, context: ExportContext) -> str:
-    """What is said to OpenSSH about a host and, since `ProxyJump` would not hand it on, about its bastion."""
+    """
+    Return the OpenSSH options for a host. They are repeated for its bastion, because `ProxyJump` does not pass them on.
+    """
     options = [
-        "-F none",  # the inventory says all there is to say; ~/.ssh/config differs between operators
-        # The keys are pinned per address; what the user's own files say does not count.
+        "-F none",  # use only the inventory; ~/.ssh/config differs between operators
+        # Host keys are pinned per address; ignore the user's known_hosts files.
         f"-o UserKnownHostsFile={context.known_hosts}",
         "-o GlobalKnownHostsFile=/dev/null",
         "-o StrictHostKeyChecking=yes",
-        # A host that falls silent is told within half a minute, and then dialled again (ansible.cfg).
+        # Detect an unresponsive host within 30 seconds; Ansible then reconnects (see ansible.cfg).
         "-o ServerAliveInterval=10",
         "-o ServerAliveCountMax=3",
     ]

@@ -1,16 +1,18 @@
-"""A fault of a description, with its place. Collected, so that a file's faults are all shown at once."""
+"""
+Inventory validation errors and their locations. They are collected so that all errors in a file are shown together.
+"""
 
 import difflib
 from collections.abc import Iterable
 from dataclasses import dataclass
 
 Path = tuple[str | int, ...]
-"""Keys and list positions from the document's top to a value."""
+"""Keys and list indexes from the document root to a value."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One thing that is wrong. Line and column count from 1; 0 means unknown."""
+    """One validation error. Line and column start at 1; 0 means unknown."""
 
     path: Path
     message: str
@@ -25,9 +27,9 @@ class Fault:
 
 class DescriptionError(Exception):
     """
-    A description that cannot be used. Remedy: edit it; every fault is named.
+    An invalid inventory, with all of its validation errors.
 
-    `source` is the file, or the command line's words.
+    `source` is the file name, or "command line".
     """
 
     def __init__(self, source: str, faults: Iterable[Fault]) -> None:
@@ -41,7 +43,7 @@ class DescriptionError(Exception):
 
 
 def dotted(path: Path) -> str:
-    """`hosts[2].ssh.port`."""
+    """Format a path, e.g. `hosts[2].ssh.port`."""
     text = ""
     for part in path:
         text += f"[{part}]" if isinstance(part, int) else f".{part}" if text else part
@@ -49,11 +51,11 @@ def dotted(path: Path) -> str:
 
 
 def not_allowed(value: str, pattern: str, words: str = "") -> str:
-    """What has to be written instead, in words where there are some."""
-    return f'"{value}" is not allowed; {f"write {words}" if words else f"it must match {pattern}"}'
+    """Return the message for a value that does not match `pattern`, preferring the readable hint in `words`."""
+    return f'"{value}" is not allowed; {f"expected {words}" if words else f"it must match {pattern}"}'
 
 
 def did_you_mean(given: str, known: Iterable[str]) -> str:
-    """`; did you mean "hosts"?`, or nothing when no known word is near."""
+    """Return a suggestion such as `; did you mean "hosts"?`, or "" if no known name is similar."""
     near = difflib.get_close_matches(given.lower(), list(known), n=1, cutoff=0.6)
     return f'; did you mean "{near[0]}"?' if near else ""

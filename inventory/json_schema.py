@@ -1,4 +1,4 @@
-"""The JSON Schema of an inventory file, made from the table of fields. Printed by `provision schema`."""
+"""The JSON Schema of an inventory file, generated from the field table. Printed by `provision schema`."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -22,7 +22,7 @@ _TYPES: dict[str, dict[str, Any]] = {
 
 
 def inventory_schema() -> dict[str, Any]:
-    """Draft 2020-12."""
+    """Return the schema in JSON Schema draft 2020-12."""
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "Hanse inventory",

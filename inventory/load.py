@@ -1,8 +1,7 @@
 """
-An inventory file -> ClusterSpec, or every fault of it at once with line, column and a suggestion.
+Load an inventory file into a ClusterSpec, or report all of its errors with line, column and a suggestion.
 
-Called by   provisioner.actions.describe, which reads the file.
-Not here    parsing (yaml_tree.py), which fields there are (fields.py), whether they fit together (validate.py).
+Parsing is in yaml_tree.py, the field table in fields.py, and cross-field validation in validate.py.
 """
 
 import dataclasses
@@ -33,16 +32,16 @@ from inventory.model import (
 from inventory.validate import validate
 from inventory.yaml_tree import parse
 
-_NO_ROLES = "hosts of a federation do all the same; leave it out"
+_NO_ROLES = "all hosts of a federation have the same roles; remove this key"
 _KIND_WORDS = {
-    "string": "text",
-    "integer": "a whole number",
+    "string": "a string",
+    "integer": "an integer",
     "boolean": "true or false",
     "address": "an IP address",
     "addresses": "an IP address",
     "networks": "a network such as 10.0.0.0/16",
-    "words": "a list of words",
-    "labels": "a mapping of text to text",
+    "words": "a list of strings",
+    "labels": "a mapping of strings to strings",
     "section": "a mapping",
     "sections": "a list of mappings",
 }
@@ -58,18 +57,18 @@ def load_cluster(
     federation: FederationSettings | None = None,
 ) -> ClusterSpec:
     """
-    Read a description.
+    Parse and validate an inventory.
 
     Args:
-        text: YAML.
-        source: Shown before each fault, e.g. the file's name.
-        name: The cluster's name when it differs from the file's.
-        masters: Number of masters, where hosts do not say their roles.
-        etcd_members: Number of etcd members, likewise.
-        federation: Says that the hosts become a federation's control plane; they have no roles to say then.
+        text: The YAML document.
+        source: The prefix of each error, e.g. the file name.
+        name: The cluster name, if it overrides the one in the file.
+        masters: Number of masters, if the hosts specify no roles.
+        etcd_members: Number of etcd members, if the hosts specify no roles.
+        federation: Set if the hosts form a federation's control plane. They must not specify roles then.
 
     Raises:
-        DescriptionError: naming every fault.
+        DescriptionError: Lists every error.
     """
     document = parse(text)
     checker = _Checker()
@@ -94,12 +93,12 @@ def load_cluster(
             for p in [document.place(f.path)]
         ]
         raise DescriptionError(source, sorted(placed, key=lambda fault: (fault.line, fault.column)))
-    assert spec is not None  # noqa: S101 - no fault means it was built
+    assert spec is not None  # noqa: S101 - without errors, the spec was built
     return spec
 
 
 def section_faults(section: str, given: Mapping[str, str]) -> list[Fault]:
-    """What is wrong with the form of some fields that were not given in a file; empty ones are the defaults."""
+    """Validate the format of fields that were not given in a file. Empty values mean the default."""
     known = fields.CLUSTER[section].section or {}
     checker = _Checker()
     for name, value in given.items():
@@ -109,7 +108,7 @@ def section_faults(section: str, given: Mapping[str, str]) -> list[Fault]:
 
 
 class _Checker:
-    """Checks parsed values against the table of fields and fills in defaults; keeps every fault."""
+    """Checks parsed values against the field table, fills in defaults and collects all errors."""
 
     def __init__(self) -> None:
         self.faults: list[Fault] = []
@@ -120,7 +119,7 @@ class _Checker:
             return {}
         for key in value:
             if key not in known:
-                hint = did_you_mean(key, known) or f"; known are {', '.join(known)}"
+                hint = did_you_mean(key, known) or f"; valid keys are {', '.join(known)}"
                 self.faults.append(Fault((*path, key), f"unknown key{hint}"))
         checked: dict[str, Any] = {}
         for key, field in known.items():
@@ -172,13 +171,13 @@ class _Checker:
         elif field.kind == "networks":
             self._families([self._network(one, path) for one in value.split(",")], value, path)
         elif field.choices and value not in field.choices:
-            hint = did_you_mean(value, field.choices) or f"; allowed are {', '.join(field.choices)}"
-            self.faults.append(Fault(path, f'"{value}" is not known{hint}'))
+            hint = did_you_mean(value, field.choices) or f"; allowed values are {', '.join(field.choices)}"
+            self.faults.append(Fault(path, f'unknown value "{value}"{hint}'))
         elif field.pattern and not re.fullmatch(field.pattern, value):
             self.faults.append(Fault(path, not_allowed(value, field.pattern, field.words)))
 
     def _address(self, value: str, path: Path) -> int:
-        """Its family; 0 for what is none."""
+        """Validate an IP address and return its version, or 0 if it is invalid."""
         try:
             return ipaddress.ip_address(value).version
         except ValueError:
@@ -195,7 +194,9 @@ class _Checker:
     def _families(self, versions: list[int], value: str, path: Path) -> None:
         if 0 not in versions and len(set(versions)) < len(versions):
             self.faults.append(
-                Fault(path, f'"{value}" has two of one family; give one, or one of IPv4 and one of IPv6')
+                Fault(
+                    path, f'"{value}" has two values of the same IP family; specify one value, or one IPv4 and one IPv6'
+                )
             )
 
     def _words(self, value: Any, field: Field, path: Path) -> list[str]:
@@ -212,7 +213,7 @@ class _Checker:
             return {}
         for key, text in value.items():
             if not isinstance(text, str):
-                self.faults.append(Fault((*path, key), f"{text!r} is not text; put it in quotes"))
+                self.faults.append(Fault((*path, key), f"expected a string, got {text!r}; put it in quotes"))
         return value
 
     def _wrong_kind(self, value: Any, kind: str, path: Path) -> None:
@@ -225,7 +226,7 @@ class _Checker:
             if isinstance(value, list)
             else "a mapping"
         )
-        self.faults.append(Fault(path, f"{shown} is not {_KIND_WORDS[kind]}"))
+        self.faults.append(Fault(path, f"expected {_KIND_WORDS[kind]}, got {shown}"))
 
 
 def _build(given: Mapping[str, Any], name: str) -> ClusterSpec:

@@ -1,8 +1,8 @@
 """
-What should exist: a cluster and its hosts, as frozen dataclasses.
+The desired state of a cluster and its hosts, as frozen dataclasses.
 
-Made by `inventory.load` (a file) and `inventory.sources` (local machines); read by the provisioner. Nothing here
-reads a file, asks a host or knows how anything is made. Whether a description makes sense: `inventory.validate`.
+Built by `inventory.load` and `inventory.sources`, validated by `inventory.validate`, and read by the provisioner. This
+module does no I/O.
 """
 
 import ipaddress
@@ -15,55 +15,55 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class Role(StrEnum):
-    """What a host does. In files `master` is an alias of `control_plane`."""
+    """A host's role. In inventory files, `master` is an alias of `control_plane`."""
 
     ETCD = "etcd"
     CONTROL_PLANE = "control_plane"
     NODE = "node"
     FEDERATION = "federation"
-    """Serves a federation's API. Such a host has no other role but ETCD and those below."""
+    """Serves a federation's API. Combines only with ETCD, NAME_SERVER and API_ADDRESS."""
     NAME_SERVER = "name_server"
-    """Answers for a federation's zone, where nobody else does."""
+    """Serves a federation's DNS zone, unless an external provider does."""
     API_ADDRESS = "api_address"
-    """Takes turns in holding a federation's virtual address; in a cluster, masters do so without it."""
+    """Can hold a federation's virtual IP. In a cluster, masters do so without this role."""
     INGRESS = "ingress"
-    """Lets clients from outside in by HAProxy; every node of a cluster that has it."""
+    """Serves Ingress traffic with HAProxy. Given to every node if ingress is enabled."""
 
 
 class Provider(StrEnum):
-    """Who makes the machines."""
+    """The provider that creates the machines."""
 
     LOCAL = "local"
-    """systemd-nspawn machines on the operator's own."""
+    """systemd-nspawn machines on the operator's machine."""
     STATIC = "static"
-    """Nobody: the hosts of the inventory exist already."""
+    """No provider: the inventory's hosts already exist."""
     AWS = "aws"
-    """Instances in Amazon's cloud."""
+    """AWS EC2 instances."""
     HETZNER = "hetzner"
-    """Servers in Hetzner's cloud."""
+    """Hetzner Cloud servers."""
 
     @property
     def makes_machines(self) -> bool:
-        """Whether machines come and go with their hosts."""
+        """Whether machines are created and deleted together with their hosts."""
         return self is not Provider.STATIC
 
     @property
     def is_cloud(self) -> bool:
-        """Whether somebody is paid for them."""
+        """Whether the provider is a public cloud."""
         return self in (Provider.AWS, Provider.HETZNER)
 
 
 class PodNetwork(StrEnum):
-    """How Pods of different nodes reach each other."""
+    """How Pods on different nodes reach each other."""
 
     VXLAN = "vxlan"
-    """A tunnel; needs nothing of the network between the hosts."""
+    """An overlay tunnel, with no requirements on the host network."""
     HOST_ROUTES = "host-routes"
     """Plain routes; the hosts must share one network segment."""
 
 
 class Hop(NamedTuple):
-    """A host that is only passed through."""
+    """An SSH jump host."""
 
     user: str
     address: str
@@ -79,15 +79,15 @@ class SshSettings:
     key: str = ""
     """Private key file; empty means the user's agent and default keys."""
     bastion: str = ""
-    """`user@host:port` to jump through; empty means directly."""
+    """The jump host as `user@host:port`; empty for a direct connection."""
     become: bool = False
-    """Whether `user` turns into root by sudo."""
+    """Whether `user` becomes root with sudo."""
     address: str = ""
-    """Where the operator finds the host, if that is not where the other hosts do."""
+    """The address that the operator connects to, if it differs from the one that other hosts use."""
 
     @property
     def hop(self) -> Hop | None:
-        """The bastion in its parts."""
+        """The parsed bastion, or None."""
         if not self.bastion:
             return None
         user, _, rest = self.bastion.rpartition("@")
@@ -97,88 +97,88 @@ class SshSettings:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HostSpec:
-    """One machine that is part of the cluster. Its name is also its Node's."""
+    """One machine of the cluster. Its name is also its Node's name."""
 
     name: str
     address: str
-    """IP address at which the other hosts reach it, and the operator where `ssh` has no other."""
+    """IP address used by the other hosts, and by the operator unless `ssh` has another address."""
     second_address: str = ""
-    """That of the other family, in clusters of two."""
+    """The address of the other IP family in a dual-stack cluster."""
     roles: frozenset[Role] = frozenset()
-    """Empty means: chosen by `inventory.topology`."""
+    """If empty, `inventory.topology` assigns the roles."""
     ssh: SshSettings = SshSettings()
     labels: Mapping[str, str] = field(default_factory=dict)
     taints: tuple[str, ...] = ()
     """`key=value:Effect` or `key:Effect`, set when the Node is registered."""
     interface: str = ""
-    """Network interface that holds `address`; empty means: found on the host."""
+    """Network interface that has `address`; detected on the host if empty."""
     monitors: bool = False
-    """Runs the cluster's Prometheus. Chosen by `inventory.topology`, as the next one."""
+    """Whether the host runs the cluster's Prometheus. Set by `inventory.topology`."""
     measured: bool = False
-    """Tells Prometheus what the machine itself uses."""
+    """Whether Prometheus scrapes the host's own metrics. Set by `inventory.topology`."""
 
     ships_logs: bool = False
-    """It follows from the cluster's `logs`."""
+    """Whether the host runs the log shipper. Derived from the cluster's `logs`."""
     tells_routes: bool = False
-    """It follows from the cluster's `bgp`."""
+    """Whether the host announces routes with BGP. Derived from the cluster's `bgp`."""
 
     def has(self, role: Role) -> bool:
         return role in self.roles
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """One, or one of each family."""
+        """The host's addresses, one per IP family."""
         return (self.address, self.second_address) if self.second_address else (self.address,)
 
     @property
     def reached_at(self) -> str:
-        """Address at which the operator finds it."""
+        """The address that the operator connects to."""
         return self.ssh.address or self.address
 
     @property
     def api_url(self) -> str:
-        """Of its apiserver, for the operator."""
+        """The URL at which the operator reaches this host's apiserver."""
         return f"https://{url_host(self.reached_at)}:6443"
 
     @property
     def serves_api(self) -> bool:
-        """Whether an apiserver runs there."""
+        """Whether the host runs an apiserver."""
         return self.has(Role.CONTROL_PLANE) or self.has(Role.FEDERATION)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EtcdSettings:
-    """How the etcd quorum is run. Read from `etcd:`."""
+    """etcd settings, read from `etcd:`."""
 
     heartbeat_interval: int = 200
-    """Milliseconds between the leader's heartbeats: the round trip between members, with room for shared cores."""
+    """Milliseconds between leader heartbeats: the round-trip time between members, plus a margin for shared CPUs."""
     election_timeout: int = 2000
-    """Milliseconds without a heartbeat before an election: 5 heartbeats at least, 50000 at most (etcd's own limits)."""
+    """Milliseconds without a heartbeat before an election. etcd requires at least 5 heartbeats and at most 50000."""
     quota_bytes: int = 4 * 1024**3
-    """Size of the database at which etcd turns read-only."""
+    """Database size at which etcd becomes read-only."""
     snapshot_interval: int = 15
-    """Minutes between two snapshots that the hosts take by themselves, in turn; 0 for none."""
+    """Minutes between automatic snapshots, which the hosts take in turn; 0 disables them."""
     snapshots_kept: int = 24
-    """Of these on each host."""
+    """Number of automatic snapshots kept on each host."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NetworkSettings:
-    """The cluster's own networks. Read from `network:`."""
+    """Pod and Service network settings, read from `network:`."""
 
     service_cidr: str = "10.96.0.0/16"
-    """A network, or one of each family with a comma between; the first is that of Services which do not say."""
+    """One CIDR, or one per IP family separated by a comma. The first is the default family for Services."""
     pod_cidr: str = "10.244.0.0/16"
-    """Likewise, of the same families."""
+    """Same format and IP families as `service_cidr`."""
     node_mask_size: int = 24
-    """Prefix length of each node's share of `pod_cidr` by IPv4."""
+    """Prefix length of each node's IPv4 subnet of `pod_cidr`."""
     node_mask_size_ipv6: int = 64
     domain: str = "cluster.local"
     pod_network: PodNetwork = PodNetwork.VXLAN
     load_balancer_addresses: tuple[str, ...] = ()
-    """Addresses, networks and ranges that Services of type LoadBalancer get theirs from."""
+    """Addresses, networks and ranges to allocate to Services of type LoadBalancer."""
     ingress: bool | None = None
-    """Whether nodes serve Ingresses; None: the command line says, or the default."""
+    """Whether nodes serve Ingresses. None defers to the command line or the default."""
 
     @property
     def service_networks(self) -> tuple[Network, ...]:
@@ -194,7 +194,7 @@ class NetworkSettings:
         return " and ".join(f"IPv{network.version}" for network in self.service_networks)
 
     def share_size(self, network: Network) -> int:
-        """Prefix length of each node's share of one of `pod_networks`."""
+        """Return the prefix length of each node's subnet of one of `pod_networks`."""
         return self.node_mask_size if network.version == 4 else self.node_mask_size_ipv6
 
     @property
@@ -204,7 +204,7 @@ class NetworkSettings:
 
     @property
     def dns_address(self) -> str:
-        """Tenth address of the service network, as kubeadm has it."""
+        """Tenth address of the service network, as in kubeadm."""
         return str(self.service_networks[0][10])
 
 
@@ -213,21 +213,21 @@ class ControlPlaneSettings:
     """How the API is reached. Read from `control_plane:`."""
 
     virtual_address: str = ""
-    """An unused address of the hosts' network that a healthy master holds; empty means none."""
+    """An unused address in the host network that a healthy master holds; empty for none."""
     load_balancer: str = ""
-    """Name or address of one before all masters, TCP 6443; empty means none."""
+    """DNS name or address of a load balancer in front of all masters, on TCP port 6443; empty for none."""
     extra_names: tuple[str, ...] = ()
-    """More names or addresses for the apiserver's certificate."""
+    """Additional names or addresses for the apiserver certificate."""
 
     @property
     def shared_address(self) -> str:
-        """One that leads to a healthy master, whichever that is; empty where nothing does."""
+        """The load balancer or virtual IP that routes to a healthy master; empty if there is neither."""
         return self.load_balancer or self.virtual_address
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BgpRouter:
-    """One that is told of the addresses of Services."""
+    """A BGP peer to which nodes announce Service addresses."""
 
     address: str
     asn: int
@@ -235,13 +235,13 @@ class BgpRouter:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BgpSettings:
-    """Who is told of the addresses of Services by BGP, and by whom. Read from `bgp:`."""
+    """Settings for announcing Service addresses with BGP, read from `bgp:`."""
 
     asn: int
-    """Of every node."""
+    """The autonomous system number of all nodes."""
     routers: tuple[BgpRouter, ...]
     bfd: bool = False
-    """Whether node and router watch each other by BFD as well."""
+    """Whether nodes and routers also use BFD."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -249,7 +249,7 @@ class LogSettings:
     """Where logs are sent. Read from `logs:`."""
 
     to: str = ""
-    """Address of the receiver; empty: they stay on their nodes."""
+    """URL of the receiver. If empty, logs stay on the nodes."""
     credentials: str = ""
     """File on the operator's machine; empty for none."""
     ca: str = ""
@@ -257,71 +257,71 @@ class LogSettings:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneSettings:
-    """Who serves a federation's zone. Its keys are files and stand in no description."""
+    """The DNS provider settings of a federation's zone. Keys are separate files and never part of the inventory."""
 
     provider: str = "embedded"
     """One of ZONE_PROVIDERS."""
     servers: tuple[str, ...] = ()
     """rfc2136: the zone's name servers as ADDRESS[:PORT], its primary first."""
     zone_id: str = ""
-    """route53: of the hosted zone; empty: the one that is called as the zone is."""
+    """route53: the hosted zone ID. If empty, the zone is looked up by name."""
     private: bool = False
-    """route53: of zones of that name, the private one."""
+    """route53: whether to use the private hosted zone with that name."""
     secondaries: tuple[str, ...] = ()
-    """embedded: who follows the zone, as [NAME=]ADDRESS[:PORT]."""
+    """embedded: the secondary name servers, as [NAME=]ADDRESS[:PORT]."""
 
 
 ZONE_PROVIDERS = ("embedded", "rfc2136", "route53")
-"""The federation's own name servers; any that take RFC 2136 updates; Amazon's."""
+"""The federation's own name servers, any server that accepts RFC 2136 updates, and Amazon Route53."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FederationSettings:
-    """What makes the hosts a federation's control plane instead of a cluster."""
+    """Settings that make the hosts a federation's control plane instead of a cluster."""
 
     zone: str
-    """Its DNS zone, in lower case and without a last dot."""
+    """The DNS zone, in lower case and without a trailing dot."""
     served: ZoneSettings = ZoneSettings()
 
     @property
     def serves_zone(self) -> bool:
-        """Whether its hosts are the zone's name servers."""
+        """Whether the federation's hosts are the zone's name servers."""
         return self.served.provider == "embedded"
 
 
 PROMETHEUS_PORT = 10252
-"""Not its usual 9090, which other programs of hosts take."""
+"""Not the usual 9090, which other programs on the hosts may use."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class MonitoringSettings:
-    """What the cluster's Prometheus keeps. Read from `monitoring:`."""
+    """Settings of the cluster's Prometheus, read from `monitoring:`."""
 
     retention_days: int = 15
     """Days that samples are kept."""
     retention_gigabytes: int = 5
-    """Size at which the oldest samples go, however old they are."""
+    """Storage size at which the oldest samples are deleted, regardless of their age."""
     memory_megabytes: int = 1024
-    """What it may use before it is ended and started anew."""
+    """Memory limit; Prometheus is killed and restarted if it exceeds it."""
     alertmanagers: tuple[str, ...] = ()
-    """HOST:PORT of who sends its alerts to people."""
+    """HOST:PORT of each Alertmanager."""
     remote_write: tuple[str, ...] = ()
-    """URLs of databases that get every sample as well."""
+    """URLs of remote write endpoints that also receive every sample."""
 
 
 @dataclass(frozen=True, slots=True)
 class CloudAccess:
-    """The cloud that a cluster is in, where its masters may ask it about nodes and for load balancers."""
+    """The cloud whose API the masters may call to look up nodes and manage load balancers."""
 
     name: str
     region: str
     cluster_id: str
-    """In the tag of all that it has there."""
+    """The ID in the tag of all of the cluster's cloud resources."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterSpec:
-    """A whole cluster, or a federation's control plane, as it should be."""
+    """The desired state of a cluster or of a federation's control plane."""
 
     name: str
     hosts: tuple[HostSpec, ...]
@@ -332,51 +332,51 @@ class ClusterSpec:
     control_plane: ControlPlaneSettings = field(default_factory=ControlPlaneSettings)
     logs: LogSettings = LogSettings()
     addons: tuple[str, ...] = ()
-    """Files of manifests on the operator's machine, or folders of them, that the masters keep applied."""
+    """Manifest files or directories on the operator's machine that the masters keep applied."""
     federation: FederationSettings | None = None
     """None for a cluster."""
     monitoring: MonitoringSettings | None = None
-    """None where nobody monitors the cluster."""
+    """None if monitoring is disabled."""
     bgp: BgpSettings | None = None
-    """None where nodes tell the hosts' own network of the addresses of Services."""
+    """None if nodes announce Service addresses on the host network instead."""
     cloud: CloudAccess | None = None
-    """None outside of clouds, and where its masters have no role there."""
+    """None outside a cloud, or if the masters have no cloud role."""
     quorum_formed: bool = False
-    """Its members of etcd have been one: whoever starts without data joins, and makes no quorum anew."""
+    """Whether etcd has been bootstrapped. If so, a member without data joins instead of forming a new etcd cluster."""
 
     @property
     def kind(self) -> str:
-        """What people call it."""
+        """The noun for messages: `cluster` or `federation`."""
         return "federation" if self.federation else "cluster"
 
     def with_role(self, role: Role) -> tuple[HostSpec, ...]:
-        """Hosts that have the role, in the inventory's order."""
+        """Return the hosts that have the role, in inventory order."""
         return tuple(host for host in self.hosts if host.has(role))
 
     @property
     def masters(self) -> tuple[HostSpec, ...]:
-        """Hosts that serve its API, a federation's as well."""
+        """Hosts that serve the API of the cluster or federation."""
         return tuple(host for host in self.hosts if host.serves_api)
 
     @property
     def api_servers(self) -> tuple[str, ...]:
-        """URL of every apiserver, for other hosts."""
+        """The URL of every apiserver, as used by other hosts."""
         return tuple(f"https://{url_host(host.address)}:6443" for host in self.masters)
 
     @property
     def api_urls(self) -> tuple[str, ...]:
-        """The same for the operator."""
+        """The URL of every apiserver, as used by the operator."""
         return tuple(host.api_url for host in self.masters)
 
     @property
     def api_endpoint(self) -> str:
-        """URL under which the operator reaches the API."""
+        """The URL at which the operator reaches the API."""
         address = self.control_plane.shared_address
         return f"https://{url_host(address)}:6443" if address else self.api_urls[0]
 
     @property
     def name_servers(self) -> tuple[str, ...]:
-        """Addresses at which the world asks for a federation's names; in a cloud others than the hosts' own."""
+        """The public addresses of a federation's name servers. In a cloud they differ from the host addresses."""
         hosts = self.with_role(Role.NAME_SERVER)
         return tuple(host.reached_at if self.provider.is_cloud else host.address for host in hosts)
 
@@ -388,5 +388,5 @@ class ClusterSpec:
 
 
 def url_host(address: str) -> str:
-    """As it stands in a URL."""
+    """Format an address for a URL, with brackets around IPv6."""
     return f"[{address}]" if ":" in address else address

@@ -1,19 +1,17 @@
-"""
-When each host with etcd takes its snapshot: they take turns through the day, so nobody has to ask anybody. Pure.
-"""
+"""The snapshot schedule of each etcd host. Hosts take fixed turns, so they need no coordination. Pure."""
 
 SHORTEST, LONGEST = 5, 180
-"""Minutes between two snapshots. With more than the longest a day would have fewer turns than there may be members."""
+"""Limits of the snapshot interval in minutes. A longer one would give fewer turns per day than there can be members."""
 
 
 def calendar(interval: int, members: int, position: int) -> list[str]:
     """
-    One member's share of the day, as systemd's OnCalendar= takes it.
+    Return one member's snapshot times as systemd OnCalendar= values.
 
     Args:
-        interval: Minutes from one snapshot to the next, whoever takes it; 0 for none.
-        members: How many take turns.
-        position: Which of them this is, from 0.
+        interval: Minutes between snapshots across all members; 0 for none.
+        members: The number of members.
+        position: The index of this member, from 0.
     """
     if not interval:
         return []

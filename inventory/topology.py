@@ -1,13 +1,13 @@
 """
-Which host gets which role when only a number is said. Pure.
+Assign roles to hosts when only the number of machines is given. Pure.
 
-    machines   masters   etcd members   where
-    1          1         1              the one
-    2          1         1              the first
+    machines   masters   etcd members   etcd runs on
+    1          1         1              the only machine
+    2          1         1              the first machine
     3, 4       1         3              masters first
-    5 and on   3         3              the masters
+    5 or more  3         3              the masters
 
-Every machine is a node. Masters carry a taint as long as a node without it remains.
+Every machine is a node. Masters are tainted as long as an untainted node remains.
 """
 
 import dataclasses
@@ -19,11 +19,13 @@ from inventory.model import ClusterSpec, HostSpec, Role
 CONTROL_PLANE_TAINT = "node-role.kubernetes.io/control-plane:NoSchedule"
 
 MAX_ETCD_MEMBERS = 7
-"""More members make writes slower and survive no fault that happens. Source: etcd's FAQ, which names 7."""
+"""
+More members slow down writes without a practical gain in failure tolerance. Source: the etcd FAQ, which recommends 7.
+"""
 
 
 FEDERATION_SIZES = (1, 3, 5)
-"""Hosts of a federation: all are members of its etcd, except for a single one."""
+"""Allowed numbers of federation hosts. With more than one host, each is an etcd member."""
 
 
 def default_masters(machines: int) -> int:
@@ -31,16 +33,16 @@ def default_masters(machines: int) -> int:
 
 
 def default_etcd_members(machines: int, masters: int) -> int:
-    """Odd; at least as many as the table says, and on every master up to the limit."""
+    """Return an odd member count: at least the table's value, and one per master up to the limit."""
     wanted = max(3 if machines >= 3 else 1, min(masters, machines, MAX_ETCD_MEMBERS))
     return wanted if wanted % 2 else wanted - 1
 
 
 def override_faults(machines: int, masters: int | None, etcd_members: int | None) -> list[Fault]:
-    """What is wrong with the numbers on the command line."""
+    """Validate the machine, master and etcd member counts from the command line."""
     faults = []
     if machines < 1:
-        faults.append(Fault(("nodes",), f"{machines} machines make no cluster; give 1 or more"))
+        faults.append(Fault(("nodes",), f"a cluster needs at least 1 machine, got {machines}"))
     if masters is not None and not 1 <= masters <= max(machines, 1):
         faults.append(Fault(("masters",), f"{masters} is not between 1 and the number of machines, {machines}"))
     if etcd_members is not None:
@@ -54,13 +56,13 @@ def override_faults(machines: int, masters: int | None, etcd_members: int | None
 
 def even_quorum(members: int) -> str:
     return (
-        f"{members} etcd members are an even number: they survive the loss of {max(members // 2 - 1, 0)},"
-        f" as {members - 1} do; use {members - 1} or {members + 1}"
+        f"{members} etcd members are an even number: they tolerate the loss of {max(members // 2 - 1, 0)}, the "
+        f"same as {members - 1}; use {members - 1} or {members + 1}"
     )
 
 
 def default_roles(machines: int, masters: int | None = None, etcd_members: int | None = None) -> list[frozenset[Role]]:
-    """Roles of the first, second, … machine. The numbers must have no `override_faults`."""
+    """Return the roles of each machine in order. The counts must be valid."""
     masters = default_masters(machines) if masters is None else masters
     members = default_etcd_members(machines, masters) if etcd_members is None else etcd_members
     roles = []
@@ -78,9 +80,9 @@ def with_default_roles(
     spec: ClusterSpec, *, masters: int | None = None, etcd_members: int | None = None
 ) -> ClusterSpec:
     """
-    The cluster with a role for every host, and the taint on masters where it belongs.
+    Return the spec with roles for every host and with masters tainted where appropriate.
 
-    Roles are chosen only when no host says its own: half a choice would surprise either way.
+    Roles are assigned only if no host specifies any, because mixing explicit and default roles would be surprising.
     """
     hosts = spec.hosts
     if not any(host.roles for host in hosts):
@@ -90,7 +92,7 @@ def with_default_roles(
 
 
 def with_federation_roles(spec: ClusterSpec) -> ClusterSpec:
-    """Every host serves the federation. One keeps its store itself; several are an etcd quorum."""
+    """Give every host the federation roles. A single host uses a local store; several hosts form an etcd cluster."""
     roles = {Role.FEDERATION}
     if spec.federation is None or spec.federation.serves_zone:
         roles.add(Role.NAME_SERVER)
@@ -103,7 +105,7 @@ def with_federation_roles(spec: ClusterSpec) -> ClusterSpec:
 
 
 def with_monitoring(spec: ClusterSpec) -> ClusterSpec:
-    """Says of each host whether it runs Prometheus, which the first master does, and whether that asks for its load."""
+    """Mark the first master as the Prometheus host, and mark the hosts whose metrics it scrapes."""
     chosen = spec.with_role(Role.CONTROL_PLANE)[:1] if spec.monitoring else ()
     hosts = tuple(
         dataclasses.replace(host, monitors=host in chosen, measured=spec.monitoring is not None and host.has(Role.NODE))
@@ -113,15 +115,15 @@ def with_monitoring(spec: ClusterSpec) -> ClusterSpec:
 
 
 def federation_size_faults(hosts: int) -> list[Fault]:
-    """What is wrong with the number of a federation's hosts."""
+    """Validate the number of a federation's hosts."""
     if hosts in FEDERATION_SIZES:
         return []
-    why = even_quorum(hosts) if hosts in (2, 4) else "one, three or five do"
-    return [Fault(("hosts",), f"{hosts} hosts make no federation: {why}")]
+    why = even_quorum(hosts) if hosts in (2, 4) else "use 1, 3 or 5"
+    return [Fault(("hosts",), f"a federation cannot have {hosts} hosts: {why}")]
 
 
 def with_taints(hosts: tuple[HostSpec, ...]) -> tuple[HostSpec, ...]:
-    """Masters get the control-plane taint when at least one untainted node remains."""
+    """Add the control-plane taint to masters if at least one untainted node remains."""
     masters = [host for host in hosts if host.has(Role.NODE) and host.has(Role.CONTROL_PLANE)]
     if not _workers(hosts):
         return hosts
@@ -135,26 +137,26 @@ def with_taints(hosts: tuple[HostSpec, ...]) -> tuple[HostSpec, ...]:
 
 def with_changes(spec: ClusterSpec, absent: Collection[str], roles: Mapping[str, Collection[str]]) -> ClusterSpec:
     """
-    The description as it is after hosts came and went.
+    Return the spec after hosts were removed or changed roles.
 
     Args:
-        spec: As described, roles chosen.
-        absent: Names of hosts that left.
-        roles: Host name -> roles that hold instead of the described ones.
+        spec: The spec from the inventory, with roles assigned.
+        absent: The names of removed hosts.
+        roles: Host name -> roles that override those in the inventory.
 
-    Masters carry the taint, all or none, as `with_taints` says of the hosts that there are now.
+    Either all masters are tainted or none, as `with_taints` decides for the remaining hosts.
     """
     hosts = []
     for host in spec.hosts:
         if host.name in absent:
             continue
         now = frozenset(Role(role) for role in roles.get(host.name, host.roles))
-        # The taint came with the role, and goes with it.
+        # The taint is removed together with the role.
         loses = host.has(Role.CONTROL_PLANE) and Role.CONTROL_PLANE not in now
         taints = tuple(taint for taint in host.taints if not (loses and taint == CONTROL_PLANE_TAINT))
         hosts.append(dataclasses.replace(host, roles=now, taints=taints))
     left = with_taints(tuple(hosts))
-    if _workers(spec.hosts) and not _workers(left):  # the taint was on account of those that left, or lead now
+    if _workers(spec.hosts) and not _workers(left):  # the workers that justified the taint were removed or promoted
         left = tuple(
             dataclasses.replace(host, taints=tuple(taint for taint in host.taints if taint != CONTROL_PLANE_TAINT))
             for host in left
@@ -163,7 +165,7 @@ def with_changes(spec: ClusterSpec, absent: Collection[str], roles: Mapping[str,
 
 
 def with_ingress(spec: ClusterSpec, serves: bool) -> ClusterSpec:
-    """Every node serves Ingresses, or none does."""
+    """Add the ingress role to every node, or remove it from all."""
     hosts = tuple(
         dataclasses.replace(
             host, roles=(host.roles - {Role.INGRESS}) | ({Role.INGRESS} if serves and host.has(Role.NODE) else set())
@@ -174,7 +176,7 @@ def with_ingress(spec: ClusterSpec, serves: bool) -> ClusterSpec:
 
 
 def with_node_services(spec: ClusterSpec) -> ClusterSpec:
-    """Says of each host what nodes do for the cluster's settings: send logs to a receiver, tell routers by BGP."""
+    """Mark the nodes that ship logs and announce BGP routes, according to the cluster's settings."""
     hosts = (
         dataclasses.replace(
             host,
@@ -187,12 +189,12 @@ def with_node_services(spec: ClusterSpec) -> ClusterSpec:
 
 
 def _workers(hosts: tuple[HostSpec, ...]) -> list[HostSpec]:
-    """Those on whose account masters carry the taint."""
+    """Return the untainted workers, whose presence causes masters to be tainted."""
     return [host for host in hosts if host.has(Role.NODE) and not host.has(Role.CONTROL_PLANE) and not host.taints]
 
 
 def changed_masters(before: ClusterSpec, after: ClusterSpec) -> list[str]:
-    """Masters in both descriptions that carry the taint in the second alone."""
+    """Return the masters that exist in both specs and are tainted only in `after`."""
     free = {host.name for host in before.hosts if host.has(Role.NODE) and CONTROL_PLANE_TAINT not in host.taints}
     return [
         host.name

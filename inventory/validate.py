@@ -1,8 +1,7 @@
 """
-Does a description fit together? Everything that can be said without asking a host. Pure.
+Cross-field validation of an inventory, without contacting any host. Pure.
 
-Called by   inventory.load, and the local source for what the command line says.
-Not here    the form of single values (load.py); what real hosts look like (provisioner.phases.validate_hosts).
+load.py checks the format of single values; provisioner.phases.validate_hosts checks the actual hosts.
 """
 
 import ipaddress
@@ -18,13 +17,13 @@ from inventory.snapshot_times import SHORTEST
 from inventory.topology import MAX_ETCD_MEMBERS, even_quorum, federation_size_faults
 
 MIN_SERVICE_ADDRESSES = 16
-"""The API has the first address of the service network, cluster DNS the tenth."""
+"""The API uses the first address of the service network, and cluster DNS the tenth."""
 
 MAX_ZONE = 200
-"""Characters; names below it need the rest of DNS's 253."""
+"""Maximum zone length; names under the zone need the rest of the 253 characters that DNS allows."""
 
 MAX_NODE_NAME = 52
-"""Characters: a kubelet's certificate is made out to `system:node:NAME`, and such a name has 64 at most."""
+"""Maximum name length. A kubelet certificate's common name is `system:node:NAME`, which is limited to 64 characters."""
 
 _ZONE_WORD = re.compile(r"[A-Za-z0-9._:=/\[\]-]*")
 _TAINT = re.compile(r"[A-Za-z0-9][-A-Za-z0-9_./]*(=[-A-Za-z0-9_.]*)?:(NoSchedule|PreferNoSchedule|NoExecute)")
@@ -34,7 +33,7 @@ _BASTION = re.compile(r"([^@\s]+@)?[^@:\s]+(:\d{1,5})?")
 
 
 def validate(spec: ClusterSpec) -> list[Fault]:
-    """Every fault. Roles must have been chosen already (`topology.with_default_roles`)."""
+    """Return all validation errors. Roles must already be assigned (`topology.with_default_roles`)."""
     faults: list[Fault] = []
     if not re.fullmatch(CLUSTER_NAME_PATTERN, spec.name):
         faults.append(Fault(("name",), not_allowed(spec.name, CLUSTER_NAME_PATTERN, CLUSTER_NAME_WORDS)))
@@ -47,7 +46,7 @@ def validate(spec: ClusterSpec) -> list[Fault]:
         message = f"{spec.etcd.election_timeout} ms is less than 5 heartbeats, {least} ms"
         faults.append(Fault(("etcd", "election_timeout"), message))
     if 0 < spec.etcd.snapshot_interval < SHORTEST:
-        message = f"{spec.etcd.snapshot_interval} minutes are less than {SHORTEST}; 0 switches snapshots off"
+        message = f"{spec.etcd.snapshot_interval} minutes is less than {SHORTEST}; 0 disables snapshots"
         faults.append(Fault(("etcd", "snapshot_interval"), message))
     return faults
 
@@ -71,9 +70,9 @@ def _roles(spec: ClusterSpec) -> list[Fault]:
         for role in host.roles:
             count[role] += 1
         if not host.roles:
-            faults.append(Fault(("hosts", number), f'"{host.name}" has no roles while other hosts have; give it some'))
+            faults.append(Fault(("hosts", number), f'"{host.name}" has no roles but other hosts do; specify its roles'))
     for role, needs in (
-        (Role.ETCD, "keeps the state"),
+        (Role.ETCD, "stores the cluster state"),
         (Role.CONTROL_PLANE, "serves the API"),
         (Role.NODE, "runs Pods"),
     ):
@@ -83,32 +82,43 @@ def _roles(spec: ClusterSpec) -> list[Fault]:
     if members and members % 2 == 0:
         faults.append(Fault(("hosts",), even_quorum(members)))
     if members > MAX_ETCD_MEMBERS:
-        faults.append(Fault(("hosts",), f"{members} etcd members are more than {MAX_ETCD_MEMBERS}"))
+        faults.append(Fault(("hosts",), f"at most {MAX_ETCD_MEMBERS} etcd members are supported, got {members}"))
     return faults
 
 
 def _federation(spec: ClusterSpec) -> list[Fault]:
-    assert spec.federation is not None  # noqa: S101 - the caller asked
+    assert spec.federation is not None  # noqa: S101 - checked by the caller
     faults = [*federation_size_faults(len(spec.hosts)), *zone_faults(spec.federation.zone)]
     faults += _zone_settings(spec.federation.served)
     if spec.monitoring:
-        faults.append(Fault(("monitoring",), "Prometheus comes with clusters; a federation's hosts have none"))
+        faults.append(Fault(("monitoring",), "monitoring is not supported on a federation's hosts"))
     if spec.control_plane.virtual_address and len(spec.hosts) == 1:
-        faults.append(Fault(("control_plane", "virtual_address"), "one host needs none: nobody could take it over"))
+        faults.append(Fault(("control_plane", "virtual_address"), "a virtual address requires more than one host"))
     if spec.logs.to:
-        faults.append(Fault(("logs",), "a federation's hosts send none; its members do"))
+        faults.append(
+            Fault(
+                ("logs",), "log shipping is not supported on a federation's hosts; configure it on the member clusters"
+            )
+        )
     if spec.addons:
-        faults.append(Fault(("addons",), "a federation applies none by itself; its members do"))
+        faults.append(
+            Fault(("addons",), "addons are not supported on a federation; configure them on the member clusters")
+        )
     return faults
 
 
 def _zone_settings(served: ZoneSettings) -> list[Fault]:
-    """They become words of a unit's command line. Whether a provider can work with them, the federation says."""
+    """Check that the settings are safe as arguments in a systemd unit. The federation validates them per provider."""
     if served.provider not in ZONE_PROVIDERS:
-        return [Fault(("dns-provider",), f'there is no "{served.provider}"; there are {", ".join(ZONE_PROVIDERS)}')]
+        return [
+            Fault(
+                ("dns-provider",),
+                f'unknown provider "{served.provider}"; allowed values are {", ".join(ZONE_PROVIDERS)}',
+            )
+        ]
     words = {"dns-server": served.servers, "dns-secondary": served.secondaries, "dns-zone-id": (served.zone_id,)}
     return [
-        Fault((flag,), f'"{word}" has characters that no address, name or id has')
+        Fault((flag,), f'"{word}" contains characters that are not allowed in an address, name or ID')
         for flag, given in words.items()
         for word in given
         if not _ZONE_WORD.fullmatch(word)
@@ -116,11 +126,11 @@ def _zone_settings(served: ZoneSettings) -> list[Fault]:
 
 
 def zone_faults(zone: str) -> list[Fault]:
-    """What is wrong with a DNS zone, in lower case and without its last dot."""
+    """Validate a DNS zone, given in lower case and without a trailing dot."""
     labels = zone.split(".")
     if len(labels) >= 2 and len(zone) <= MAX_ZONE and all(re.fullmatch(LABEL_PATTERN, label) for label in labels):
         return []
-    return [Fault(("dns-zone",), f'"{zone}" is no zone for names; give one such as fed.example.com')]
+    return [Fault(("dns-zone",), f'"{zone}" is not a valid DNS zone; expected a name such as fed.example.com')]
 
 
 def _hosts(spec: ClusterSpec) -> list[Fault]:
@@ -128,16 +138,16 @@ def _hosts(spec: ClusterSpec) -> list[Fault]:
     for number, host in enumerate(spec.hosts):
         here: Path = ("hosts", number)
         if not spec.federation and len(host.name) > MAX_NODE_NAME:
-            why = f"{len(host.name)} characters are more than the {MAX_NODE_NAME} that a Node's certificate holds"
+            why = f"the name has {len(host.name)} characters, but a Node's certificate allows at most {MAX_NODE_NAME}"
             faults.append(Fault((*here, "name"), why))
         for index, taint in enumerate(host.taints):
             if not _TAINT.fullmatch(taint):
                 faults.append(Fault((*here, "taints", index), f'"{taint}" is not key=value:Effect'))
         for key, value in host.labels.items():
             if not _LABEL_KEY.fullmatch(key):
-                faults.append(Fault((*here, "labels", key), f'"{key}" is not a label\'s key'))
+                faults.append(Fault((*here, "labels", key), f'"{key}" is not a valid label key'))
             if not _LABEL_VALUE.fullmatch(value):
-                faults.append(Fault((*here, "labels", key), f'"{value}" is not a label\'s value'))
+                faults.append(Fault((*here, "labels", key), f'"{value}" is not a valid label value'))
         if host.ssh.bastion and not _BASTION.fullmatch(host.ssh.bastion):
             faults.append(Fault((*here, "ssh", "bastion"), f'"{host.ssh.bastion}" is not user@host:port'))
     return faults
@@ -165,19 +175,19 @@ def _networks(spec: ClusterSpec) -> list[Fault]:
         address = ipaddress.ip_address(text)
         for name, network in named:
             if address in network:
-                faults.append(Fault(path, f"{address} lies in {name} {network}; hosts need addresses of their own"))
+                faults.append(Fault(path, f"{address} is within {name} {network}; host addresses must be outside it"))
     return [*faults, *_virtual_address(spec), *_load_balancer_addresses(spec, (*services, *every_pods)), *_bgp(spec)]
 
 
 def _families(spec: ClusterSpec) -> list[Fault]:
-    """Networks and hosts are of the same families, in the same order."""
+    """Check that the networks and hosts use the same IP families in the same order."""
     services = [network.version for network in spec.network.service_networks]
     pods = [network.version for network in spec.network.pod_networks]
     if services != pods:
-        why = f"{spec.network.pod_cidr} and service_cidr {spec.network.service_cidr} are not of the same families"
-        return [Fault(("network", "pod_cidr"), f"{why} in the same order; give one network to both, or two to both")]
+        why = f"{spec.network.pod_cidr} and service_cidr {spec.network.service_cidr} do not have the same IP families"
+        return [Fault(("network", "pod_cidr"), f"{why} in the same order; make both single-stack or both dual-stack")]
     if services[0] != 4:
-        why = f"{spec.network.service_cidr} does not begin with IPv4, which every cluster has; put that network first"
+        why = f"{spec.network.service_cidr} does not start with an IPv4 network, which is required; list that first"
         return [Fault(("network", "service_cidr"), why)]
     return [
         Fault(("hosts", number, "address"), why)
@@ -187,14 +197,14 @@ def _families(spec: ClusterSpec) -> list[Fault]:
 
 
 def _lacks(host: HostSpec, families: Sequence[int]) -> str:
-    """What a host's addresses have against the cluster's networks."""
+    """Explain why a host's addresses do not match the cluster's IP families, or return ""."""
     has = [ipaddress.ip_address(address).version for address in host.addresses]
     if has[: len(families)] == list(families):
         return ""
     told = ",".join(host.addresses)
     if len(families) == 1:
-        return f"{told} is not IPv4, as Pods and Services are; give the host's IPv4 address"
-    return f"{told} is not IPv4 and IPv6, as Pods and Services are; give both, as in 192.0.2.11,2001:db8::11"
+        return f"{told} is not IPv4, which the Pod and Service networks use; specify the host's IPv4 address"
+    return f"{told} is not dual-stack, but the cluster is; specify IPv4 and IPv6, e.g. 192.0.2.11,2001:db8::11"
 
 
 def _load_balancer_addresses(spec: ClusterSpec, inside: tuple[Network, ...]) -> list[Fault]:
@@ -205,13 +215,15 @@ def _load_balancer_addresses(spec: ClusterSpec, inside: tuple[Network, ...]) -> 
         try:
             networks = _range(text)
         except ValueError:
-            faults.append(Fault(path, f'"{text}" is no address, network or range like 192.0.2.20-192.0.2.30'))
+            faults.append(Fault(path, f'"{text}" is not an address, a network or a range like 192.0.2.20-192.0.2.30'))
             continue
         taken = sorted(address for address in hosts if any(ipaddress.ip_address(address) in n for n in networks))
         if taken:
-            faults.append(Fault(path, f"{text} has {taken[0]}, which is a host's own or the API's; give unused ones"))
+            faults.append(
+                Fault(path, f"{text} contains {taken[0]}, which a host or the API uses; specify unused addresses")
+            )
         if any(_overlap(network, other) for network in networks for other in inside):
-            faults.append(Fault(path, f"{text} overlaps service_cidr or pod_cidr; use the hosts' network"))
+            faults.append(Fault(path, f"{text} overlaps service_cidr or pod_cidr; use addresses in the host network"))
     return faults
 
 
@@ -219,21 +231,21 @@ def _bgp(spec: ClusterSpec) -> list[Fault]:
     if spec.bgp is None:
         return []
     if not spec.bgp.routers:
-        return [Fault(("bgp", "routers"), "there is nobody to tell; name a router, or leave bgp out")]
+        return [Fault(("bgp", "routers"), "at least one router is required; add one or remove bgp")]
     faults = []
     has = {ipaddress.ip_address(address).version for host in spec.hosts for address in host.addresses}
     hosts = {address for host in spec.hosts for address in host.addresses}
     for index, router in enumerate(spec.bgp.routers):
         path: Path = ("bgp", "routers", index, "address")
         if router.address in hosts:
-            faults.append(Fault(path, f"{router.address} is a host's own; give the router's"))
+            faults.append(Fault(path, f"{router.address} is a host's address; specify the router's address"))
         elif ipaddress.ip_address(router.address).version not in has:
-            faults.append(Fault(path, f"no host has an address of the family of {router.address} to tell it from"))
+            faults.append(Fault(path, f"no host has an address in the same IP family as {router.address}"))
     return faults
 
 
 def _range(text: str) -> list[Network]:
-    """Raises ValueError."""
+    """Parse an address, network or range. Raises ValueError."""
     first, dash, last = text.partition("-")
     if not dash:
         return [ipaddress.ip_network(text)]
@@ -245,9 +257,9 @@ def _range(text: str) -> list[Network]:
 def _virtual_address(spec: ClusterSpec) -> list[Fault]:
     address, path = spec.control_plane.virtual_address, ("control_plane", "virtual_address")
     if ":" in address:
-        return [Fault(path, f"{address} is not IPv4; masters can hold no other")]
+        return [Fault(path, f"{address} is not IPv4; the virtual address must be IPv4")]
     if address in {host.address for host in spec.hosts}:
-        return [Fault(path, f"{address} is a host's own; give an unused one")]
+        return [Fault(path, f"{address} is a host's address; specify an unused address")]
     return []
 
 
@@ -255,12 +267,12 @@ def _node_shares(spec: ClusterSpec, pods: Network) -> list[Fault]:
     size = spec.network.share_size(pods)
     path: Path = ("network", "node_mask_size" if pods.version == 4 else "node_mask_size_ipv6")
     if size <= pods.prefixlen:
-        return [Fault(path, f"/{size} is no part of pod_cidr {pods}; it must be longer than /{pods.prefixlen}")]
+        return [Fault(path, f"/{size} is not a subnet of pod_cidr {pods}; it must be longer than /{pods.prefixlen}")]
     if size > pods.max_prefixlen - 2:
         return [Fault(path, f"/{size} leaves a node no addresses; use /{pods.max_prefixlen - 2} at most")]
     shares = 2 ** (size - pods.prefixlen)
     if shares < len(spec.with_role(Role.NODE)):
-        return [Fault(path, f"pod_cidr {pods} has {shares} shares of /{size}, fewer than there are nodes")]
+        return [Fault(path, f"pod_cidr {pods} has {shares} subnets of size /{size}, fewer than the number of nodes")]
     return []
 
 

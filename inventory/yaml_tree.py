@@ -1,8 +1,8 @@
 """
-YAML text -> plain values, with the line and column of each.
+Parse YAML into plain values, with the line and column of each.
 
-The only place that parses a description. Size, nesting, number of values and aliases are limited before and while
-the tree is built: PyYAML's C composer recurses and dies of 60 kB of `[`, and aliases of aliases grow without bound.
+This is the only inventory parser. It limits size, nesting, values and aliases before and while building the tree,
+because PyYAML's recursive C composer crashes on 60 kB of `[`, and nested aliases expand without bound.
 """
 
 from dataclasses import dataclass, field
@@ -23,22 +23,22 @@ _SCALAR_KINDS = {"int": int, "float": float, "bool": bool, "null": type(None), "
 
 @dataclass(slots=True)
 class Document:
-    """A parsed document: its value, where each part stands, and what was wrong with its form."""
+    """A parsed document: its value, the position of each part, and its syntax errors."""
 
     value: Value = None
     marks: dict[Path, tuple[int, int]] = field(default_factory=dict)
-    """Path -> (line, column), of a mapping's value the place of its key. From 1."""
+    """Path -> (line, column), starting at 1. A mapping value has the position of its key."""
     faults: list[Fault] = field(default_factory=list)
 
     def place(self, path: Path) -> tuple[int, int]:
-        """Of the path, or of the nearest part above it that stands in the text."""
+        """Return the position of the path, or of its nearest ancestor that appears in the file."""
         while path not in self.marks and path:
             path = path[:-1]
         return self.marks.get(path, (1, 1))
 
 
 def parse(text: str) -> Document:
-    """Never raises for bad input: faults say what is wrong; a document with faults of form has no value."""
+    """Parse a document. Invalid input is reported in `faults` instead of raising; a malformed document has no value."""
     document = Document()
     if fault := _unsafe(text):
         document.faults.append(fault)
@@ -77,7 +77,7 @@ def _unsafe(text: str) -> Fault | None:
             if aliases > MAX_ALIASES:
                 return Fault((), f"there are more than {MAX_ALIASES} aliases", *place)
             if documents > 1:
-                return Fault((), "there is a second document; a description is one", *place)
+                return Fault((), "the file has more than one YAML document", *place)
     except (yaml.YAMLError, ValueError) as error:
         return _syntax_fault(error)
     return None
@@ -86,12 +86,12 @@ def _unsafe(text: str) -> Fault | None:
 def _syntax_fault(error: Exception) -> Fault:
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
         said = " ".join(part for part in (error.context, error.problem) if part)
-        return Fault((), f"this is no YAML: {said}", error.problem_mark.line + 1, error.problem_mark.column + 1)
-    return Fault((), f"this is no YAML: {error}", 1, 1)
+        return Fault((), f"invalid YAML: {said}", error.problem_mark.line + 1, error.problem_mark.column + 1)
+    return Fault((), f"invalid YAML: {error}", 1, 1)
 
 
 class _Builder:
-    """Walks the nodes of one document. Counts what it makes, since an alias is made anew wherever it stands."""
+    """Converts the nodes of one document. Counts the values it creates, because an alias is expanded at every use."""
 
     def __init__(self, document: Document) -> None:
         self._document = document
@@ -123,12 +123,12 @@ class _Builder:
         found: dict[str, Value] = {}
         for key_node, value_node in node.value:
             if not isinstance(key_node, yaml.ScalarNode):
-                self._fault(path, key_node, "a key must be a plain word")
+                self._fault(path, key_node, "a key must be a string")
                 continue
             key = str(key_node.value)
             here = (*path, key)
             if key in found:
-                self._fault(here, key_node, "the key stands here a second time")
+                self._fault(here, key_node, "duplicate key")
                 continue
             self._document.marks[here] = (key_node.start_mark.line + 1, key_node.start_mark.column + 1)
             found[key] = self._value(value_node, here)
@@ -138,7 +138,7 @@ class _Builder:
         kind = node.tag.rpartition(":")[2]
         text = str(node.value)
         if kind not in _SCALAR_KINDS:
-            # A date or a tag of somebody's own; where we want text it is meant as text.
+            # Treat dates and custom tags as strings.
             return text
         if kind == "str":
             return text

@@ -1,10 +1,12 @@
-"""`provision …`, also as `python -m provisioner`."""
+"""The `provision` command, also available as `python -m provisioner`."""
 
 from cluster.cli_support.extras import require_extra
 
 
 def main() -> None:
-    """The entry point. It is installed without the extra as well, so nothing of that is imported before the check."""
+    """
+    Run the command. It is installed even without the `operator` extra, so check for that before importing the CLI.
+    """
     require_extra("operator", "provision")
     from provisioner.cli import main as run
 

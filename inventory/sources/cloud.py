@@ -1,9 +1,8 @@
 """
-Hosts that are instances in a cloud: what the command line's numbers mean as a ClusterSpec. Pure.
+Build the ClusterSpec of a cloud cluster from command-line options. Pure.
 
-Addresses are counted from the network, as those of local machines are: so the description, and every certificate,
-exists before the instances do. Only what the cloud gives itself (public addresses, the load balancer's name) is
-received, and belongs to `CloudSettings` from then on.
+As for local machines, addresses are computed from the network, so the spec and all certificates can exist before the
+instances. Values that the cloud assigns (public addresses, the load balancer's name) are stored in `CloudSettings`.
 """
 
 import ipaddress
@@ -26,100 +25,100 @@ from inventory.model import (
 from inventory.validate import validate
 
 MAX_ZONES = 4
-"""Each has a quarter of the network."""
+"""Each zone gets a quarter of the network."""
 
 MADE = "make"
-"""A role that is made for the cluster."""
+"""The `control_role` value for a role that Hanse creates."""
 
 ANYWHERE = "0.0.0.0/0"
 
 FIRST_HOST = 11
-"""Last number of the first host's address; clouds keep the first few for themselves."""
+"""Host number of the first host's address; clouds reserve the first few addresses."""
 
 REGION_LABEL, ZONE_LABEL = "topology.kubernetes.io/region", "topology.kubernetes.io/zone"
 TYPE_LABEL = "node.kubernetes.io/instance-type"
 
 
 class WayOut(StrEnum):
-    """How machines reach the Internet, where images come from."""
+    """How machines reach the Internet to pull images."""
 
     ADDRESSES = "addresses"
-    """Each has a public one; nobody comes in by it."""
+    """Each machine has a public address, used only for outbound traffic."""
     NAT = "nat"
-    """Through one gateway."""
+    """Through a NAT gateway."""
     NONE = "none"
-    """Not at all."""
+    """No Internet access."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class GivenNetwork:
-    """One that was there before the cluster, and stays after it."""
+    """An existing network, which is not deleted with the cluster."""
 
     vpc: str
     network: str
-    """All its addresses."""
+    """The network's CIDR."""
     subnets: Mapping[str, str]
-    """Zone -> the subnet's id."""
+    """Zone -> subnet ID."""
     networks: Mapping[str, str]
-    """Zone -> the subnet's addresses."""
+    """Zone -> subnet CIDR."""
     first_host: int
-    """Last number of the first host's address."""
+    """Host number of the first host's address."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CloudSettings:
-    """Where in a cloud a cluster is, and on what."""
+    """The location and machine settings of a cloud cluster."""
 
     cluster_id: str
-    """In the tag of all that is made for it: names are no proof."""
+    """The ID in the tag of every resource created for the cluster. Names do not prove ownership."""
     region: str
     zones: tuple[str, ...]
-    """The first host is in the first, the second in the second, and so on."""
+    """Hosts are assigned to these zones round-robin."""
     network: str = "10.90.0.0/16"
-    """Addresses of its own network."""
+    """CIDR of the network created for the cluster."""
     given: GivenNetwork | None = None
-    """Instead of a network of its own."""
+    """An existing network to use instead of creating one."""
     instance_type: str
     substitutes: tuple[str, ...] = ()
-    """Types that are taken where that one is not to be had."""
+    """Fallback instance types for when `instance_type` is unavailable."""
     spot_workers: bool = False
-    """Workers are cheap, and the cloud may take them back."""
+    """Whether workers are spot instances, which the cloud may reclaim."""
     home_of_host: Mapping[str, str] = field(default_factory=dict)
-    """Zones of hosts that came later: chosen by who was there, and not by their numbers."""
+    """Zones of hosts added later, chosen to balance the existing hosts instead of by host number."""
     zone_of_host: Mapping[str, str] = field(default_factory=dict)
-    """Of hosts for which there was no room in their own."""
+    """Fallback zones of hosts for which their own zone had no capacity."""
     type_of_host: Mapping[str, str] = field(default_factory=dict)
-    """Likewise."""
+    """Fallback instance types of hosts for which the first type had no capacity."""
     full_price: tuple[str, ...] = ()
-    """Workers that could not be had cheaply."""
+    """Workers that run on demand because no spot capacity was available."""
     etcd_gib: int = 0
-    """Size of the disk that members of etcd have for themselves; 0: none."""
+    """Size of the dedicated etcd disk; 0 for none."""
     image: str
     user: str = "admin"
-    """Who logs in; root by sudo."""
+    """The SSH user, who becomes root with sudo."""
     profile: str = ""
-    """Of the operator's credentials; empty: as the cloud's own tools find them."""
+    """The operator's credentials profile; empty for the cloud's default credential chain."""
     admin_cidrs: tuple[str, ...] = ()
-    """Who may reach SSH and the API from outside."""
+    """CIDRs allowed to reach SSH and the API from outside."""
     is_public: bool = True
-    """Whether the operator comes from the Internet; else there is a way into the network, as a VPN."""
+    """Whether the operator connects over the Internet, as opposed to a private route such as a VPN."""
     way_out: str = WayOut.ADDRESSES
     load_balancer: str = ""
-    """Its DNS name, once it is made."""
+    """The load balancer's DNS name, once it exists."""
     dns_name: str = ""
-    """Of the API, in a zone that the cloud serves. It leads to the load balancer."""
+    """DNS name of the API in a zone hosted by the cloud. It points to the load balancer."""
     addresses: Mapping[str, str] = field(default_factory=dict)
-    """Host name -> its public address, where it has one that stays."""
+    """Host name -> static public address, for hosts that have one."""
     control_role: str = ""
-    """What masters may do there for the cluster: MADE, or the name of an instance profile. Empty: nothing."""
+    """The masters' cloud role: MADE, the name of an instance profile, or empty for none."""
     is_prepared: bool = False
-    """All that comes before machines is there, as these settings want it."""
+    """Whether all resources that the machines depend on exist and match these settings."""
     generation: int = 0
-    """How often all of its machines were lost, and made again."""
+    """How many times all machines were lost and re-created."""
 
 
 def zone_networks(settings: CloudSettings) -> dict[str, str]:
-    """Zone -> its share of the network."""
+    """Return each zone's subnet CIDR."""
     if settings.given:
         return dict(settings.given.networks)
     shares = ipaddress.ip_network(settings.network).subnets(prefixlen_diff=2)
@@ -127,23 +126,25 @@ def zone_networks(settings: CloudSettings) -> dict[str, str]:
 
 
 def nat_network(settings: CloudSettings) -> str:
-    """A few addresses of the last quarter, which no zone has then."""
+    """Return a small subnet for the NAT gateway, from the last quarter, which no zone then uses."""
     last = list(ipaddress.IPv4Network(settings.network).subnets(prefixlen_diff=2))[MAX_ZONES - 1]
     return str(next(last.subnets(new_prefix=28)))
 
 
 def home_zone(settings: CloudSettings, host: str) -> str:
-    """Where the host of that name belongs."""
+    """Return the preferred zone of the named host."""
     number = int(host.rpartition("-")[2]) - 1
     return settings.home_of_host.get(host) or settings.zones[number % len(settings.zones)]
 
 
 def has_load_balancer(provider: Provider, settings: CloudSettings, masters: int) -> bool:
     """
-    Whether one stands before the masters. No firewall goes before Hetzner's: there is one where the world may come, or
-    nobody but by a VPN, and else the masters' own addresses have to do.
+    Return whether the masters get a load balancer.
+
+    Hetzner load balancers cannot be firewalled, so one is used only if the API is open to everyone or is private.
+    Otherwise clients use the masters' own addresses.
     """
-    if settings.load_balancer or settings.dns_name:  # one that is there stays: its name is in certificates
+    if settings.load_balancer or settings.dns_name:  # keep an existing one, because certificates contain its name
         return True
     is_open = provider is Provider.HETZNER and settings.is_public
     return masters > 1 and (not is_open or ANYWHERE in settings.admin_cidrs)
@@ -161,20 +162,20 @@ def cloud_cluster(
     federation: FederationSettings | None = None,
 ) -> ClusterSpec:
     """
-    Describe a cluster of instances.
+    Build the spec of a cluster of cloud instances.
 
     Args:
-        name: The cluster's.
-        machines: How many.
-        settings: Where, and on what.
-        key: Private key file that they accept.
-        provider: Which cloud.
-        masters: Instead of the table's number.
-        etcd_members: Likewise.
-        federation: They serve one, instead of being a cluster; then there are no such numbers.
+        name: The cluster name.
+        machines: The number of machines.
+        settings: Their location and type.
+        key: The private key file that they accept.
+        provider: The cloud.
+        masters: Overrides the default number of masters.
+        etcd_members: Overrides the default number of etcd members.
+        federation: Set if the machines serve a federation; the two overrides do not apply then.
 
     Raises:
-        DescriptionError: The numbers make no cluster.
+        DescriptionError: The options do not form a valid cluster.
     """
     sizes = topology.federation_size_faults(machines) if federation else ()
     faults = [*sizes, *topology.override_faults(machines, masters, etcd_members), *_network_faults(machines, settings)]
@@ -220,33 +221,33 @@ def cloud_cluster(
 
 
 def is_control(host: HostSpec) -> bool:
-    """Whether it may talk to etcd: it has a member, or an apiserver."""
+    """Return whether the host may connect to etcd, because it runs a member or an apiserver."""
     return host.serves_api or host.has(Role.ETCD)
 
 
 def _ssh(host: str, settings: CloudSettings, key: str) -> SshSettings:
-    """Whoever has no public address that stays is reached through one that does."""
+    """Return a host's SSH settings. A host without a static public address uses one that has one as its bastion."""
     own = settings.addresses.get(host, "")
-    doors = [address for _, address in sorted(settings.addresses.items())]
-    bastion = f"{settings.user}@{doors[0]}:22" if settings.is_public and doors and not own else ""
+    public_addresses = [address for _, address in sorted(settings.addresses.items())]
+    bastion = f"{settings.user}@{public_addresses[0]}:22" if settings.is_public and public_addresses and not own else ""
     return SshSettings(user=settings.user, key=key, become=settings.user != "root", address=own, bastion=bastion)
 
 
 def _network_faults(machines: int, settings: CloudSettings) -> list[Fault]:
     if len(settings.zones) > MAX_ZONES:
-        return [Fault(("zones",), f"{len(settings.zones)} zones are more than {MAX_ZONES}")]
+        return [Fault(("zones",), f"at most {MAX_ZONES} zones are supported, got {len(settings.zones)}")]
     if settings.way_out == WayOut.NAT and len(settings.zones) == MAX_ZONES:
-        return [Fault(("zones",), f"with a NAT gateway there may be {MAX_ZONES - 1}")]
+        return [Fault(("zones",), f"at most {MAX_ZONES - 1} zones are supported with a NAT gateway")]
     try:
         network = ipaddress.ip_network(settings.network)
     except ValueError as error:
-        return [Fault(("network",), f"{settings.network} is no network: {error}")]
+        return [Fault(("network",), f"{settings.network} is not a valid network: {error}")]
     if settings.given:
         smallest = min(ipaddress.ip_network(text).num_addresses for text in settings.given.networks.values())
-        room, where = smallest - settings.given.first_host - 1, "the smallest subnet"
+        capacity, where = smallest - settings.given.first_host - 1, "the smallest subnet"
     else:
         share = 2 ** max(network.max_prefixlen - network.prefixlen - 2, 0)
-        room, where = share - FIRST_HOST - 1, f"a quarter of {settings.network}"
-    if machines > room:
-        return [Fault(("network",), f"{where} has {max(room, 0)} addresses for {machines} hosts")]
+        capacity, where = share - FIRST_HOST - 1, f"a quarter of {settings.network}"
+    if machines > capacity:
+        return [Fault(("network",), f"{where} has {max(capacity, 0)} addresses for {machines} hosts")]
     return []

@@ -1,7 +1,7 @@
 """
-Hosts that are local systemd-nspawn machines: what the command line's numbers mean as a ClusterSpec. Pure.
+Build the ClusterSpec of local systemd-nspawn machines from command-line options. Pure.
 
-Addresses are counted from the subnet, so that the description, and every certificate, exists before the machines do.
+Addresses are computed from the subnet, so the spec and all certificates can exist before the machines.
 """
 
 import ipaddress
@@ -21,13 +21,13 @@ from inventory.model import (
 from inventory.validate import validate
 
 FIRST_HOST = 11
-"""Last number of the first machine's address: dev-1 is .11."""
+"""Host number of the first machine's address: dev-1 is .11."""
 
 MAX_MACHINES = 200
-"""What a /24 holds beside gateway and virtual address, with room."""
+"""Fits in a /24 together with the gateway and the virtual IP, with a margin."""
 
 INTERFACE = "host0"
-"""What systemd-nspawn calls a machine's interface."""
+"""The name that systemd-nspawn gives a machine's interface."""
 
 
 def local_cluster(
@@ -42,20 +42,20 @@ def local_cluster(
     network: NetworkSettings | None = None,
 ) -> ClusterSpec:
     """
-    Describe a cluster of local machines.
+    Build the spec of a cluster of local machines.
 
     Args:
-        name: The cluster's.
-        machines: How many.
-        subnet: A free /24, e.g. 10.89.0.0/24. The first address is the gateway's, the last the API's.
-        key: Private key file that the machines accept.
-        masters: Instead of the table's number.
-        etcd_members: Likewise.
-        labels: Of every Node.
-        network: The cluster's own, instead of the default ones. Machines have addresses of its families.
+        name: The cluster name.
+        machines: The number of machines.
+        subnet: A free /24, e.g. 10.89.0.0/24. The first address is the gateway, the last the API's virtual IP.
+        key: The private key file that the machines accept.
+        masters: Overrides the default number of masters.
+        etcd_members: Overrides the default number of etcd members.
+        labels: Labels for every Node.
+        network: Overrides the default network settings. Machines get an address of each of its IP families.
 
     Raises:
-        DescriptionError: The numbers make no cluster.
+        DescriptionError: The options do not form a valid cluster.
     """
     network = network or NetworkSettings()
     faults = topology.override_faults(machines, masters, etcd_members)
@@ -73,7 +73,7 @@ def local_cluster(
 
 
 def local_federation(name: str, machines: int, subnet: str, key: str, settings: FederationSettings) -> ClusterSpec:
-    """Describe a federation's control plane on local machines; the arguments are `local_cluster`'s. Raises likewise."""
+    """Build the spec of a federation's control plane on local machines. Arguments and errors match `local_cluster`."""
     if faults := topology.federation_size_faults(machines):
         raise DescriptionError("command line", faults)
     address = _last_address(subnet) if machines > 1 else ""
@@ -88,14 +88,14 @@ def local_federation(name: str, machines: int, subnet: str, key: str, settings: 
 
 
 def ipv6_subnet(subnet: str) -> str:
-    """The unique local one beside an IPv4 subnet: 10.89.3.0/24 -> fd00:10:89:3::/64."""
+    """Return the unique local IPv6 subnet for an IPv4 subnet: 10.89.3.0/24 -> fd00:10:89:3::/64."""
     return f"fd00:{subnet.rpartition('.')[0].replace('.', ':')}::/64"
 
 
 def _machines(
     name: str, machines: int, subnets: Sequence[str], key: str, labels: Mapping[str, str]
 ) -> tuple[HostSpec, ...]:
-    """`subnets`: one, or one of each family. The last part of a machine's address is written alike in both."""
+    """Build the hosts. `subnets` has one entry per IP family; a host's addresses end in the same digits in both."""
 
     def address(subnet: str, number: int) -> str:
         network = ipaddress.ip_network(subnet)

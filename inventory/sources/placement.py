@@ -1,8 +1,8 @@
 """
-Where in a cloud a host belongs that comes, and where it is tried next when there is no room for it there. Pure.
+Choose the zone of a new cloud host, and the fallbacks to try if there is no capacity. Pure.
 
-First another type in the same zone, then the full price for a worker that was to be cheap, then the next zone. Masters
-stay in their zones: two in one would be lost together, and nobody would know.
+The order is another instance type in the same zone, then on-demand instead of spot, then the next zone. Masters never
+change zone, because two masters in one zone would silently share a failure domain.
 """
 
 import dataclasses
@@ -26,7 +26,7 @@ def place_of(settings: CloudSettings, host: HostSpec) -> Place:
 
 
 def places(settings: CloudSettings, host: HostSpec, home: str) -> Iterator[Place]:
-    """All that may be tried. `home`: the zone that its number stands for."""
+    """Yield all placements to try, in order. `home` is the host's preferred zone."""
     begin = settings.zones.index(home)
     zones = (home,) if is_control(host) else (*settings.zones[begin:], *settings.zones[:begin])
     markets = (True, False) if settings.spot_workers and not is_control(host) else (False,)
@@ -37,7 +37,7 @@ def places(settings: CloudSettings, host: HostSpec, home: str) -> Iterator[Place
 
 
 def placed_at_home(settings: CloudSettings, names: Collection[str]) -> CloudSettings:
-    """With the first place for these hosts again: there may be room another day."""
+    """Reset these hosts to their preferred placement, because capacity may be available later."""
     return dataclasses.replace(
         settings,
         zone_of_host={name: zone for name, zone in settings.zone_of_host.items() if name not in names},
@@ -48,13 +48,14 @@ def placed_at_home(settings: CloudSettings, names: Collection[str]) -> CloudSett
 
 def placed_evenly(settings: CloudSettings, hosts: Sequence[HostSpec], new: Collection[str]) -> CloudSettings:
     """
-    With a zone for each host that comes: one where there are fewest of its kind, masters or workers. So whoever takes a
-    lost master's place is in its zone, and no zone has two masters while another has none.
+    Assign each new host to the zone with the fewest hosts of its kind (master or worker).
+
+    A replacement master thus lands in the lost master's zone, and no zone has two masters while another has none.
 
     Args:
-        settings: Before they come.
-        hosts: All that there will be.
-        new: Names of those that come.
+        settings: The settings before the hosts are added.
+        hosts: All hosts, including the new ones.
+        new: The names of the new hosts.
     """
     homes = dict(settings.home_of_host)
     placed = [host for host in hosts if host.name not in new]
@@ -67,7 +68,7 @@ def placed_evenly(settings: CloudSettings, hosts: Sequence[HostSpec], new: Colle
 
 
 def placed_elsewhere(settings: CloudSettings, host: HostSpec, home: str) -> CloudSettings | None:
-    """With the next place for this host; None when all were tried."""
+    """Return settings with this host's next placement, or None if all were tried."""
     known = list(places(settings, host, home))
     now = place_of(settings, host)
     rest = known[known.index(now) + 1 :] if now in known else known

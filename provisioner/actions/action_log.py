@@ -1,4 +1,4 @@
-"""What verbs that carry out plans share: the API as its administrator, and who hears of each action."""
+"""Helpers for commands that execute plans: the admin API client and action logging."""
 
 from cluster.client.rest import ApiClient
 from cluster.stored_formats import LEDGER, mark_line
@@ -18,9 +18,9 @@ def admin_client(run: Run) -> ApiClient:
 
 
 def log_actions(run: Run) -> Told:
-    """Each action's end as a line for the operator, and each entry in the ledger of its host, while that is reached."""
+    """Return a callback that prints each completed action and appends each entry to its host's ledger, if connected."""
 
-    async def tell(entry: Entry) -> None:
+    async def log_entry(entry: Entry) -> None:
         if entry.event == "done":
             run.progress.line(entry.what, entry.host)
         transport = run.transports.get(entry.host)
@@ -28,4 +28,4 @@ def log_actions(run: Run) -> Told:
             append = ["sh", "-c", _APPEND, "sh", HOST_LEDGER, mark_line(LEDGER).rstrip()]
             await transport.run(append, stdin=line_of(entry).encode())
 
-    return tell
+    return log_entry

@@ -1,7 +1,7 @@
 """
-What rotating the CAs takes: which stages are left, and in what order hosts and members of etcd come to each. Pure.
+Plan a CA rotation: the remaining stages, and the order of hosts and etcd members in each. Pure.
 
-Why in stages, and what each means for clients: decisions/0005.
+Decision 0005 explains the stages and their effect on clients.
 """
 
 from inventory.model import ClusterSpec, Role
@@ -13,26 +13,25 @@ from provisioner.state import ClusterHome
 VERB = "rotate-ca"
 ORDER = (Stage.START, Stage.TRUST, Stage.SIGN, Stage.DROP, Stage.RETIRE)
 _CHANGES = {
-    Stage.START: "the old CAs alone are trusted",
+    Stage.START: "only the old CAs are trusted",
     Stage.TRUST: "both generations of CAs are trusted, the old one signs",
     Stage.SIGN: "both generations of CAs are trusted, the new one signs",
-    Stage.DROP: "the new CAs alone are trusted",
-    Stage.RETIRE: "tokens of the old ServiceAccount key are refused",
+    Stage.DROP: "only the new CAs are trusted",
+    Stage.RETIRE: "tokens signed with the old ServiceAccount key are rejected",
 }
 
 
 def stages_ahead(found: Progress, until: Stage | None, *, dead: bool = False) -> tuple[Stage, ...]:
     """
-    Which stages are left, the one that was begun included.
+    Return the remaining stages, including one that is in progress.
 
     Args:
-        found: Where the rotation is.
-        until: The last stage wanted; None for all that need no waiting: to DROP, and from there to RETIRE. TRUST from
-            DROP begins with another generation.
-        dead: A CA has expired: from DROP, another generation is begun.
+        found: The current state of the rotation.
+        until: The last stage to run. None runs to DROP, or from DROP to RETIRE. TRUST after DROP starts a new rotation.
+        dead: Whether a CA has expired. If so, a new rotation starts from DROP.
 
     Raises:
-        InventoryError: `until` lies behind.
+        InventoryError: The rotation is already past `until`.
     """
     if found == Progress(Stage.DROP) and (until is Stage.TRUST or (dead and until is None)):
         return (Stage.TRUST,) if until else (Stage.TRUST, Stage.SIGN, Stage.DROP)
@@ -45,48 +44,50 @@ def stages_ahead(found: Progress, until: Stage | None, *, dead: bool = False) ->
         raise InventoryError(
             f"the rotation is past stage {wanted}",
             why=f"it is at stage {found.stage}",
-            next_step="Go on without --stage, or back one stage with --rollback.",
+            next_step="Resume without --stage, or roll back one stage with --rollback.",
         )
     return ORDER[first : last + 1]
 
 
 def begins_anew(found: Progress, stages: tuple[Stage, ...]) -> bool:
-    """Whether these stages are another rotation's than the one that was found."""
+    """Return whether these stages start a new rotation instead of continuing the current one."""
     return found.stage is Stage.DROP and stages[:1] == (Stage.TRUST,)
 
 
 def stage_before(found: Progress) -> Stage:
     """
-    Where `--rollback` goes: one stage back; a return that was cut off is gone on with.
+    Return the target of `--rollback`: the previous stage, or the target of an interrupted rollback.
 
     Raises:
-        InventoryError: there is nothing to go back to.
+        InventoryError: There is nothing to roll back to.
     """
     if found.back and not found.whole:
         return found.stage
     if found.stage is Stage.START:
         raise InventoryError(
-            "no rotation of the CAs goes on",
-            why="the CAs in force are the only ones that are known",
-            next_step="Look at `provision certs status`.",
+            "no CA rotation is in progress",
+            why="only the current CAs exist",
+            next_step="Check `provision certs status`.",
         )
     if found.stage is Stage.RETIRE:
         raise InventoryError(
-            "the rotation cannot be rolled back any more",
-            why="the old generation is being given up",
-            next_step="End it with `provision certs rotate-ca`; another rotation replaces the CAs again.",
+            "the rotation can no longer be rolled back",
+            why="the old CAs and key are being retired",
+            next_step="Finish it with `provision certs rotate-ca`. A new rotation can then replace the CAs again.",
         )
     return ORDER[ORDER.index(found.stage) - 1]
 
 
 def plan_rotation(spec: ClusterSpec, found: Progress, stages: tuple[Stage, ...], *, dead: bool = False) -> ActionPlan:
     """
+    Plan the actions for the given stages.
+
     Args:
         spec: The cluster.
-        found: Where the rotation is.
-        stages: Those to go through, in this order: `stages_ahead`, or the one of `stage_before`.
-        dead: A CA has expired, so nothing that speaks TLS answers before new certificates are signed: the stages
-            before have no gate, and all members of etcd restart at once.
+        found: The current state of the rotation.
+        stages: The stages to run, from `stages_ahead` or `stage_before`.
+        dead: Whether a CA has expired. TLS then fails until new certificates are signed, so earlier stages have no gate
+    and all etcd members restart together.
     """
     actions: list[Action] = []
     before: tuple[str, ...] = ()
@@ -103,38 +104,43 @@ def _stage(spec: ClusterSpec, now: Stage, stage: Stage, before: tuple[str, ...],
     changes = (Difference("CAs", _CHANGES[now], _CHANGES[stage]),) if now is not stage else ()
     actions = []
     if stage is Stage.RETIRE:
-        actions.append(Action(f"{stage}/tokens", "see that no Pod has a token of the old key any more", "", before))
+        actions.append(
+            Action(f"{stage}/tokens", "check that no Pod still has a token signed with the old key", "", before)
+        )
         before = (actions[-1].id,)
-    actions.append(Action(f"{stage}/authorities", f"issue what stage {stage} takes", "", before, changes))
+    actions.append(Action(f"{stage}/authorities", f"issue the certificates for stage {stage}", "", before, changes))
     actions.append(Action(f"{stage}/files", "write certificates on every host", "", (actions[-1].id,)))
     members = spec.with_role(Role.ETCD) if restarts_etcd(now, stage) else []
     if members and blind:
-        actions.append(Action(f"{stage}/etcd", "restart every member of etcd", "", (actions[-1].id,)))
+        actions.append(Action(f"{stage}/etcd", "restart every etcd member", "", (actions[-1].id,)))
         members = []
     for host in members:
         after = (actions[-1].id,)
-        actions.append(Action(f"{stage}/etcd {host.name}", "restart its member of etcd", host.name, after))
-    what = "keep what is known so far" if blind else f"see that everything has come to stage {stage}"
+        actions.append(Action(f"{stage}/etcd {host.name}", "restart the etcd member", host.name, after))
+    what = "record the progress" if blind else f"wait until all components reach stage {stage}"
     actions.append(Action(f"{stage}/gate", what, "", (actions[-1].id,)))
     return actions
 
 
 def restarts_etcd(now: Stage, stage: Stage) -> bool:
-    """etcd reads certificates at every handshake, and whom it trusts once: at its start."""
-    # A stage that was begun may have come to any of its hosts; a member that needs no restart gets none.
+    """Return whether etcd must restart. It reads certificates on every handshake, but trusted CAs only at startup."""
+    # An interrupted stage may have reached any host. Members that are up to date are not restarted.
     return now is stage or trusted(now) != trusted(stage)
 
 
 def told(found: Progress, home: ClusterHome) -> str:
-    """For people: where the rotation is, and what comes next."""
+    """Describe the state of the rotation and the next step."""
     if found.stage is Stage.START:
-        return "One generation of CAs is in force; no rotation goes on."
+        return "One generation of CAs is in use; no rotation is in progress."
     if not found.whole:
-        return f"The rotation stopped on its way to stage {found.stage}: `{home.command('certs rotate-ca')}` goes on."
+        return (
+            f"The rotation was interrupted before completing stage {found.stage}. Resume it with "
+            f"`{home.command('certs rotate-ca')}`."
+        )
     following = {
-        Stage.TRUST: "Restart Pods that read their CAs once, then go on",
-        Stage.SIGN: "Give the new kubeconfig to everybody who has a copy, then go on",
-        Stage.DROP: "Within 50 minutes kubelets have renewed the tokens that the old key signed; end it then",
+        Stage.TRUST: "Restart Pods that read the CA only at startup, then continue",
+        Stage.SIGN: "Distribute the new kubeconfig to everyone who has a copy, then continue",
+        Stage.DROP: "Kubelets renew the tokens signed with the old key within 50 minutes; after that, finish",
     }[found.stage]
     changed = _CHANGES[found.stage]
     return f"{changed[0].upper()}{changed[1:]}. {following}: `{home.command('certs rotate-ca')}`."

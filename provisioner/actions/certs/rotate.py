@@ -1,8 +1,8 @@
 """
-`provision certs status` and `certs rotate --due`: what hosts show, and others where that is due.
+`provision certs status` and `certs rotate --due`: read the hosts' certificates and renew those that are due.
 
-Made for a timer: a host that does not answer keeps no other from getting its certificates, no service restarts, and
-where nothing is due nothing is written, whatever else differs from what is wished.
+Designed for a timer: an unreachable host does not block the others, no service restarts, and nothing is written unless
+a certificate is due, even if the hosts have drifted in other ways.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ PATIENCE = 30.0
 
 
 async def ask_hosts(run: Run) -> list[ProvisionError]:
-    """Hear from each host which certificates it shows; returns why some do not say. Changes nothing there."""
+    """Read the certificates in use on each host, and return the errors of unreachable hosts. Read-only."""
     failures: list[ProvisionError] = []
     try:
         async with asyncio.timeout(PATIENCE):
@@ -40,26 +40,26 @@ async def ask_hosts(run: Run) -> list[ProvisionError]:
 
 async def renew_due(run: Run) -> int:
     """
-    Issue what is due and bring it to its hosts; returns how many certificates are new.
+    Renew the certificates that are due, install them, and return their number.
 
-    The caller holds the cluster's lock. Raises ProvisionError when something is due on a host that does not answer,
-    after all others have theirs.
+    The caller holds the cluster lock. If a certificate is due on an unreachable host, raises ProvisionError after
+    updating all other hosts.
     """
     failures = await ask_hosts(run)
     now = dt.datetime.now(dt.UTC)
     if not pending_certificates(run.spec, run.home.pki, now):
         return 0
-    answering = _answering(run)
-    if not answering:
+    reachable = _answering(run)
+    if not reachable:
         raise_together(failures, len(run.spec.hosts))
-    served = run.narrowed(answering)
+    served = run.narrowed(reachable)
     fresh = hosts_with_certificates(served.spec, run.home.pki, now)
     lacking = [host for host in served.spec.hosts if host.name not in fresh]
-    async with locked_hosts(run, answering):
+    async with locked_hosts(run, reachable):
         with run.progress.phase("Issue certificates"):
             issued = await asyncio.to_thread(issue_certificates, served.spec, run.home.pki, now)
         if lacking:
-            with run.progress.phase("Lay down files"):
+            with run.progress.phase("Install files"):
                 await write_files(run, lacking)
     refresh_kubeconfig(run)
     if failures and pending_certificates(run.spec, run.home.pki, now):
@@ -73,8 +73,8 @@ def _answering(run: Run) -> Sequence[HostSpec]:
 
 def _no_answer(host: HostSpec) -> ProvisionError:
     return HostUnreachableError(
-        "the host does not answer",
-        why=f"there was no SSH login at {host.address} within {PATIENCE:g} s",
-        next_step="Bring it back, or remove it with `provision nodes remove`.",
+        "the host is unreachable",
+        why=f"SSH login at {host.address} timed out after {PATIENCE:g} s",
+        next_step="Restore the host, or remove it with `provision nodes remove`.",
         host=host.name,
     )

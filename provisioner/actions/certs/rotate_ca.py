@@ -1,9 +1,9 @@
 """
-`provision certs rotate-ca`: another generation of all CAs and of the key of ServiceAccount tokens, stage by stage.
+`provision certs rotate-ca`: replace all CAs and the ServiceAccount signing key in stages.
 
-Read `plan_rotate_ca` first, and decisions/0005 for what each stage promises. Every stage is laid down on all hosts and
-then waits at its gate until everything has come to it, so that at no moment somebody shows a certificate that its peer
-does not trust yet. Services take files up by themselves; etcd alone restarts, member by member.
+See `plan_rotate_ca` for the plan and decision 0005 for the guarantees of each stage. Each stage is installed on all
+hosts and then waits at a gate until every component has picked it up, so no component presents a certificate that its
+peer does not trust yet. Services reload the files themselves; only etcd restarts, one member at a time.
 """
 
 import asyncio
@@ -46,27 +46,27 @@ from provisioner.phases.start_etcd import restart_member
 from provisioner.run import Run
 
 RESTART_PATIENCE = 30.0
-"""Seconds until every member runs from its new files."""
+"""Seconds to wait until every member runs with its new files."""
 
 
 def authorities_have_expired(run: Run, now: dt.datetime) -> bool:
-    """Whether one of the CAs in force has ended: then nothing answers that is asked over TLS."""
+    """Return whether a current CA has expired, in which case all TLS connections fail."""
     files = (run.home.pki / f"{entry.path}.crt" for entry in catalogue.AUTHORITIES)
     return any(inspect_certificate(file.read_bytes()).not_after <= now for file in files if file.exists())
 
 
 async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool, dead: bool) -> ActionPlan:
     """
-    The caller holds the cluster's lock. A run that was cut off is gone on with by the same command.
+    Run the given stages. The caller holds the cluster lock. The same command resumes an interrupted run.
 
     Args:
-        run: Of what exists.
-        stages: From `stages_ahead`, or the one of `stage_before`.
-        back: It is a return to that stage.
-        dead: A CA has expired.
+        run: A run on the existing cluster.
+        stages: From `stages_ahead` or `stage_before`.
+        back: Whether this is a rollback.
+        dead: Whether a CA has expired.
 
     Raises:
-        ProvisionError: a gate did not open; the cluster stays at that stage, from which both ways are open.
+        ProvisionError: A gate failed. The cluster stays at that stage and can continue or roll back.
     """
     found = read_progress(run.home.pki)
     plan = plan_rotation(run.spec, found, stages, dead=dead)
@@ -85,7 +85,7 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
 
 
 class _Rotating:
-    """How each action is done and seen to be done."""
+    """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, *, back: bool, dead: bool) -> None:
         self._run = run
@@ -110,7 +110,7 @@ class _Rotating:
         return found
 
     async def _look_for_tokens(self) -> None:
-        """Raises ProvisionError while running Pods have tokens that the old key signed."""
+        """Raise ProvisionError if running Pods have tokens signed with the old key."""
         old = key_ids(generation(self._pki, "old", PUBLIC_FILE))
         running = await running_pods(self._run)
         nodes = self._run.spec.with_role(Role.NODE)
@@ -118,9 +118,9 @@ class _Rotating:
         late = [pod for credentials in found.values() for pod in signed_by(credentials, running, old)]
         if late:
             raise ProvisionError(
-                "the old key of ServiceAccount tokens is still needed",
-                why=f"{len(late)} Pods have tokens that it signed, as {running[late[0]]}; all else is rotated",
-                next_step="Kubelets renew tokens within 50 minutes: run the same command again then.",
+                "the old ServiceAccount signing key is still in use",
+                why=f"{len(late)} Pods have tokens signed with it, e.g. {running[late[0]]}; everything else is rotated",
+                next_step="Kubelets renew tokens within 50 minutes. Run the same command again after that.",
             )
         self._looked = True
 
@@ -132,7 +132,7 @@ class _Rotating:
         now = dt.datetime.now(dt.UTC)
         await asyncio.to_thread(settle, self._pki, stage)
         if self._dead and stage in (Stage.START, Stage.TRUST):
-            return  # the old CA signs nothing any more, and nobody lets the operator in before the new one has
+            return  # the expired CA cannot sign, and the operator has no access until the new CA does
         await asyncio.to_thread(issue_certificates, self._run.spec, self._pki, now)
         refresh_kubeconfig(self._run)
 
@@ -158,12 +158,12 @@ class _Rotating:
         return unit.active and not unit.stale
 
     async def _restart_all(self) -> None:
-        """No quorum is to be kept where members do not let each other in."""
+        """Restart all members together. There is no quorum to preserve when members reject each other."""
         members = self._run.spec.with_role(Role.ETCD)
-        # A member says that it is ready when it has joined its quorum, for which it may need new certificates.
+        # A member reports ready only after joining the quorum, which may require the new certificates.
         argv = ["systemctl", "restart", "--no-block", f"{ETCD_UNIT}.service"]
         await for_each(members, lambda host: etcd.must(self._run.transport(host), argv, "restart"))
-        with contextlib.suppress(TimeoutError):  # who still runs from old files then is told as not restarted
+        with contextlib.suppress(TimeoutError):  # the postcondition reports members that still use old files
             async with asyncio.timeout(RESTART_PATIENCE):
                 while True:
                     if await self._all_restarted():

@@ -1,7 +1,7 @@
 """
-Whether everything has come to a stage of the rotation: asked of apiservers, of the API, of hosts and their Pods.
+Check whether the apiservers, API objects, hosts and Pods have reached a stage of the CA rotation. Read-only.
 
-Reads only. `pending` names the first thing that has not; `wait_settled` asks until nothing is pending.
+`pending` returns the first component that has not; `wait_settled` polls until none is left.
 """
 
 import asyncio
@@ -31,41 +31,41 @@ from provisioner.polling import still_pending
 from provisioner.run import Run
 
 PATIENCE = 150.0
-"""Seconds; Pods get a new bundle within two looks of their kubelet."""
+"""Seconds to wait. Pods get a new CA bundle within two kubelet syncs."""
 SETTLE = 11.0
-"""Seconds after that until the last client has looked at its files: twice their interval of five, and one."""
+"""Additional seconds until every client has reloaded its files: twice the five-second interval, plus one."""
 ROOT_CA = "kube-root-ca.crt"
 
 
 async def wait_settled(run: Run, stage: Stage) -> None:
-    """Raises ProvisionError with what has not come to the stage after PATIENCE."""
+    """Wait for all components to reach the stage. On timeout, raise ProvisionError naming one that has not."""
     if why := await still_pending(lambda: pending(run, stage), PATIENCE, again=1.0):
         raise ProvisionError(
-            f"not everything has come to stage {stage} after {PATIENCE:g} s",
+            f"not all components reached stage {stage} within {PATIENCE:g} s",
             why=why,
-            next_step=f"Cure it and run `{run.home.command('certs rotate-ca')}` again, or go back with --rollback.",
+            next_step=f"Fix the problem and run `{run.home.command('certs rotate-ca')}` again, or use --rollback.",
         )
     await asyncio.sleep(SETTLE)
 
 
 async def pending(run: Run, stage: Stage) -> str:
-    """A sentence; empty when everything has come."""
+    """Describe the first component that has not reached the stage, or return ""."""
     masters = [host for host in run.spec.hosts if host.serves_api]
     for why in (await for_each(masters, lambda host: _apiserver(run, host, stage))).values():
         if why:
             return why
     members = run.spec.with_role(Role.ETCD)
     health = await for_each(members, lambda host: etcd.is_healthy(run.transport(host)))
-    if sick := [name for name, healthy in health.items() if not healthy]:
-        return f"{', '.join(sick)}: the member of etcd is not healthy"
+    if unhealthy := [name for name, healthy in health.items() if not healthy]:
+        return f"{', '.join(unhealthy)}: the etcd member is not healthy"
     try:
         return await _api(run) or await _pods(run)
     except (ApiError, TimeoutError) as error:
-        return str(error) or "the API does not answer"
+        return str(error) or "the API does not respond"
 
 
 async def _apiserver(run: Run, host: HostSpec, stage: Stage) -> str:
-    """It serves with the certificate of the generation that signs, and lets those in that are trusted, nobody else."""
+    """Check that the apiserver serves a certificate from the signing CA and accepts only clients of trusted CAs."""
     pki = run.home.pki
     shown = generation(pki, "new" if signs_new(stage) else "old", "ca.crt")
     for which in ("old", "new"):
@@ -74,14 +74,14 @@ async def _apiserver(run: Run, host: HostSpec, stage: Stage) -> str:
             continue
         answer = await readiness(host.api_url, context)
         if which in trusted(stage) and answer:
-            return f"{host.name}: the apiserver does not take certificates of the {which} CA: {answer}"
+            return f"{host.name}: the apiserver does not accept certificates from the {which} CA: {answer}"
         if which not in trusted(stage) and not answer:
-            return f"{host.name}: the apiserver still takes certificates of the {which} CA"
+            return f"{host.name}: the apiserver still accepts certificates from the {which} CA"
     return ""
 
 
 def _probe(run: Run, which: str, shown: bytes) -> ssl.SSLContext | None:
-    """Somebody with a certificate of that generation and no rights; None when its CA has expired."""
+    """Return a TLS context for an unprivileged client of that CA generation, or None if the CA has expired."""
     pki = run.home.pki
     authority = load_authority(generation(pki, which, "ca.crt"), generation(pki, which, "ca.key"))
     content = CertificateContent("hanse:rotation", usages=(Usage.CLIENT,))
@@ -94,7 +94,7 @@ def _probe(run: Run, which: str, shown: bytes) -> ssl.SSLContext | None:
 
 
 async def _api(run: Run) -> str:
-    """Every Namespace publishes what is in force, and apiservers reach every kubelet."""
+    """Check that every Namespace publishes the current CA bundle and that the apiservers reach every kubelet."""
     if not run.spec.with_role(Role.NODE):
         return ""
     wanted = (run.home.pki / "ca.crt").read_text()
@@ -102,7 +102,7 @@ async def _api(run: Run) -> str:
         maps = await client.list(resources.CONFIG_MAPS, field_selector=f"metadata.name={ROOT_CA}")
         stale = [one["metadata"]["namespace"] for one in maps["items"] if one["data"].get("ca.crt") != wanted]
         if stale:
-            return f"{ROOT_CA} of {len(stale)} Namespaces is not up to date, as in {stale[0]}"
+            return f"{ROOT_CA} is out of date in {len(stale)} Namespaces, e.g. {stale[0]}"
         nodes = await client.list(resources.NODES)
         if waiting := not_ready(run.spec, nodes["items"]):
             name, why = next(iter(waiting.items()))
@@ -111,23 +111,23 @@ async def _api(run: Run) -> str:
             try:
                 await client.request("GET", f"/api/v1/nodes/{host.name}/proxy/healthz", patient=False)
             except ApiError as error:
-                return f"Node {host.name}: the apiserver does not reach its kubelet: {error}"
+                return f"Node {host.name}: the apiserver cannot reach its kubelet: {error}"
     return ""
 
 
 async def _pods(run: Run) -> str:
-    """Every running Pod with a token has been given what is in force."""
+    """Check that every running Pod with a token has the current CA bundle."""
     wanted = hashlib.sha256((run.home.pki / "ca.crt").read_bytes()).hexdigest()
     running = await running_pods(run)
     found = await for_each(run.spec.with_role(Role.NODE), lambda host: read_pod_credentials(run.transport(host)))
     for host, credentials in found.items():
         if late := behind(credentials, running, wanted):
-            return f"{host}: {len(late)} Pods trust other CAs, as {running[late[0]]} does"
+            return f"{host}: {len(late)} Pods have an outdated CA bundle, e.g. {running[late[0]]}"
     return ""
 
 
 async def running_pods(run: Run) -> dict[str, str]:
-    """UID -> namespace/name of every Pod that has not ended. Those that a federation shows are its members'."""
+    """Return UID -> namespace/name of every running Pod. Empty for a federation, whose Pods belong to its members."""
     if run.spec.federation:
         return {}
     async with _asked(run) as client:
@@ -141,6 +141,6 @@ async def running_pods(run: Run) -> dict[str, str]:
 
 @contextlib.asynccontextmanager
 async def _asked(run: Run) -> AsyncIterator[ApiClient]:
-    """A client of its own each time: the operator's certificate changes from stage to stage."""
+    """Open a new client each time, because the operator's certificate changes between stages."""
     async with asyncio.timeout(10), admin_client(run) as client:
         yield client

@@ -1,8 +1,8 @@
 """
-`provision certs schedule`: a timer on the operator's machine that runs `provision certs rotate --due` by itself.
+`provision certs schedule`: a timer on the operator's machine that runs `provision certs rotate --due`.
 
-With systemd a service and a timer, root's or the user's own; without it a line in the user's crontab. What is written
-is worked out by pure functions. Nothing is due on most days, and then the command changes nothing.
+Uses a system or user systemd timer, or the user's crontab if there is no systemd. Pure functions generate the content.
+On most days no certificate is due and the command changes nothing.
 """
 
 import os
@@ -19,9 +19,9 @@ from provisioner.errors import ProvisionError
 from provisioner.state import ClusterHome, hanse_home
 
 SERVICE = """\
-# Written by `provision certs schedule {name}`; `--remove` takes it away.
+# Written by `provision certs schedule {name}`; `--remove` deletes it.
 [Unit]
-Description=Renew what is due of the certificates of cluster {name}
+Description=Renew due certificates of cluster {name}
 Wants=network-online.target
 After=network-online.target
 
@@ -31,9 +31,9 @@ Type=oneshot
 ExecStart={command}
 """
 TIMER = """\
-# Written by `provision certs schedule {name}`; `--remove` takes it away.
+# Written by `provision certs schedule {name}`; `--remove` deletes it.
 [Unit]
-Description=Twice a day: renew what is due of the certificates of cluster {name}
+Description=Renew due certificates of cluster {name} twice a day
 
 [Timer]
 OnCalendar=*-*-* 03,15:00:00
@@ -47,15 +47,15 @@ WantedBy=timers.target
 
 @dataclass(frozen=True, slots=True)
 class Scheduler:
-    """Who starts the command."""
+    """The scheduler that runs the command."""
 
     folder: Path | None
-    """Of systemd's units; None for cron."""
+    """The systemd unit directory; None for cron."""
     systemctl: Sequence[str] = ()
 
 
 def scheduler_here() -> Scheduler:
-    """Raises ProvisionError when there is neither systemd nor cron."""
+    """Detect the scheduler. Raises ProvisionError if there is neither systemd nor cron."""
     if Path("/run/systemd/system").is_dir():
         if os.geteuid() == 0:
             return Scheduler(Path("/etc/systemd/system"), ("systemctl",))
@@ -63,21 +63,21 @@ def scheduler_here() -> Scheduler:
     if shutil.which("crontab"):
         return Scheduler(None)
     raise ProvisionError(
-        "nothing can be scheduled here",
+        "cannot schedule certificate renewal on this machine",
         why="there is neither systemd nor `crontab` on this machine",
         next_step="Install cron, or have something else run `provision certs rotate --due NAME` once a day.",
     )
 
 
 def command(name: str) -> list[str]:
-    """The very program that runs now, by its whole path: a timer has no PATH of the user's."""
-    beside = Path(sys.executable).with_name("provision")
-    program = [str(beside)] if beside.exists() else [sys.executable, "-m", "provisioner"]
+    """Return the command with the absolute path of this program, because a timer does not have the user's PATH."""
+    sibling = Path(sys.executable).with_name("provision")
+    program = [str(sibling)] if sibling.exists() else [sys.executable, "-m", "provisioner"]
     return [*program, "certs", "rotate", "--due", name]
 
 
 def environment() -> dict[str, str]:
-    """What the command needs to find the same cluster and the same kubeconfig."""
+    """Return the variables that the command needs to find the same cluster and kubeconfig."""
     kept = {key: os.environ[key] for key in ("KUBECONFIG",) if os.environ.get(key)}
     return {"HANSE_HOME": str(hanse_home()), **kept}
 
@@ -94,25 +94,25 @@ def unit_name(name: str) -> str:
 
 
 def crontab_with(table: str, name: str, argv: Sequence[str], variables: Mapping[str, str]) -> str:
-    """The user's table with one line for this cluster; without arguments, with none. Pure."""
+    """Return the crontab with this cluster's line, or without it if `argv` is empty. Pure."""
     mark = f"# {unit_name(name)}"
     lines = [line for line in table.splitlines() if not line.endswith(mark)]
     if argv:
         words = ["env", *(f"{key}={value}" for key, value in variables.items()), *argv]
-        # cron reads % as a line's end, and mails what the command says.
+        # cron treats % as a newline, and mails the command's output.
         lines.append(f"17 3,15 * * * {shlex.join(words)} {mark}".replace("%", r"\%"))
     return "".join(f"{line}\n" for line in lines)
 
 
 def schedule(name: str) -> str:
-    """Install it, or bring it up to date; then run it once as the timer will. Returns what was installed."""
+    """Install or update the timer, run it once, and return a summary of what was installed."""
     place = scheduler_here()
     if place.folder is None:
         if any("\n" in value for value in environment().values()):
             raise ProvisionError(
-                "nothing can be scheduled here",
-                why="a path has a line end in its name, and cron takes single lines",
-                next_step="Give HANSE_HOME and KUBECONFIG other names.",
+                "cannot schedule certificate renewal on this machine",
+                why="a path contains a newline, which cron does not support",
+                next_step="Use paths without newlines in HANSE_HOME and KUBECONFIG.",
             )
         _write_crontab(crontab_with(_crontab(), name, command(name), environment()))
         return "a line in your crontab"
@@ -123,11 +123,11 @@ def schedule(name: str) -> str:
     _run([*place.systemctl, "enable", "--now", f"{unit}.timer"])
     log = f"journalctl {'--user ' if '--user' in place.systemctl else ''}-u {unit}"
     _run([*place.systemctl, "start", f"{unit}.service"], f"The timer is installed. Read `{log}`, and run this again.")
-    return f"{unit}.timer, which tells `{log}` what it does"
+    return f"{unit}.timer; see `{log}` for its output"
 
 
 def unschedule(home: ClusterHome) -> bool:
-    """Remove it; returns whether there was one. That of a cluster of the same name elsewhere stays."""
+    """Remove the timer and return whether it existed. Keeps the timer of a same-named cluster in another HANSE_HOME."""
     try:
         place = scheduler_here()
     except ProvisionError:
@@ -149,19 +149,19 @@ def unschedule(home: ClusterHome) -> bool:
 
 
 def _quoted(word: str) -> str:
-    """For a line of a unit file."""
+    """Quote a value for a unit file."""
     escapes = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "%": "%%"}
     return '"' + "".join(escapes.get(letter, letter) for letter in word) + '"'
 
 
 def _argument(word: str) -> str:
-    """Of a command there, where variables are filled in as well."""
+    """Quote an ExecStart argument, in which systemd also expands variables."""
     return _quoted(word).replace("$", "$$")
 
 
 def _crontab() -> str:
     done = subprocess.run(["crontab", "-l"], capture_output=True, text=True, check=False)
-    return done.stdout if done.returncode == 0 else ""  # it ends with 1 for who has none yet
+    return done.stdout if done.returncode == 0 else ""  # exits with 1 if the user has no crontab
 
 
 def _write_crontab(table: str) -> None:

@@ -1,4 +1,4 @@
-"""`provision certs status|rotate`: what was issued, how long it lasts, and a new one for each leaf."""
+"""`provision certs status` and `certs rotate`: list certificates with their expiry, and mark leaves for renewal."""
 
 import dataclasses
 import datetime as dt
@@ -18,29 +18,31 @@ from provisioner.phases.issue_certificates import leaf_files, pending_certificat
 from provisioner.phases.served_certificates import in_use
 from provisioner.state import ClusterHome
 
-SOON = 14.0  # days; whoever has fewer left is told of as a warning
+SOON = 14.0  # days; certificates that expire sooner get a warning
 SOON_EXIT_CODE = 5
-"""Of `certs status` when something ends within SOON; 1 when something has ended."""
+"""Exit code of `certs status` if a certificate expires within SOON days. An expired one gives 1."""
 
 
 @dataclass(frozen=True, slots=True)
 class CertificateStatus:
-    """One certificate: of a host the one that it shows, as far as it has told."""
+    """The status of one certificate. For a host, this is the last certificate it reported as in use."""
 
     name: str
     host: str
-    """Empty for CAs and the operator's own."""
+    """Empty for CAs and the operator's certificates."""
     days_left: float | None
-    """None when there is none, or it cannot be read."""
+    """None if the certificate is missing or unreadable."""
     due: bool
-    """Less than a third of its life is left, so the next run renews it. Of a CA: it ends before a leaf would."""
+    """
+    Less than a third of its lifetime is left, so the next run renews it. For a CA: it expires before a new leaf would.
+    """
     why: str = ""
     renewal: str = ""
-    """Who renews it: `host`, `request` (the node asks the cluster) or `operator`. Empty for CAs."""
+    """How it is renewed: `host`, `request` (the node submits a CSR) or `operator`. Empty for CAs."""
 
     @property
     def has_ended(self) -> bool:
-        """It is of no use: ended, missing or damaged."""
+        """Whether the certificate is expired, missing or corrupt."""
         return self.days_left is None or self.days_left < 0
 
     @property
@@ -49,7 +51,7 @@ class CertificateStatus:
 
 
 def read_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> list[CertificateStatus]:
-    """CAs first, then the operator's, then each host's."""
+    """Return the status of the CAs, then the operator's certificates, then each host's."""
     found = [one for entry in catalogue.AUTHORITIES for one in _authority(entry, pki, now)]
     for entry, host, path in sorted(leaf_files(spec, pki), key=lambda leaf: leaf[1]):
         shown = _status(entry.name, host, path, now, folder=pki / "hosts" / host if host else pki)
@@ -58,7 +60,7 @@ def read_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> list[Ce
 
 
 def _authority(entry: AuthorityEntry, pki: Path, now: dt.datetime) -> list[CertificateStatus]:
-    """The one that signs first; while CAs are rotated, the other that is trusted too."""
+    """Return the status of the signing CA, followed by the other trusted CA during a rotation."""
     path = pki / f"{entry.path}.crt"
     try:
         bundle = x509.load_pem_x509_certificates(path.read_bytes())
@@ -80,7 +82,7 @@ def _status(
     try:
         info = inspect_certificate(in_use(path, folder))
     except FileNotFoundError:
-        return CertificateStatus(name, host, None, True, "there is none")
+        return CertificateStatus(name, host, None, True, "missing")
     except (PkiError, OSError) as error:
         return CertificateStatus(name, host, None, True, str(error))
     left = info.days_left(now)
@@ -92,17 +94,16 @@ def _renewal_days(info: CertificateInfo) -> float:
 
 
 def pending_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
-    """How many leaves the next run would issue."""
+    """Return the number of leaf certificates that the next run would issue."""
     return sum(text.startswith("issue ") for text in pending_certificates(spec, pki, now))
 
 
 def give_up_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
     """
-    Let every leaf be issued anew by the next run; CAs and keys that others know stay. Returns how many.
+    Delete the local copy of every leaf certificate so that the next run reissues it, and return their number.
 
-    The old ones go on being accepted until they end: nobody is locked out while hosts get theirs one by one.
-
-    Raises ProvisionError, and gives nothing up, when a CA has ended: it could not issue others.
+    CAs and shared keys are kept. The old certificates remain valid until they expire, so no host is locked out during
+    the rollout. If a CA has expired, raises ProvisionError and deletes nothing.
     """
     ended = [
         one.name
@@ -115,7 +116,8 @@ def give_up_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
         raise ProvisionError(
             "no certificate can be issued",
             why=f"CA {', '.join(ended)} has expired",
-            next_step=f"Replace the CAs with `provision certs rotate-ca {spec.name}`; that needs SSH alone, no API.",
+            next_step=f"Replace the CAs with `provision certs rotate-ca {spec.name}`; this requires only SSH, "
+            f"not the API.",
         )
     count = 0
     for _, _, path in leaf_files(spec, pki):
@@ -126,21 +128,23 @@ def give_up_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
 
 
 def advice(found: list[CertificateStatus], home: ClusterHome) -> str:
-    """What to do about what has ended or ends soon; empty when nothing does. Pure."""
+    """Return advice for certificates that have expired or expire soon, or "" if there are none. Pure."""
     if not any(one.has_ended or one.ends_soon or one.due for one in found):
         return ""
     authorities = {entry.name for entry in catalogue.AUTHORITIES}
     if any(one.name in authorities and one.due for one in found):
-        return f"Replace the CAs with `{home.command('certs rotate-ca')}`; that needs SSH alone, no API."
-    return f"Renew them with `{home.command('certs rotate --due')}`; that needs SSH alone, no API."
+        return f"Replace the CAs with `{home.command('certs rotate-ca')}`; this requires only SSH, not the API."
+    return f"Renew them with `{home.command('certs rotate --due')}`; this requires only SSH, not the API."
 
 
 def lines(found: list[CertificateStatus]) -> list[str]:
-    """For people. Pure."""
+    """Format the certificates as a table. Pure."""
     rows = [("CERTIFICATE", "HOST", "DAYS LEFT", "")]
     for one in found:
         left = f"{one.days_left:.0f}" if one.days_left is not None else "-"
-        remark = one.why or ("expired" if one.has_ended else "ends soon" if one.ends_soon else "due" if one.due else "")
+        remark = one.why or (
+            "expired" if one.has_ended else "expires soon" if one.ends_soon else "due" if one.due else ""
+        )
         rows.append((one.name, one.host or "-", left, remark))
     widths = [max(len(row[column]) for row in rows) for column in range(3)]
     return [

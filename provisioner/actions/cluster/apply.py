@@ -1,10 +1,10 @@
 """
-`provision cluster`: bring a cluster into being, or what differs back to what is wished. Read this file first. A
-federation's control plane (`provision federation init`) takes the same way and ends with name servers, not nodes.
+`provision cluster`: create a cluster or reconcile it with its desired state. Start reading here.
 
-`observe` finds out, `plan.make_plan` says what is left, `apply_cluster` does it, in the order of the table
-`plan.PHASES`. A run that was killed anywhere is finished by the next one, because each phase asks what is there and
-not what was done.
+`provision federation init` uses the same code, but starts name servers instead of joining nodes.
+
+`observe` reads the current state, `plan.make_plan` computes the changes, and `apply_cluster` applies them in the order
+of `plan.PHASES`. Each phase checks the actual state, so the next run completes a run that was killed at any point.
 """
 
 import asyncio
@@ -70,11 +70,11 @@ from provisioner.state import ClusterRecord
 
 
 async def plan_cluster(run: Run) -> tuple[Change, ...]:
-    """What `apply_cluster` would do. Changes nothing on hosts, in the API or in the cluster's state; builds nothing."""
+    """Return the changes that `apply_cluster` would make. Changes nothing and builds nothing."""
     observed, bundle = await observe(run, dry=True)
     validate_hosts(run.spec, run.facts, run.skipped_checks)
     await require_log_shipper(run, observed.release)
-    # Hosts that have files already can tell which differ, if all that the files are made from is known.
+    # Hosts that already have files can be diffed, if all inputs of the files are known.
     complete = hosts_with_certificates(run.spec, run.home.pki, dt.datetime.now(dt.UTC))
     unready = needing_files(run.spec, observed)
     if asked := [host for host in unready if observed.of(host).laid_down and host.name in complete]:
@@ -82,25 +82,25 @@ async def plan_cluster(run: Run) -> tuple[Change, ...]:
             observed = dataclasses.replace(observed, file_changes=await expect_file_changes(run, bundle.digest, asked))
     plan = make_plan(run.spec, observed)
     return (
-        (Change("Build the bundle", "build the release that is installed here"), *plan) if bundle is UNBUILT else plan
+        (Change("Build the bundle", "build the bundle of the installed release"), *plan) if bundle is UNBUILT else plan
     )
 
 
 async def apply_cluster(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
-    """Do what is left; returns what that was. The caller holds the cluster's lock."""
+    """Apply the pending changes and return them. The caller holds the cluster lock."""
     observed, bundle = await observe(run)
     changes = make_plan(run.spec, observed)
     ledger = Ledger(run.home.ledger, "converge")
     if changes:
-        # Hosts that exist are checked before anything is written, those that are made here once they answer.
+        # Check existing hosts before writing anything. New machines are checked once they are reachable.
         validate_hosts(run.spec, run.facts, run.skipped_checks)
         await require_log_shipper(run, observed.release)
         run.home.write_record(record)
         with ledger.running(f"converge {run.spec.name}"):
             await _apply(dataclasses.replace(run, progress=LoggedPhases(run.progress, ledger)), observed, bundle)
     elif ledger.verb in open_runs(runs_in(read_entries(ledger.path))):
-        with ledger.running(f"see that {run.spec.name} is whole"):
-            pass  # what the last run was cut off from has come to its end by itself
+        with ledger.running(f"confirm that {run.spec.name} is up to date"):
+            pass  # the interrupted run's work has since completed on its own
     await asyncio.to_thread(keep_release, run.home, bundle)
     await write_kubeconfig(run)
     return changes
@@ -108,19 +108,20 @@ async def apply_cluster(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
 
 async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
     """
-    Ask the operator's machine, the hosts that answer, and the API if there is one; and which release hosts should run.
-    A `dry` run says first whom, and builds nothing.
+    Observe the operator's machine, the reachable hosts and the API, and determine the release to run.
+
+    A `dry` run first prints which hosts it contacts, and builds nothing.
     """
     machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
     running = [host for host in run.spec.hosts if machines[host.name] is MachineState.RUNNING]
     if dry:
         run.progress.line(_whom(run, running))
-    with run.progress.phase("Look at what is there"):
+    with run.progress.phase("Inspect the current state"):
         async with asyncio.TaskGroup() as tasks:
             finding = tasks.create_task(asyncio.to_thread(_find_bundle, run))
             tasks.create_task(_look_at_hosts(run, running))
         bundle = finding.result()
-        if bundle is None:  # not earlier: a host that fails is told at once, and building takes minutes
+        if bundle is None:  # build only now, so that host errors are reported before a build that takes minutes
             bundle = UNBUILT if dry else await in_background(partial(_build_bundle, run))
         require_prometheus(run, bundle.digest)
         require_bird(run, bundle.digest)
@@ -143,13 +144,13 @@ async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
 
 def _whom(run: Run, running: Sequence[HostSpec]) -> str:
     if not running:
-        return "asks no host, since none is there yet, and changes nothing"
+        return "dry run: no host exists yet, so none is contacted and nothing is changed"
     listed = ", ".join(f"{host.name} ({host.ssh.user}@{host.reached_at})" for host in running)
-    return f"asks over SSH, and changes nothing there: {listed}"
+    return f"dry run: inspecting these hosts over SSH without changing them: {listed}"
 
 
 def _find_bundle(run: Run) -> Bundle | None:
-    """The cluster's own release; when it has none yet, what it is to be made with, else what is installed here."""
+    """Return the cluster's release. For a new cluster, return the requested release, or else the installed one."""
     return bundle_of(run.home, run.progress.line, made_with=run.made_with, build=False)
 
 
@@ -158,7 +159,7 @@ def _build_bundle(run: Run) -> Bundle:
 
 
 async def _look_at_hosts(run: Run, hosts: Sequence[HostSpec]) -> None:
-    """A host that cannot be reached keeps nobody from hearing what is wrong with the others."""
+    """Gather facts. If a host is unreachable, the error also lists the problems of the other hosts."""
     failures: list[ProvisionError] = []
     try:
         await connect_hosts(run, hosts, booting=not run.facts and run.spec.provider.makes_machines)
@@ -167,14 +168,14 @@ async def _look_at_hosts(run: Run, hosts: Sequence[HostSpec]) -> None:
     await gather_facts(run, [host for host in hosts if host.name in run.transports])
     for host in run.spec.hosts:
         if host.name not in run.facts:
-            remember_shown(run.home.pki, host.name, {})  # a machine that is made anew has what it is sent
+            remember_shown(run.home.pki, host.name, {})  # a re-created machine uses the certificates it is sent
     if failures:
         raise_together([*failures, *unfit_hosts(run.spec, run.facts, run.skipped_checks)], len(hosts))
 
 
 async def _look_at_api(run: Run) -> list[str]:
-    """What is missing in the API. Everything, when there is none yet."""
-    nothing_yet = [f"create the {run.spec.kind}'s own objects"]
+    """Return the changes pending in the API. If the API is not up yet, all of them are pending."""
+    nothing_yet = [f"create the {run.spec.kind}'s built-in objects"]
     if run.spec.with_role(Role.NODE):
         nothing_yet.append("wait until every Node is Ready")
     if not run.home.kubeconfig.exists():
@@ -207,7 +208,7 @@ async def _apply(run: Run, observed: Observed, bundle: Bundle) -> None:
 
 
 class _Applying:
-    """How each phase is done. One that finds nothing to do is not shown."""
+    """Implements each phase. Phases with nothing to do are not shown."""
 
     def __init__(self, run: Run, observed: Observed, bundle: Bundle, locks: contextlib.AsyncExitStack) -> None:
         self._run = run
@@ -252,14 +253,14 @@ class _Applying:
             write_for(run, run.spec.api_endpoint)
 
     async def _check_hosts(self) -> None:
-        """From here on nobody else changes them."""
+        """Lock the hosts for the rest of the run, then check them."""
         await self._locks.enter_async_context(locked_hosts(self._run))
         with self._run.progress.phase(Phase.CHECK_HOSTS):
             await gather_facts(self._run, [h for h in self._run.spec.hosts if h.name not in self._run.facts])
             await _check_hosts(self._run)
 
     def _found_since(self) -> Observed:
-        """Facts of hosts that are new, and what files are made from: certificates were issued meanwhile."""
+        """Return the observed state, updated with the facts of new hosts and the newly issued certificates."""
         run, release = self._run, self._observed.release
         return dataclasses.replace(
             self._observed, facts=dict(run.facts), wanted_inputs=wanted_inputs(run, release), file_changes={}
@@ -286,7 +287,7 @@ async def _create_machines(run: Run) -> None:
 
 
 async def _check_hosts(run: Run) -> None:
-    """Hosts that others made and that are new to us are asked everything; what we made ourselves is as we made it."""
+    """Run the full preflight on new static hosts. Machines that Hanse created need only basic validation."""
     new = any(not run.facts_of(host).laid_down for host in run.spec.hosts)
     if run.spec.provider is not Provider.STATIC or not new:
         validate_hosts(run.spec, run.facts, run.skipped_checks)
@@ -317,10 +318,10 @@ async def _wait_nodes(run: Run, client: ApiClient) -> None:
     try:
         await wait_nodes_ready(client, run.spec)
     except ProvisionError as error:
-        # A Node seldom says that it waits for a controller; which unit has died says it better.
+        # A Node rarely reports that it is waiting for a controller, so list the stopped units too.
         await gather_facts(run, run.spec.hosts)
         dead = [
-            f"{host.name}: {unit} does not run"
+            f"{host.name}: {unit} is not running"
             for host in run.spec.hosts
             for unit in units_of(host)
             if not run.facts_of(host).unit(unit).active

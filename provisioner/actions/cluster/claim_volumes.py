@@ -1,4 +1,4 @@
-"""Disks of claims in a cloud when their cluster goes: they stay, named with their price, unless told otherwise."""
+"""Cloud disks of PersistentVolumeClaims at cluster deletion. By default they are kept and listed with their cost."""
 
 import asyncio
 from collections.abc import Mapping
@@ -14,20 +14,20 @@ from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.run import Run
 from provisioner.state_files import read_stored, write_stored
 
-PATIENCE = 10.0  # seconds for an API that may be dead
+PATIENCE = 10.0  # seconds; the API may be down
 
 
 @dataclass(frozen=True, slots=True)
 class Claimed:
-    """What the cluster itself says of a disk."""
+    """The cluster's information about a disk."""
 
     claim: str
     is_kept: bool
-    """Its PersistentVolume is to outlive the claim."""
+    """Whether its PersistentVolume is retained after the claim is deleted."""
 
 
 def claimed(volumes: list[Object]) -> dict[str, Claimed]:
-    """The cloud's id of a disk -> who claims it. Pure."""
+    """Return the claim of each disk, by cloud disk ID. Pure."""
     found = {}
     for volume in volumes:
         handle = (volume["spec"].get("csi") or {}).get("volumeHandle")
@@ -39,14 +39,15 @@ def claimed(volumes: list[Object]) -> dict[str, Claimed]:
 
 
 def doomed(volume: Volume, known: Mapping[str, Claimed]) -> bool:
-    """Whether it may be deleted when volumes are: it is this cluster's beyond doubt, and nobody wants it kept."""
+    """Return whether --delete-volumes may delete the disk: it certainly belongs to this cluster and is not retained."""
     return not known[volume.id].is_kept if volume.id in known else volume.is_ours
 
 
 async def find_claimed(run: Run) -> Mapping[str, Claimed] | None:
     """
-    Written down, for a run that goes on when the API has gone with its machines. None when it was dead before: then
-    nobody knows what is to be kept.
+    Read the claimed disks from the API and store them, so that a resumed run has them after the machines are deleted.
+
+    Returns None if the API was already down, in which case the disks to retain are unknown.
     """
     note = run.home.path / "claimed-volumes.json"
     if not (run.home.path / "admin.conf").exists():
@@ -55,7 +56,7 @@ async def find_claimed(run: Run) -> Mapping[str, Claimed] | None:
         async with asyncio.timeout(PATIENCE), admin_client(run) as client:
             found = claimed((await client.list(resources.named("persistentvolumes"))).get("items") or [])
     except (ApiError, TimeoutError, OSError):
-        return read_stored(note, CHANGE, _noted, next_step="Remove it; then all disks stay.")
+        return read_stored(note, CHANGE, _noted, next_step="Remove the file; all disks are then kept.")
     write_stored(note, CHANGE, {"volumes": {name: asdict(one) for name, one in found.items()}})
     return found
 
@@ -66,15 +67,15 @@ def _noted(told: Content) -> dict[str, Claimed]:
 
 async def end_volumes(run: Run, machines: CloudMachines, told: Mapping[str, Claimed] | None, *, delete: bool) -> None:
     """
-    The machines are gone. Says of each disk that stays what it costs.
+    Delete or list the disks after the machines are deleted, printing the cost of each disk that is kept.
 
     Args:
-        told: What `find_claimed` found.
+        told: The result of `find_claimed`.
     """
     known = told or {}
     volumes = await asyncio.to_thread(machines.volumes, known.keys())
     if delete and told is None and volumes:
-        run.progress.line("warning: the API does not say which volumes are to be kept: none is deleted")
+        run.progress.line("warning: cannot read the reclaim policies from the API, so no volume is deleted")
     for volume in volumes:
         if delete and told is not None and doomed(volume, known):
             await asyncio.to_thread(machines.delete_volume, volume.id, run.progress.line)
@@ -82,4 +83,4 @@ async def end_volumes(run: Run, machines: CloudMachines, told: Mapping[str, Clai
         claim = known[volume.id].claim if volume.id in known else volume.claim
         of_claim = f" of claim {claim}" if claim else ""
         size = ", ".join(filter(None, (f"{volume.gib} GiB", volume.cost)))
-        run.progress.line(f"volume {volume.id}{of_claim} stays: {size}")
+        run.progress.line(f"volume {volume.id}{of_claim} is kept: {size}")

@@ -1,4 +1,4 @@
-"""What a cluster in a cloud needs before anything else: a network, and ways in whose names stand in certificates."""
+"""Prerequisites of a cloud cluster: the network, and the public endpoints whose names go into certificates."""
 
 import asyncio
 import dataclasses
@@ -13,44 +13,46 @@ from provisioner.progress import Progress
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
-NETWORK = "Make the network"
-TRYING_ELSEWHERE = "the cloud has no room for some machines there; trying elsewhere"
+NETWORK = "Create the network"
+TRYING_ELSEWHERE = "the cloud has no capacity for some machines; trying another instance type or zone"
 
 
 async def planned_network(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
-    """What `with_ways_in` would make. Changes nothing."""
+    """Return the network changes that `with_ways_in` would make. Changes nothing."""
     if not isinstance(run.provider, CloudMachines):
         return ()
     await asyncio.to_thread(run.provider.require_room, run.spec.hosts)
     left = await asyncio.to_thread(run.provider.missing_network)
-    changes = [Change(NETWORK, f"make {thing.name}") for thing in left]
+    changes = [Change(NETWORK, f"create {thing.name}") for thing in left]
     if record.cloud and not await asyncio.to_thread(run.provider.admits, record.cloud.admin_cidrs):
         changes.append(Change(NETWORK, letting_in(record.cloud.admin_cidrs)))
     return tuple(changes)
 
 
 def expected_cost(run: Run) -> str:
-    """A month of what the description asks for; empty where nobody is paid."""
+    """Return the estimated monthly cost, or "" outside a cloud."""
     return run.provider.monthly_cost(run.spec.hosts) if isinstance(run.provider, CloudMachines) else ""
 
 
 async def with_ways_in(home: ClusterHome, cluster: DescribedCluster, progress: Progress) -> DescribedCluster:
-    """The cluster with the addresses that its cloud gives, and not before. Others come back as they are."""
+    """
+    Create the cloud endpoints if needed, and return the cluster with their addresses. Other clusters are unchanged.
+    """
     if not _lacks_ways_in(cluster):
         return cluster
-    home.write_record(cluster.record)  # with the tag by which a next run finds what this one makes
+    home.write_record(cluster.record)  # stores the tag by which a later run finds this run's resources
     record = await record_with_ways_in(home, cluster.record, progress)
     home.write_record(record)
     return DescribedCluster(describe_record(home, record), record)
 
 
 async def record_with_ways_in(home: ClusterHome, record: ClusterRecord, progress: Progress) -> ClusterRecord:
-    """The record of a cluster whose masters have all that their cloud gives them; made where it is missing."""
+    """Create any missing cloud endpoints of the masters and return the updated record."""
     spec = describe_record(home, record)
     if record.cloud is None or not _lacks_ways_in(DescribedCluster(spec, record)):
         return record
     machines = machine_provider(home, record)
-    assert isinstance(machines, CloudMachines)  # noqa: S101 - it has settings of a cloud
+    assert isinstance(machines, CloudMachines)  # noqa: S101 - the record has cloud settings
     with progress.phase(NETWORK):
         await asyncio.to_thread(machines.require_room, spec.hosts)
         there = await machines.make_network(spec.hosts, progress.line)
@@ -66,7 +68,10 @@ async def record_with_ways_in(home: ClusterHome, record: ClusterRecord, progress
 
 
 def elsewhere(home: ClusterHome, cluster: DescribedCluster, failure: BaseException) -> DescribedCluster | None:
-    """The cluster with other places for the hosts that found no room; None when it failed otherwise, or all is full."""
+    """
+    Return the cluster with fallback placements for hosts that lacked capacity, or None for other errors or if none is
+    left.
+    """
     if (found := placed_anew(cluster, failure)) is None:
         return None
     record, is_full = found
@@ -76,8 +81,9 @@ def elsewhere(home: ClusterHome, cluster: DescribedCluster, failure: BaseExcepti
 
 def placed_anew(cluster: DescribedCluster, failure: BaseException) -> tuple[ClusterRecord, bool] | None:
     """
-    The record with other places for the hosts that found no room, and whether all were tried: then these hosts have
-    their first ones again. None when it failed otherwise.
+    Return the record with fallback placements for hosts that lacked capacity, and whether all were exhausted.
+
+    If so, the hosts are reset to their preferred placement. Returns None if the failure has another cause.
     """
     crowded = _no_room(failure)
     if cluster.record.cloud is None or not crowded:
@@ -93,7 +99,7 @@ def placed_anew(cluster: DescribedCluster, failure: BaseException) -> tuple[Clus
 
 
 def _no_room(failure: BaseException) -> set[str]:
-    """Names of hosts. Empty as soon as anything else is wrong."""
+    """Return the hosts that lacked capacity, or an empty set if there was any other error."""
     if isinstance(failure, CapacityError):
         return {*failure.machines}
     if not isinstance(failure, BaseExceptionGroup):

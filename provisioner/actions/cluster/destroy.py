@@ -1,4 +1,4 @@
-"""`provision destroy`: take a cluster away, and nothing else."""
+"""`provision destroy`: delete a cluster and nothing else."""
 
 import asyncio
 import dataclasses
@@ -22,16 +22,16 @@ async def destroy_cluster(
     run: Run, *, forget_unreachable: bool = False, purge: bool = False, delete_volumes: bool = False
 ) -> None:
     """
-    The caller holds the cluster's lock. Afterwards hosts, this machine and the user's kubeconfig forgot it.
+    Remove the cluster from its hosts, this machine and the user's kubeconfig. The caller holds the cluster lock.
 
-    Hosts that cannot be reached keep no other from being cleaned. They are named in the error, and what is needed to
-    clean them later stays, unless `forget_unreachable` says that they are gone for good. Snapshots that are kept here
-    stay with their keys, unless `purge` is set. So do disks of claims in a cloud, unless `delete_volumes` is.
+    Unreachable hosts do not block the others. They are listed in the error, and the state needed to clean them later is
+    kept unless `forget_unreachable` is set. Local snapshots and their keys are kept unless `purge` is set. Cloud disks
+    of claims are kept unless `delete_volumes` is set.
     """
     if record := run.home.read_record():
         run.home.write_record(dataclasses.replace(record, destroying=True))
     if run.spec.provider is Provider.STATIC:
-        with run.progress.phase("Take everything off the hosts"):
+        with run.progress.phase("Uninstall from the hosts"):
             unreachable = await clean_hosts(run, [*run.spec.hosts, *_coming(run)])
         if unreachable and not forget_unreachable:
             raise _not_cleaned(run, unreachable)
@@ -47,7 +47,7 @@ async def destroy_cluster(
 
 
 def _coming(run: Run) -> list[HostSpec]:
-    """Hosts that an unfinished change of masters had begun to lay down."""
+    """Return the hosts that an unfinished control plane change had started to install."""
     pending = read_pending(run.home)
     described = describe_record(run.home, pending.after).hosts if pending else ()
     return [host for host in described if pending and host.name in pending.coming]
@@ -56,7 +56,8 @@ def _coming(run: Run) -> list[HostSpec]:
 def _not_cleaned(run: Run, unreachable: Sequence[ProvisionError]) -> ProvisionError:
     names = ", ".join(error.host for error in unreachable)
     return HostUnreachableError(
-        f"{len(unreachable)} of {len(run.spec.hosts)} hosts are not cleaned",
+        f"{len(unreachable)} of {len(run.spec.hosts)} hosts were not cleaned",
         why="; ".join(f"{error.host}: {error.what}: {error.why}" for error in unreachable),
-        next_step=f"The others are. Bring {names} back and run again, or add --forget-unreachable to give them up.",
+        next_step=f"The other hosts are clean. Restore {names} and run again, or add --forget-unreachable "
+        f"to skip them.",
     )

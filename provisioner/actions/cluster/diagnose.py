@@ -1,6 +1,7 @@
 """
-`provision diagnose`: one file for whoever has to find out what is wrong. Nothing is changed, no secret is in it, and a
-host or API that does not answer keeps nothing else from being collected.
+`provision diagnose`: collect a support bundle. Changes nothing and redacts secrets.
+
+An unreachable host or API does not prevent collecting the rest.
 """
 
 import asyncio
@@ -55,11 +56,11 @@ _COMMANDS: Mapping[str, Sequence[str]] = {
 
 
 async def diagnose(run: Run, target: Path) -> list[str]:
-    """Write a tar.gz that only its owner can read. Returns a sentence for each thing that could not be collected."""
+    """Write a tar.gz readable only by its owner. Returns a message for each item that could not be collected."""
     secrets = await asyncio.to_thread(_own_secrets, run.home.pki)
     texts: dict[str, str] = {}
     missing: list[str] = []
-    with run.progress.phase("Ask hosts and the API"):
+    with run.progress.phase("Query the hosts and the API"):
         hosts, api = await asyncio.gather(asyncio.gather(*(_host(run, host) for host in run.spec.hosts)), _api(run))
     for host, (found, why) in zip(run.spec.hosts, hosts, strict=True):
         texts |= {f"hosts/{host.name}/{name}": text for name, text in found.items()}
@@ -74,7 +75,7 @@ async def diagnose(run: Run, target: Path) -> list[str]:
 
 
 async def _host(run: Run, host: HostSpec) -> tuple[dict[str, str], str]:
-    """What it says, and why it says nothing."""
+    """Return the host's diagnostic output by file name, and the error if it could not be collected."""
     try:
         async with asyncio.timeout(HOST_PATIENCE):
             await connect_hosts(run, [host], booting=False)
@@ -83,13 +84,13 @@ async def _host(run: Run, host: HostSpec) -> tuple[dict[str, str], str]:
                 f"{unit}.log": ["journalctl", "--no-pager", "-n", str(LOG_LINES), "-u", f"{unit}.service"]
                 for unit in units_of(host)
             }
-            question = json.dumps({"commands": {**_COMMANDS, **journals}})
+            request = json.dumps({"commands": {**_COMMANDS, **journals}})
             source = inspect.getsource(collect_host).encode()
-            result = await run.transport(host).run(["python3", "-I", "-", question], stdin=source)
+            result = await run.transport(host).run(["python3", "-I", "-", request], stdin=source)
     except ProvisionError as error:
         return {}, f"{error.what}: {error.why}"
     except TimeoutError:
-        return {}, f"no answer within {HOST_PATIENCE:g} s"
+        return {}, f"no response within {HOST_PATIENCE:g} s"
     if result.exit_code != 0:
         return {}, result.stderr.strip()[-300:]
     found: dict[str, str] = json.loads(result.stdout)
@@ -109,7 +110,7 @@ async def _api(run: Run) -> tuple[dict[str, str], list[str]]:
             except ApiError as error:
                 missing.append(f"{kind.plural}: {error}")
             except TimeoutError:
-                missing.append(f"{kind.plural}: no answer within {API_PATIENCE:g} s")
+                missing.append(f"{kind.plural}: no response within {API_PATIENCE:g} s")
     return found, missing
 
 
@@ -118,12 +119,12 @@ async def _listed(client: ApiClient, kind: Resource) -> str:
     for item in items:
         item["metadata"].pop("managedFields", None)
         for container in (item.get("spec") or {}).get("containers") or ():
-            container.pop("env", None)  # where people put passwords
+            container.pop("env", None)  # often contains passwords
     return json.dumps(items, indent=1)
 
 
 def _own_secrets(pki: Path) -> list[str]:
-    """Lines of every private key here, as they might have got into a log."""
+    """Return the lines of every local private key, so that they are redacted if they appear in a log."""
     lines = []
     for path in (*pki.rglob("*.key"), *pki.rglob("encryption*.yaml")):
         for line in path.read_bytes().decode("ascii", "ignore").splitlines():
@@ -134,7 +135,7 @@ def _own_secrets(pki: Path) -> list[str]:
 
 
 def _write(target: Path, texts: Mapping[str, str]) -> None:
-    """Whole or not at all."""
+    """Write the archive atomically."""
     stamp = dt.datetime.now(dt.UTC).timestamp()
     partial = target.with_name(f".{target.name}.part")
     descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)

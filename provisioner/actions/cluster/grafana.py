@@ -1,4 +1,4 @@
-"""What a Grafana of yours needs to show a cluster: a data source with a login, and boards."""
+"""Generate the files that an external Grafana needs for a cluster: a data source with credentials, and dashboards."""
 
 from pathlib import Path
 
@@ -13,12 +13,12 @@ from provisioner.run import Run
 
 
 async def write_grafana_files(run: Run, folder: Path, days: int) -> None:
-    """Raises ProvisionError."""
+    """Write the Grafana provisioning files to `folder`. Raises ProvisionError."""
     home = run.home
     if run.spec.monitoring is None:
         raise ProvisionError(
-            f"nobody monitors cluster {home.name}",
-            why="Grafana shows what a Prometheus has seen",
+            f"monitoring is not enabled for cluster {home.name}",
+            why="Grafana needs the cluster's Prometheus",
             next_step=f"Run `{home.converging} --monitoring` first.",
         )
     try:
@@ -26,9 +26,9 @@ async def write_grafana_files(run: Run, folder: Path, days: int) -> None:
             token = await make_token(api, "kube-system", days)
     except (ApiError, TimeoutError) as error:
         raise HostUnreachableError(
-            f"cluster {home.name} gives no login for Grafana",
+            f"cannot get a Grafana token from cluster {home.name}",
             why=str(error),
-            next_step=f"`provision status {home.name}` says which apiservers answer.",
+            next_step=f"`provision status {home.name}` shows which apiservers are reachable.",
         ) from error
     server = load_kubeconfig(home.kubeconfig).servers[0]
     authority = (home.pki / "ca.crt").read_text()

@@ -1,4 +1,4 @@
-"""A login for the cluster's web page: a token that ends by itself, of an account of its own."""
+"""Credentials for the cluster's web UI: an expiring token of a dedicated ServiceAccount."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -24,12 +24,12 @@ _BEYOND_NAMESPACES = [
     {"apiGroups": ["storage.k8s.io"], "resources": ["storageclasses"], "verbs": _READS},
     {"apiGroups": ["metrics.k8s.io"], "resources": ["nodes", "pods"], "verbs": _READS},
 ]
-"""What upstream's role `view` leaves out, as it is meant for namespaces."""
+"""Cluster-scoped rules that the upstream `view` role omits, because it is meant for namespaces."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Login:
-    """Never logged."""
+    """Web UI credentials. Never log them."""
 
     url: str
     token: str
@@ -39,7 +39,7 @@ class Login:
 
     @property
     def fingerprints(self) -> list[str]:
-        """Of the CA's certificate, as browsers show it; of two while one CA takes over from another."""
+        """The CA certificate's fingerprint in browser format; two fingerprints during a CA rotation."""
         found = x509.load_pem_x509_certificates(self.ca_file.read_bytes())
         return [one.fingerprint(hashes.SHA256()).hex(":").upper() for one in found]
 
@@ -50,21 +50,19 @@ class Login:
     def to_text(self) -> str:
         return f"""{self.url}
 
-Token, good until {self.expires}:
+Token, valid until {self.expires}:
 {self.token}
 
-The page's certificate is signed by the cluster's own CA. Import {self.ca_file} into the browser as an authority,
+The web UI's certificate is signed by the cluster CA. Import {self.ca_file} into the browser as an authority,
 or compare its SHA-256 fingerprint: {" or ".join(self.fingerprints)}"""
 
 
 async def page_login(home: ClusterHome, hours: int, *, view: bool) -> Login:
     """
-    Makes the account when it is not there, and a token for it.
+    Create the ServiceAccount if needed and issue a token for it. Raises ProvisionError.
 
     Args:
-        view: may read what is no secret, and change nothing; else it may do everything.
-
-    Raises ProvisionError.
+        view: Grant read-only access without Secrets instead of cluster-admin.
     """
     account = _VIEWER if view else "ui-admin"
     request = {
@@ -81,9 +79,9 @@ async def page_login(home: ClusterHome, hours: int, *, view: bool) -> Login:
             )
     except (ApiError, TimeoutError) as error:
         raise HostUnreachableError(
-            f"cluster {home.name} gives no login for its page",
+            f"cannot get a web UI token from cluster {home.name}",
             why=str(error),
-            next_step=f"`provision status {home.name}` says which apiservers answer.",
+            next_step=f"`provision status {home.name}` shows which apiservers are reachable.",
         ) from error
     server = load_kubeconfig(home.kubeconfig).servers[0]
     return Login(

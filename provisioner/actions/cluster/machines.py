@@ -1,4 +1,4 @@
-"""`provision machines kill|start`: lose a local machine, and boot it again. To see what a cluster bears."""
+"""`provision machines kill` and `start`: power local machines off and on to test a cluster's resilience."""
 
 from inventory.model import ClusterSpec, HostSpec, Provider
 from provisioner.errors import InventoryError
@@ -8,7 +8,7 @@ from provisioner.state import ClusterHome, ClusterRecord
 
 
 def kill_machine(home: ClusterHome, record: ClusterRecord, spec: ClusterSpec, name: str) -> bool:
-    """The machine loses its power at once. False when it had none. Raises InventoryError."""
+    """Power off the machine immediately. Returns False if it was not running. Raises InventoryError."""
     machines, host = _local_machine(home, record, spec, name)
     was = machines.observe([host])[host.name]
     machines.kill(host.name)
@@ -16,13 +16,15 @@ def kill_machine(home: ClusterHome, record: ClusterRecord, spec: ClusterSpec, na
 
 
 def start_machine(home: ClusterHome, record: ClusterRecord, spec: ClusterSpec, name: str) -> bool:
-    """The machine boots with all it has on its disks. False when it ran. Raises InventoryError, HostUnfitError."""
+    """
+    Boot the machine with its disks. Returns False if it was already running. Raises InventoryError, HostUnfitError.
+    """
     machines, host = _local_machine(home, record, spec, name)
     was = machines.observe([host])[host.name]
     if was is MachineState.ABSENT:
         raise InventoryError(
-            f"machine {name} was never made",
-            why=f"`provision cluster {home.name}` has not come that far",
+            f"machine {name} has not been created",
+            why=f"`provision cluster {home.name}` stopped before creating it",
             next_step=f"Run `provision cluster {home.name}`.",
         )
     if was is MachineState.STOPPED:
@@ -37,13 +39,13 @@ def _local_machine(
         raise InventoryError(
             f"cluster {home.name} has no local machines",
             why=f"its provider is {record.provider}",
-            next_step="Use the hosts' own means (power switch, console, hypervisor).",
+            next_step="Use the host's power switch, console or hypervisor.",
         )
     host = next((host for host in spec.hosts if host.name == name), None)
     if host is None:
         raise InventoryError(
             f"cluster {home.name} has no machine {name}",
             why=f"it has {', '.join(h.name for h in spec.hosts)}",
-            next_step="Name one of these.",
+            next_step="Specify one of these.",
         )
     return NspawnMachines(home, record.subnet), host

@@ -1,4 +1,4 @@
-"""`provision federation stop`: the services rest; their files and what they store stay."""
+"""`provision federation stop`: stop the services, keeping their files and data."""
 
 from inventory.model import HostSpec
 from provisioner.execution.fan_out import for_each
@@ -12,9 +12,10 @@ from provisioner.run import Run
 
 async def stop_services(run: Run) -> list[str]:
     """
-    Returns `host: unit` for each that ran. The caller holds the lock; machines that are off stay off.
+    Stop the services and return `host: unit` for each that was running. Powered-off machines are skipped.
 
-    Raises HostUnreachableError before anything is stopped: half a quorum is neither up nor down.
+    The caller holds the lock. Raises HostUnreachableError before stopping anything, to avoid a partially stopped
+    quorum.
     """
     machines = run.provider.observe(run.spec.hosts)
     hosts = [host for host in run.spec.hosts if machines[host.name] is MachineState.RUNNING]

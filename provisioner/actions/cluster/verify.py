@@ -1,7 +1,7 @@
 """
-`provision verify`: run a small workload over two nodes and use everything a workload uses; then take it away again.
+`provision verify`: run a small workload on two nodes, test it, and delete it.
 
-Checks: scheduling over nodes, Pod to Pod, Service, DNS, the API from within a Pod. Each is one line.
+Checks scheduling across nodes, Pod-to-Pod traffic, Services, DNS, and API access from a Pod. Prints one line each.
 """
 
 import asyncio
@@ -24,9 +24,9 @@ from provisioner.operations.api_probe import operator_tls
 from provisioner.operations.pod_exec import exec_in_pod
 from provisioner.run import Run
 
-RUN_PATIENCE = 60.0  # seconds until two Pods run; the image is on every node
-ANSWER_PATIENCE = 15.0  # seconds until rules and names have reached every node
-REMOVAL_PATIENCE = 30.0  # seconds until the namespace is gone; one or two are usual
+RUN_PATIENCE = 60.0  # seconds for two Pods to run; every node has the image
+ANSWER_PATIENCE = 15.0  # seconds for Service rules and DNS names to reach every node
+REMOVAL_PATIENCE = 30.0  # seconds for the namespace to be deleted; usually takes one or two
 _ASK_AGAIN = 0.3  # seconds
 
 _DEPLOYMENTS = resources.named("deployments.apps")
@@ -37,7 +37,7 @@ _LABELS = {"app": "hanse-verify"}
 
 
 class Check(NamedTuple):
-    """One thing that was tried."""
+    """The result of one check."""
 
     name: str
     ok: bool
@@ -45,7 +45,7 @@ class Check(NamedTuple):
 
 
 async def verify_cluster(run: Run, report: Callable[[str], None]) -> list[Check]:
-    """All checks, also when one fails. Raises ProvisionError when there is no cluster to try."""
+    """Run all checks, continuing after failures. Raises ProvisionError if the cluster has no kubeconfig."""
     config = run.home.path / "admin.conf"
     if not config.exists():
         raise ProvisionError(
@@ -66,7 +66,7 @@ async def verify_cluster(run: Run, report: Callable[[str], None]) -> list[Check]
 
 
 class _Checks:
-    """The workload of one verification and what was found out with it."""
+    """The workload and results of one verification."""
 
     def __init__(self, run: Run, client: ApiClient, namespace: str, report: Callable[[str], None]) -> None:
         self._run, self._client, self._namespace, self._report = run, client, namespace, report
@@ -98,7 +98,7 @@ class _Checks:
         await self._shell("API from a Pod", here, f"{_CURL} --cacert {account}/ca.crt {url} {header}", "gitVersion")
 
     async def clean_up(self) -> None:
-        """Returns when the namespace is gone, with all that was in it."""
+        """Delete the namespace and wait until it is gone."""
         try:
             await self._client.delete(_NAMESPACES, self._namespace)
             async with asyncio.timeout(REMOVAL_PATIENCE):
@@ -108,12 +108,12 @@ class _Checks:
         except NotFound:
             return
         except TimeoutError:
-            self.note("clean up", False, f"namespace {self._namespace} is still there after {REMOVAL_PATIENCE:g} s")
+            self.note("clean up", False, f"namespace {self._namespace} still exists after {REMOVAL_PATIENCE:g} s")
         except ApiError as error:
             self.note("clean up", False, f"namespace {self._namespace} remains: {error}")
 
     async def _free_nodes(self) -> int:
-        """Nodes that take Pods without tolerations."""
+        """Count the nodes that accept Pods without tolerations."""
         nodes = (await self._client.list(resources.NODES))["items"]
         wanted = {host.name for host in self._run.spec.with_role(Role.NODE)}
         hard = ("NoSchedule", "NoExecute")
@@ -134,7 +134,9 @@ class _Checks:
                         return ready[:2]
                     await asyncio.sleep(_ASK_AGAIN)
         except TimeoutError:
-            said = "; ".join(f"{pod['metadata']['name']} is {_why_not_ready(pod)}" for pod in pods) or "no Pod was made"
+            said = (
+                "; ".join(f"{pod['metadata']['name']} is {_why_not_ready(pod)}" for pod in pods) or "no Pod was created"
+            )
             self.note("two Pods run", False, f"not within {RUN_PATIENCE:g} s: {said}")
             return []
 
@@ -142,8 +144,8 @@ class _Checks:
         await self._shell(name, pod, f"{_CURL} {url}", expected)
 
     async def _shell(self, name: str, pod: str, script: str, expected: str) -> None:
-        """Rules and names reach nodes a moment after the objects exist, so it is tried again for a while."""
-        said = "no answer"
+        """Run a script in a Pod, retrying because Service rules and DNS names take a moment to reach the nodes."""
+        said = "no response"
         servers = itertools.cycle(self._run.spec.api_urls)
         server = next(servers)
         try:
