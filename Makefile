@@ -13,7 +13,7 @@ APT_PACKAGES := python3-venv iproute2 nftables libnftables1 openssh-client opens
 # What the integration tests run for real, beside the release's own etcd.
 TEST_PACKAGES := containerd runc containernetworking-plugins busybox-static catatonit bind9 knot chromium tshark
 PYTEST := $(BIN)/python -m pytest
-TRIED_TWICE := $(BIN)/python -m tests.tried_twice
+TRIED_TWICE := $(BIN)/python -m tests.run
 # Units work, integration tests wait: processes for two cores. A file stays in one.
 UNITS := -n2 --dist=loadfile
 SIDE_BY_SIDE := -n4 --dist=loadfile --no-loadscope-reorder

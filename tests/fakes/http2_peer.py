@@ -119,7 +119,7 @@ class PeerServer:
 
     async def peer(self, number: int = 1) -> Peer:
         """The `number`th connection, once it was made."""
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(TIMEOUT):
             while len(self.peers) < number:
                 self._arrival.clear()
                 await self._arrival.wait()

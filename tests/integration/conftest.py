@@ -26,6 +26,7 @@ from yarl import URL
 
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags import options
+from tests.allowed_skips import NEEDS_SHARED_STORE
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT
 
@@ -187,7 +188,7 @@ def store_url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     if getattr(request, "param", "etcd") == "etcd":
         return str(request.getfixturevalue("etcd_url"))
     if "etcd_url" in request.fixturenames:
-        pytest.skip("a store that two servers share is etcd")
+        pytest.skip(NEEDS_SHARED_STORE)
     return f"embedded://{tmp_path}/store.db"
 
 

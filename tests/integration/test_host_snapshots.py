@@ -90,6 +90,7 @@ def test_a_clock_that_went_back_does_not_cost_the_new_one(filled: str, tmp_path:
     assert [one.name for one in snapshots_in(folder)][1:] == [tomorrow]
 
 
+@pytest.mark.timing_sensitive(reason="the snapshot must fail without a long wait")
 def test_a_member_that_does_not_answer_is_said_soon(tmp_path: Path) -> None:
     began = time.monotonic()
     done = taken("http://127.0.0.1:1", tmp_path / "snapshots")

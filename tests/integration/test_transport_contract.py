@@ -244,6 +244,7 @@ async def test_who_is_away_behind_a_bastion_is_told_as_away(sshd: Sshd) -> None:
         await connect(HostSpec(name="gone", address="127.0.0.1", ssh=through), sshd.access(sshd.host_key))
 
 
+@pytest.mark.timing_sensitive(reason="the connection must time out before the kernel's own timeout")
 async def test_who_is_silent_behind_a_bastion_is_not_waited_for_longer_than_others(
     sshd: Sshd, monkeypatch: pytest.MonkeyPatch
 ) -> None:

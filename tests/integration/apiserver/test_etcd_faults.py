@@ -132,6 +132,7 @@ async def test_a_new_client_certificate_for_etcd_costs_no_request(etcd: Etcd, tm
         assert traffic.ended == 0
 
 
+@pytest.mark.timing_sensitive(reason="shutdown must not wait for idle connections to time out")
 async def test_a_server_with_many_watches_and_idle_connections_stops_soon(etcd: Etcd, tmp_path: Path) -> None:
     async with contextlib.AsyncExitStack() as stack:
         running = serving(server_options(etcd.urls, tmp_path))

@@ -1,7 +1,7 @@
 """
 The store's client against real etcd servers: TLS with client certificates, large pages, long watches, restarts.
 
-Debian 12's 3.4 is tried too when HANSE_ETCD_34 names its program: clusters may be adopted from it.
+The tests also run against Debian 12's etcd 3.4, or the program in HANSE_ETCD_34, because adopted clusters may use it.
 """
 
 import asyncio
@@ -20,6 +20,7 @@ from cluster.store.backend import compare_mod, get, put, range_end
 from cluster.store.cacher import Cacher
 from cluster.store.etcd_client import EtcdClient, EtcdError, EtcdTLS
 from tests.integration.conftest import etcd_program
+from tests.integration.etcd.older import older_etcd
 from tests.ports import free_ports
 from tests.waiting import TIMEOUT
 
@@ -51,9 +52,7 @@ class Server:
 
 @pytest.fixture(params=["default", "3.4"])
 async def server(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Server]:
-    program = etcd_program() if request.param == "default" else os.environ.get("HANSE_ETCD_34", "")
-    if not program:
-        pytest.skip("no etcd 3.4; name its program in HANSE_ETCD_34 to try the client with it")
+    program = etcd_program() if request.param == "default" else os.environ.get("HANSE_ETCD_34") or older_etcd()
     now = dt.datetime.now(dt.UTC)
     authority, stranger = (make_authority(name, now=now) for name in ("etcd-ca", "another-ca"))
     (tmp_path / "ca.crt").write_bytes(authority.certificate_pem)

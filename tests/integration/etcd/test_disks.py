@@ -91,6 +91,7 @@ async def test_a_leader_whose_disk_hangs_is_left_for_the_others(etcd: Etcd, tmp_
 
 
 @long_run
+@pytest.mark.timing_sensitive(reason="the request must fail before the disks thaw after 25 s")
 async def test_when_no_disk_answers_requests_are_refused_in_time(etcd: Etcd, tmp_path: Path) -> None:
     async with serving(server_options(etcd.urls, tmp_path)) as server, client(server) as session:
         await etcd.leader(session)

@@ -17,6 +17,7 @@ from cluster.apiserver.app import Apiserver
 from cluster.apiserver.flags.options import Options
 from tests.integration.conftest import TOKEN, etcd_program
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 
 @dataclass
@@ -51,8 +52,8 @@ class Etcd:
         return ",".join(member.url for member in self.members)
 
     async def leader(self, session: aiohttp.ClientSession) -> Member:
-        """Raises when nobody leads within 10 s."""
-        async with asyncio.timeout(10):
+        """Return the leader. Raises TimeoutError if none is elected."""
+        async with asyncio.timeout(TIMEOUT):
             while True:
                 for member in self.members:
                     with contextlib.suppress(aiohttp.ClientError, TimeoutError):
@@ -176,7 +177,7 @@ class Traffic:
         self._enough = True
         await self._tasks[0]
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(TIMEOUT):
                 while not self.acknowledged <= set(self.seen):  # noqa: ASYNC110
                     await asyncio.sleep(0.05)
         self._tasks[1].cancel()

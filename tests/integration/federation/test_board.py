@@ -20,18 +20,13 @@ from tests.integration.control_plane_processes import TOKEN
 from tests.integration.federation import chromium
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
 from tests.integration.federation.processes import Endpoint, federation_apiserver
+from tests.integration.web_page import browser as browser
 from tests.ports import free_ports
 
 pytestmark = NEEDS_CHROMIUM
 HOSTILE = '<img src=x onerror="window.ran=1"><script>window.ran=1</script>"\'&\u202e'
 VIEWER = "token-of-a-viewer"
 LIVE = "document.getElementById('live').textContent === 'Live'"
-
-
-@pytest.fixture(scope="module")
-def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with chromium.browser(tmp_path_factory.mktemp("browser")) as address:
-        yield address
 
 
 @pytest.fixture

@@ -77,6 +77,7 @@ async def test_what_was_deleted_while_the_kubelet_was_down_is_taken_away(api: "A
         await nothing_left(node, uid)
 
 
+@pytest.mark.timing_sensitive(reason="deletion must take less than the grace period")
 async def test_a_pod_can_go_while_it_pulls_and_while_it_crashes(api: "Api", host: ContainerdHost) -> None:
     await api.namespace("end-pull")
     connected = asyncio.Event()

@@ -3,6 +3,8 @@
 import asyncio
 import time
 
+import pytest
+
 from cluster.api import resources
 from tests.integration.kubelet.node import NodeUnderTest, is_ready, is_running, state, statuses
 
@@ -82,6 +84,7 @@ async def test_a_startup_probe_holds_the_other_probes_back(node: NodeUnderTest) 
     assert [m for m in messages if m.startswith("Startup probe failed")]
 
 
+@pytest.mark.timing_sensitive(reason="the restart must take less than the Pod's grace period")
 async def test_probes_end_and_unready_containers(node: NodeUnderTest) -> None:
     await node.create(
         "sick",

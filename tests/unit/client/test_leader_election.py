@@ -28,6 +28,7 @@ class FullStore:
 
 
 @pytest.mark.parametrize("keeps", [True, False])
+@pytest.mark.timing_sensitive(reason="the lease deadlines are fractions of a second")
 async def test_who_holds_it_keeps_it_only_where_that_is_wanted(keeps: bool) -> None:
     store = FullStore()
     settings = ElectionSettings(lease_duration=0.3, renew_deadline=0.2, retry_period=0.05, keeps_when_full=keeps)
@@ -45,6 +46,7 @@ async def test_who_holds_it_keeps_it_only_where_that_is_wanted(keeps: bool) -> N
             await elector.run(lead)
 
 
+@pytest.mark.timing_sensitive(reason="the lease deadlines are fractions of a second")
 async def test_nobody_takes_another_s_while_it_is_full() -> None:
     store = FullStore()
     store.lease["spec"] = {"holderIdentity": "other", "leaseDurationSeconds": 1}
@@ -78,6 +80,7 @@ class LateStore:
 
 
 @pytest.mark.parametrize(("meanwhile", "left"), [("me", ""), ("other", "other")])
+@pytest.mark.timing_sensitive(reason="the lease deadlines are fractions of a second")
 async def test_it_is_given_back_in_the_middle_of_a_renewal(meanwhile: str, left: str) -> None:
     store = LateStore()
     settings = ElectionSettings(lease_duration=30, renew_deadline=20, retry_period=0.01)

@@ -262,6 +262,7 @@ async def test_an_informer_says_whether_it_hears_of_changes() -> None:
         await until(lambda: informer.is_watching)
 
 
+@pytest.mark.timing_sensitive(reason="the informer must sync before its backoff ends")
 async def test_whoever_waits_for_a_server_goes_on_when_somebody_else_has_reached_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

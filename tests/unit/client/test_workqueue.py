@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from cluster.client.workqueue import ShutDown, WorkQueue
+from tests.waiting import TIMEOUT
 
 
 async def test_a_key_waits_only_once() -> None:
@@ -45,10 +46,10 @@ async def test_failures_wait_longer_each_time_until_forgotten() -> None:
 
 async def test_of_two_delays_the_earlier_counts() -> None:
     queue: WorkQueue[str] = WorkQueue()
-    queue.add_after("a", 60)
+    queue.add_after("a", 600)
     queue.add_after("a", 0.01)
 
-    async with asyncio.timeout(1):
+    async with asyncio.timeout(TIMEOUT):
         assert await queue.get() == "a"
 
 
@@ -59,7 +60,7 @@ async def test_a_cancelled_worker_hands_its_wake_up_on() -> None:
     queue.add("a")
     first.cancel()
 
-    async with asyncio.timeout(1):
+    async with asyncio.timeout(TIMEOUT):
         assert await second == "a"
 
 

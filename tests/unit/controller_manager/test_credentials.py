@@ -14,6 +14,7 @@ from cluster.controller_manager import credentials
 from cluster.controller_manager.catalogue import CONTROLLERS
 from cluster.controller_manager.credentials import AS_MANAGER, account_of, controller_credentials
 from cluster.machinery.status_errors import ApiError
+from tests.waiting import TIMEOUT
 
 
 class Server:
@@ -59,7 +60,7 @@ async def test_a_token_that_is_refused_is_had_anew(monkeypatch: pytest.MonkeyPat
         server.key = "new"
         with pytest.raises(ApiError):
             await logins.client_of("a").request("GET", "/api/v1/pods")
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(TIMEOUT):
             while True:
                 await asyncio.sleep(0.01)
                 try:

@@ -12,9 +12,10 @@ from aiohttp.test_utils import TestServer
 
 from cluster.net.proxy_connections import connector_through
 from cluster.pki.self_signed import make_self_signed
+from tests.allowed_skips import PYTHON_CLOSES_TLS
 
 
-@pytest.mark.skipif(not NEEDS_CLEANUP_CLOSED, reason="this Python ends TLS connections by itself")
+@pytest.mark.skipif(not NEEDS_CLEANUP_CLOSED, reason=PYTHON_CLOSES_TLS)
 @pytest.mark.filterwarnings("ignore:unclosed transport:ResourceWarning")
 async def test_a_client_closes_though_a_connection_was_closed_twice(tmp_path: Path) -> None:
     make_self_signed(tmp_path / "crt", tmp_path / "key", ["localhost"], ["127.0.0.1"])

@@ -16,6 +16,7 @@ from provisioner.operations.host_snapshots import HostSnapshots, freshness, pars
 from provisioner.snapshots.fetch import fetch_file
 from provisioner.transports.base import CommandResult
 from tests.fakes.fake_transport import FakeTransport
+from tests.waiting import TIMEOUT
 
 NOW = dt.datetime(2026, 3, 1, 12, tzinfo=dt.UTC)
 
@@ -105,7 +106,7 @@ async def test_a_full_disk_here_ends_it_and_nobody_waits(tmp_path: pathlib.Path)
         yield next(iter(pieces))
         raise OSError(28, "No space left on device")
 
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(TIMEOUT):
         with pytest.raises(OSError, match="No space left"):
             await fetch_file(Pouring(), "/there", tmp_path / "a", 500, through=full)
     assert os.listdir(tmp_path) == []

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from cluster.single_process import control_plane
+from tests.waiting import TIMEOUT
 
 
 async def test_a_part_that_fails_begins_anew(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
@@ -21,7 +22,7 @@ async def test_a_part_that_fails_begins_anew(monkeypatch: pytest.MonkeyPatch, ca
         await asyncio.Event().wait()
 
     task = asyncio.create_task(control_plane.keep_running("controllers", part))
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(TIMEOUT):
         await running.wait()
     assert starts == 3
     assert "refused" in caplog.text

@@ -15,6 +15,7 @@ from cluster.kubelet.volumes.volume import NodeFull
 from cluster.machinery.objects import Object
 from tests.csi_driver import NAME, DirectoryDriver
 from tests.unit.kubelet.csi.test_killed_kubelet import Api, claim, kubelet, pod
+from tests.waiting import TIMEOUT
 
 EXHAUSTED, INTERNAL = 8, 13
 SOON = 0.01  # seconds; clusters take ten and more
@@ -66,7 +67,7 @@ class ApiWithLimits(Api):
         return (entry.get("allocatable") or {}).get("count")
 
     async def until_limit(self, wanted: int | None) -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT):
             while self.limit != wanted:
                 self._updated.clear()
                 await self._updated.wait()

@@ -11,6 +11,7 @@ from cluster.kubelet.pods.status_manager import StatusWriter, status_patch
 from cluster.machinery.objects import Object
 from cluster.machinery.patches import strategic_merge
 from cluster.machinery.status_errors import Forbidden
+from tests.waiting import TIMEOUT
 
 
 def test_a_condition_that_is_true_again_keeps_no_reason_of_before() -> None:
@@ -48,7 +49,7 @@ async def test_a_status_that_is_refused_is_written_again_until_the_pod_is_forgot
     writer = StatusWriter(Api(), lambda pod: pod)  # type: ignore[arg-type]
     writing = asyncio.create_task(writer.run())
     writer.put({"metadata": {"name": "p", "namespace": "ns", "uid": "1"}}, {"phase": "Failed"})
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT):
         assert [await tries.get() for _ in range(3)] == ["p", "p", "p"]
     writer.forget("1")
     await asyncio.sleep(0.1)
@@ -87,7 +88,7 @@ async def test_an_older_status_never_takes_the_place_of_a_newer_one(is_last: boo
         writer.put(pod, {"phase": "Running"})
     await asyncio.sleep(0.05)
     api.goes_on.set()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT):
         await api.has_both.wait()
         if is_last:
             await last

@@ -12,6 +12,7 @@ from cluster.net.grpc import connection as connections, frames
 from cluster.net.grpc.channel import Channel
 from cluster.net.grpc.errors import GrpcError
 from tests.fakes.http2_peer import OK_HEADERS, OK_TRAILERS, Peer, PeerServer, answer, message, trailers
+from tests.waiting import TIMEOUT
 
 PATH = "/hanse.Test/Call"
 END = frames.END_HEADERS | frames.END_STREAM
@@ -184,7 +185,7 @@ async def test_without_a_server_calls_fail_at_once_and_later_ones_find_it(tmp_pa
         assert raised.value.code == "UNAVAILABLE"
         assert not raised.value.processed
     await server.listen()
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(TIMEOUT):
         while not server.peers:
             with suppress(GrpcError):
                 await channel.unary(PATH, b"?", 0.05)
@@ -265,7 +266,7 @@ async def test_a_reader_that_does_not_read_keeps_the_peer_waiting(channel: Chann
     assert given_room < 5 << 20
     for _ in range(6_000_000 // 16_000):
         await anext(stream)
-    async with asyncio.timeout(5):
+    async with asyncio.timeout(TIMEOUT):
         while sum(int.from_bytes(f[3], "big") for f in peer.of(frames.WINDOW_UPDATE) if f[2] == 1) <= given_room:
             await peer.until(frames.WINDOW_UPDATE, len(peer.of(frames.WINDOW_UPDATE)) + 1)
 

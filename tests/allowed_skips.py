@@ -1,0 +1,16 @@
+"""
+The skips that CI accepts. Any other skip fails the run (tests/gate.py).
+
+A missing program, privilege or download does not belong here: it means that CI did not run the test.
+"""
+
+LONG_RUN = "long run: `make soak` runs it"
+NEEDS_SHARED_STORE = "only etcd can be shared by two apiservers; the etcd variant of this test runs"
+PYTHON_CLOSES_TLS = "this version of Python does not leak TLS connections, so the workaround is unused"
+
+ALLOWED_SKIPS = {
+    LONG_RUN: "tests/",
+    NEEDS_SHARED_STORE: "tests/integration/",
+    PYTHON_CLOSES_TLS: "tests/unit/net/",
+}
+"""Maps the exact reason of a skip to the path under which it is allowed."""

@@ -1,0 +1,205 @@
+"""The test runner and its pytest plugin, run on small projects with planted failures and skips."""
+
+import os
+import signal
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import psutil
+import pytest
+
+from tests.allowed_skips import LONG_RUN, PYTHON_CLOSES_TLS
+from tests.waiting import TIMEOUT, eventually
+
+ROOT = Path(__file__).parents[3]
+RUNNER = [sys.executable, "-m", "tests.run", "-q"]
+ENVIRONMENT = {
+    **{name: value for name, value in os.environ.items() if not name.startswith(("PYTEST", "HANSE"))},
+    "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+    "PYTHONPATH": str(ROOT),
+    "CI": "true",
+}
+XDIST = ("-p", "xdist.plugin", "-n1")
+WITH_AND_WITHOUT_XDIST = pytest.mark.parametrize("options", [(), XDIST], ids=["one-process", "xdist"])
+TIMING = '@pytest.mark.timing_sensitive(reason="measures a delay")\n'
+FAILS_ONCE = """\
+def test_fails_once():
+    seen = Path("seen")
+    is_retry = seen.exists()
+    seen.touch()
+    assert is_retry
+"""
+WAITS = """
+@pytest.fixture
+def resource():
+    Path("created").touch()
+    yield
+    time.sleep(0.2)
+    Path("created").rename("deleted")
+
+def test_waits(resource):
+    subprocess.run(["sleep", "7654"])
+"""
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
+    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --strict-markers -p tests.gate\nmarkers = story\n")
+    (tmp_path / "tests").mkdir()
+    plant(tmp_path, "good", "def test_good(): pass")
+    return tmp_path
+
+
+def plant(project: Path, name: str, source: str) -> None:
+    imports = "import os, subprocess, time\nfrom pathlib import Path\nimport pytest\n"
+    (project / "tests" / f"test_{name}.py").write_text(f"{imports}{source}\n")
+
+
+def run(project: Path, *options: str, **environment: str) -> tuple[int, str]:
+    done = subprocess.run(
+        [*RUNNER, *options], env=ENVIRONMENT | environment, cwd=project, capture_output=True, text=True
+    )
+    return done.returncode, done.stdout + done.stderr
+
+
+def sleep_processes(project: Path) -> list[psutil.Process]:
+    processes = psutil.process_iter(["cmdline", "cwd"])
+    return [one for one in processes if (one.info["cmdline"], one.info["cwd"]) == (["sleep", "7654"], str(project))]
+
+
+def test_this_repository_uses_the_gate() -> None:
+    options = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["pytest"]["ini_options"]["addopts"]
+    assert "-p tests.gate" in " ".join(options)
+    assert "CI=true" in (ROOT / ".ci/run").read_text()
+
+
+def test_a_failure_that_depends_on_test_order_fails_the_run(project: Path) -> None:
+    plant(project, "1_leaks", "def test_leaks(): os.environ['LEAKED'] = 'yes'")
+    plant(project, "2_checks", "def test_checks(): assert 'LEAKED' not in os.environ")
+
+    code, output = run(project)
+
+    assert code == 1
+    assert "1 failed, 2 passed" in output
+    assert "RETRIED" not in output
+    assert run(project, "tests/test_2_checks.py")[0] == 0, "alone, the planted test passes"
+
+
+@WITH_AND_WITHOUT_XDIST
+def test_skips_outside_the_allow_list_fail_in_ci_and_are_listed(project: Path, options: tuple[str, ...]) -> None:
+    plant(project, "call", "def test_it(): pytest.skip('no etcd')")
+    plant(project, "marker", "@pytest.mark.skipif(True, reason='no root')\ndef test_it(): pass")
+    plant(project, "module", "pytest.skip('no moto', allow_module_level=True)")
+    plant(project, "xfail", "def test_it(): pytest.xfail('known bug')")
+    plant(project, "wrong_folder", f"def test_it(): pytest.skip({PYTHON_CLOSES_TLS!r})")
+
+    code, output = run(project, *options)
+
+    assert code == 1
+    assert "no etcd\n    tests/test_call.py::test_it\n" in output
+    assert "no root\n    tests/test_marker.py::test_it\n" in output
+    assert "no moto\n    tests/test_module.py\n" in output
+    assert "expected failure: known bug\n    tests/test_xfail.py::test_it\n" in output
+    assert f"{PYTHON_CLOSES_TLS}\n    tests/test_wrong_folder.py::test_it\n" in output
+
+
+def test_an_allowed_skip_passes_in_ci(project: Path) -> None:
+    plant(project, "long", f"def test_it(): pytest.skip({LONG_RUN!r})")
+
+    code, output = run(project)
+
+    assert code == 0, output
+    assert "1 passed, 1 skipped" in output
+
+
+def test_any_skip_passes_outside_ci(project: Path) -> None:
+    plant(project, "call", "def test_it(): pytest.skip('no etcd')")
+
+    assert run(project, CI="")[0] == 0
+
+
+@WITH_AND_WITHOUT_XDIST
+def test_a_timing_sensitive_test_is_retried_alone_and_listed(project: Path, options: tuple[str, ...]) -> None:
+    plant(project, "once", f"{TIMING}{FAILS_ONCE}\ndef test_neighbor(): pass")
+
+    code, output = run(project, *options, HANSE_RETRY_LOG=str(project / "log"))
+
+    assert code == 0, output
+    *_, totals, listed = output.splitlines()
+    assert totals.startswith("1 passed in ")
+    assert listed == "RETRIED, passed: tests/test_once.py::test_fails_once (measures a delay)"
+    assert (project / "log").read_text() == f"{listed}\n"
+
+
+def test_a_timing_sensitive_test_that_fails_twice_fails_the_run(project: Path) -> None:
+    plant(project, "always", f"{TIMING}def test_it(): assert False")
+
+    code, output = run(project)
+
+    assert code == 1
+    assert "RETRIED, failed again: tests/test_always.py::test_it" in output
+
+
+@pytest.mark.parametrize(
+    ("other", "options"),
+    [
+        ("def test_it(): assert False", ()),
+        ("def test_it(): pytest.skip('no etcd')", ()),
+        ("import no_such_module", XDIST),
+        ("def test_it(): os._exit(1)", XDIST),
+        ("def test_it(): assert False", ("-x",)),
+    ],
+    ids=["failure", "skip", "collection-error", "worker-crash", "stopped-early"],
+)
+def test_a_retry_does_not_hide_another_problem(project: Path, other: str, options: tuple[str, ...]) -> None:
+    plant(project, "once", TIMING + FAILS_ONCE)
+    plant(project, "other", other)
+
+    code, output = run(project, *options)
+
+    assert code != 0
+    assert "RETRIED" not in output
+
+
+@pytest.mark.parametrize(
+    ("markers", "message"),
+    [
+        ("@pytest.mark.timing_sensitive\n", "requires reason"),
+        (f"@pytest.mark.story\n{TIMING}", "a test of the cluster story cannot be timing_sensitive"),
+    ],
+    ids=["no-reason", "story"],
+)
+def test_a_misused_marker_fails_the_run(project: Path, markers: str, message: str) -> None:
+    plant(project, "marked", f"{markers}def test_it(): pass")
+
+    code, output = run(project)
+
+    assert code == 1
+    assert message in output
+    assert "RETRIED" not in output
+
+
+def test_leftover_processes_are_killed(project: Path) -> None:
+    plant(project, "daemon", "def test_it(): subprocess.Popen(['sleep', '7654'], start_new_session=True)")
+
+    code, output = run(project)
+
+    assert code == 0, output
+    assert "Killed a leftover process: sleep 7654" in output
+    assert sleep_processes(project) == []
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_an_interrupted_run_tears_down_its_fixtures(project: Path, number: signal.Signals) -> None:
+    plant(project, "waits", WAITS)
+    with subprocess.Popen(RUNNER, env=ENVIRONMENT, cwd=project, stdout=subprocess.PIPE, text=True) as running:
+        eventually(lambda: sleep_processes(project), "the planted test runs")
+        running.send_signal(number)
+        output = running.communicate(timeout=TIMEOUT)[0]
+
+    assert running.returncode == 2
+    assert "RETRIED" not in output
+    assert (project / "deleted").exists()
+    assert sleep_processes(project) == []
