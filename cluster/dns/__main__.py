@@ -18,7 +18,7 @@ from cluster.process.service import run_service, start_logging, work_until_told_
 log = logging.getLogger("cluster.dns")
 
 CONNECTIONS = 8
-"""Each of five watches holds one (Services, EndpointSlices, ServiceImports, their definition, settings)."""
+"""Each of five watches uses one: Services, EndpointSlices, ServiceImports, their CRD and the ConfigMap."""
 
 
 def federations(text: str) -> dict[str, str]:
@@ -41,16 +41,18 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--bind-address", default=contract.CLUSTER_DNS_ADDRESS)
     parser.add_argument("--port", type=port, default=53)
     parser.add_argument("--cluster-domain", default=contract.CLUSTER_DOMAIN)
-    parser.add_argument("--service-cidr", default=contract.SERVICE_CIDR, help="one network, or one of each family")
-    parser.add_argument("--cluster-cidr", default=contract.POD_CIDR, help="pods: they may ask for any name")
-    parser.add_argument("--interface", default="hanse-dns0", help="gets the bind address; empty: none is made")
-    parser.add_argument("--forward", type=Path, default=Path("/etc/resolv.conf"), help="resolvers for other names")
+    parser.add_argument("--service-cidr", default=contract.SERVICE_CIDR, help="Service CIDR, or one per IP family")
+    parser.add_argument("--cluster-cidr", default=contract.POD_CIDR, help="pod CIDR; these clients may query any name")
+    parser.add_argument(
+        "--interface", default="hanse-dns0", help="interface for the bind address; empty to create none"
+    )
+    parser.add_argument("--forward", type=Path, default=Path("/etc/resolv.conf"), help="resolv.conf for external names")
     parser.add_argument(
         "--federations",
         type=federations,
         default={},
         metavar="NAME=DOMAIN,…",
-        help="whose names service.namespace.NAME.svc are answered; ConfigMap kube-system/kube-dns adds more",
+        help="federations for which service.namespace.NAME.svc is resolved; see also ConfigMap kube-system/kube-dns",
     )
     parser.add_argument(
         "--forward-zone",
@@ -58,11 +60,11 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         action="append",
         default=[],
         metavar="ZONE=ADDRESS[:PORT],…",
-        help="servers that are asked about names in a zone; may be repeated",
+        help="forward queries for a zone to these servers; may be repeated",
     )
     parser.add_argument("--healthz-bind-address", type=address_and_port, default=("127.0.0.1", 8181))
     parser.add_argument("--metrics-bind-address", type=address_and_port, default=("127.0.0.1", 9153))
-    parser.add_argument("--ttl", type=int, default=5, help="seconds that answers may be kept")
+    parser.add_argument("--ttl", type=int, default=5, help="TTL of responses in seconds")
     parser.add_argument("--v", "-v", type=int, default=0)
     return parser.parse_args(argv)
 

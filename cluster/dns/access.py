@@ -1,7 +1,7 @@
 """
-Who may ask what: pods and this host everything, others only the cluster's names.
+Recursion access control: pods and this host may query any name, other clients only cluster names.
 
-An open resolver is an amplifier for attacks, and a hole through which internal resolvers can be asked.
+An open resolver can be abused for amplification attacks and exposes internal resolvers.
 """
 
 import socket
@@ -9,13 +9,13 @@ import time
 from collections.abc import Iterable
 from ipaddress import ip_address, ip_network
 
-# Own addresses change seldom, and to ask the kernel costs 10 us.
-REMEMBERED = 30.0  # seconds
-MAX_REMEMBERED = 4096
+# Local addresses rarely change, and querying the kernel takes 10 us.
+CACHE_TTL = 30.0  # seconds
+MAX_CACHED = 4096
 
 
 class Access:
-    """`networks`: the pod network, and whatever else may recurse."""
+    """Decides which clients may use recursion. `networks` are the pod network and any other allowed CIDRs."""
 
     def __init__(self, networks: Iterable[str]) -> None:
         self._networks = [ip_network(network) for network in [*networks, "127.0.0.0/8", "::1/128"]]
@@ -24,9 +24,9 @@ class Access:
     def may_recurse(self, source: str) -> bool:
         known = self._known.get(source)
         now = time.monotonic()
-        if known is not None and now - known[0] < REMEMBERED:
+        if known is not None and now - known[0] < CACHE_TTL:
             return known[1]
-        if len(self._known) >= MAX_REMEMBERED:
+        if len(self._known) >= MAX_CACHED:
             self._known.clear()
         allowed = self._is_trusted(source)
         self._known[source] = (now, allowed)
@@ -41,7 +41,7 @@ class Access:
 
 
 def is_own_address(address: str) -> bool:
-    """Whether this host has the address: only then can a socket be bound to it."""
+    """Return whether the address is assigned to this host, by trying to bind a socket to it."""
     with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.bind((address, 0))

@@ -1,12 +1,12 @@
 """
-Which DNS records a ServiceImport and its EndpointSlices stand for. Pure.
+Build the DNS records of a ServiceImport and its EndpointSlices. No I/O.
 
     <service>.<namespace>.svc.clusterset.local                      A, AAAA of the import's IPs, or of ready endpoints
     _<port>._<protocol>.<service>.<namespace>.svc.clusterset.local  SRV
     <host>.<cluster>.<service>.<namespace>.svc.clusterset.local     A, AAAA of one endpoint of a headless Service
 
-A name with a cluster in it is for headless Services alone. An import without IPs of its own, which a set of
-clusters without a common network has, is answered with the addresses at which the other clusters can be reached.
+Names that include a cluster exist only for headless Services. A ServiceImport without IPs, as in a
+ClusterSet without a shared network, resolves to the addresses at which the other clusters are reachable.
 Source: Multi-Cluster Services API, DNS specification 1.0.0.
 """
 
@@ -23,7 +23,7 @@ CLUSTER_LABEL = "multicluster.kubernetes.io/source-cluster"
 
 
 def import_records(service_import: Object, slices: Iterable[Object], domain: str = CLUSTERSET_DOMAIN) -> Records:
-    """Every record of one ServiceImport; the name itself is there even while nothing answers for it."""
+    """Return all records of one ServiceImport. The name exists even if it has no addresses."""
     metadata, spec = service_import["metadata"], service_import.get("spec") or {}
     base = f"{metadata['name']}.{metadata['namespace']}.svc.{domain}"
     records: Records = {encode_name(base): {}}
@@ -53,7 +53,7 @@ def _headless(records: Records, base: str, each: Object) -> None:
 
 
 def ready_addresses(each: Object) -> Iterable[tuple[str, str]]:
-    """(hostname or empty, address) of endpoints that take traffic; an unknown readiness counts as ready."""
+    """Yield (hostname or "", address) for each ready endpoint. Unknown readiness counts as ready."""
     for endpoint in each.get("endpoints") or ():
         if (endpoint.get("conditions") or {}).get("ready") is not False:
             for address in endpoint.get("addresses") or ():

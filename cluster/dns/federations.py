@@ -1,6 +1,6 @@
 """
-Settings for names of federations and for zones that are resolved elsewhere: from flags, and from the ConfigMap
-kube-system/kube-dns, whose keys are kube-dns' own. Pure.
+Parse federation, stub domain and upstream settings from flags and from the ConfigMap
+kube-system/kube-dns, which has the same keys as in kube-dns. No I/O.
 
     federations          prod=fed.example.com,test=test.example.com
     stubDomains          {"fed.example.com": ["192.0.2.1:53", "192.0.2.2"]}
@@ -19,7 +19,7 @@ MAX_UPSTREAMS = 3
 
 
 class ConfigError(ValueError):
-    """A setting makes no sense. Says which and why."""
+    """A DNS setting is invalid. The message names the setting and the reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,12 +27,12 @@ class NameSettings:
     federations: Mapping[str, str] = field(default_factory=dict)
     """Name -> DNS domain."""
     stub_domains: Mapping[str, Sequence[Resolver]] = field(default_factory=dict)
-    """Zone -> who is asked about names in it, in this order."""
+    """Zone -> resolvers for names in that zone, in query order."""
     upstream: Sequence[Resolver] = ()
-    """Who is asked about all other names; empty: the host's resolvers."""
+    """Resolvers for all other names. If empty, the host's resolvers are used."""
 
     def over(self, base: "NameSettings") -> "NameSettings":
-        """These, and of the base what they leave open."""
+        """Return these settings merged over `base`."""
         return NameSettings(
             {**base.federations, **self.federations},
             {**base.stub_domains, **self.stub_domains},
@@ -41,17 +41,17 @@ class NameSettings:
 
 
 def read_config_map(data: Mapping[str, str]) -> NameSettings:
-    """Raises ConfigError; a key that is missing or empty sets nothing."""
+    """Parse the ConfigMap data, ignoring missing and empty keys. Raises ConfigError."""
     stubs = _json(data, "stubDomains")
     if not isinstance(stubs, dict | None):
-        raise ConfigError("stubDomains has to be a JSON object of zones and their servers")
+        raise ConfigError("stubDomains must be a JSON object that maps zones to servers")
     upstream = read_resolvers("upstreamNameservers", _json(data, "upstreamNameservers") or [])
     if len(upstream) > MAX_UPSTREAMS:
         raise ConfigError(f"upstreamNameservers names {len(upstream)} servers; at most {MAX_UPSTREAMS} are allowed")
     return NameSettings(
         read_federations(data.get("federations") or ""),
         {
-            _zone("stubDomains", zone): _needed(zone, read_resolvers(f"stubDomains {zone}", servers))
+            _zone("stubDomains", zone): _require_servers(zone, read_resolvers(f"stubDomains {zone}", servers))
             for zone, servers in (stubs or {}).items()
         },
         upstream,
@@ -59,7 +59,7 @@ def read_config_map(data: Mapping[str, str]) -> NameSettings:
 
 
 def read_federations(text: str) -> dict[str, str]:
-    """`NAME=DOMAIN,NAME=DOMAIN`. Raises ConfigError."""
+    """Parse `NAME=DOMAIN,NAME=DOMAIN`. Raises ConfigError."""
     found: dict[str, str] = {}
     for part in filter(None, (part.strip() for part in text.split(","))):
         name, _, domain = (each.strip() for each in part.partition("="))
@@ -70,23 +70,23 @@ def read_federations(text: str) -> dict[str, str]:
 
 
 def read_forward_zone(text: str) -> tuple[str, list[Resolver]]:
-    """`ZONE=ADDRESS[:PORT],ADDRESS…`. Raises ConfigError."""
+    """Parse `ZONE=ADDRESS[:PORT],ADDRESS…`. Raises ConfigError."""
     zone, _, servers = text.partition("=")
-    return _zone("forwarded zone", zone), _needed(zone, read_resolvers(f"zone {zone}", servers.split(",")))
+    return _zone("forwarded zone", zone), _require_servers(zone, read_resolvers(f"zone {zone}", servers.split(",")))
 
 
-def _needed(zone: str, servers: list[Resolver]) -> list[Resolver]:
+def _require_servers(zone: str, servers: list[Resolver]) -> list[Resolver]:
     if not servers:
         raise ConfigError(f"zone {zone} has no servers; write ZONE=ADDRESS[:PORT]")
     return servers
 
 
 def read_resolvers(what: str, given: object) -> list[Resolver]:
-    """Raises ConfigError."""
+    """Parse one server address or a list of them. Raises ConfigError."""
     if isinstance(given, str):
         given = [given]
     if not isinstance(given, list):
-        raise ConfigError(f"{what}: {given!r} is no list of servers")
+        raise ConfigError(f"{what}: expected a list of servers, got {given!r}")
     return [_resolver(what, str(each).strip()) for each in given if str(each).strip()]
 
 
@@ -98,7 +98,7 @@ def _resolver(what: str, text: str) -> Resolver:
 
 
 def _json(data: Mapping[str, str], key: str) -> object:
-    """None: it is not set."""
+    """Return the JSON value of a key, or None if the key is not set."""
     text = (data.get(key) or "").strip()
     try:
         return json.loads(text) if text else None

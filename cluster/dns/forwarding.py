@@ -1,8 +1,8 @@
 """
-Names outside the cluster: ask the resolvers of /etc/resolv.conf, keep what they say for a while.
+Forward queries for external names to the resolvers in /etc/resolv.conf and cache the responses.
 
-One socket and one random ID a question (both have to be guessed to forge an answer); equal questions that are
-under way share one. Answers are kept as bytes, their TTLs lowered when they are given out.
+Each query uses a new socket and a random ID, so an attacker must guess both to forge a response. Identical concurrent
+queries share one upstream query. Responses are cached as bytes, and their TTLs are reduced when they are served.
 """
 
 import asyncio
@@ -21,31 +21,31 @@ from cluster.dns.wire import HEADER, MAX_UDP_EDNS, Query, Rcode, Type, build_que
 
 log = logging.getLogger(__name__)
 
-FORWARDED = Counter("coredns_forward_requests_total", "Questions sent to other resolvers.", ("to",))
-CACHE_HITS = Counter("coredns_cache_hits_total", "Answers given from the cache.", ("type",))
+FORWARDED = Counter("coredns_forward_requests_total", "Queries forwarded to upstream resolvers.", ("to",))
+CACHE_HITS = Counter("coredns_cache_hits_total", "Responses served from the cache.", ("type",))
 
 MAX_TTL = 30  # seconds: as the Corefile of kubeadm, `cache 30`
 MIN_TTL = 1  # seconds
 MAX_ENTRIES = 10_000
-TRY_TIMEOUT = 1.5  # seconds a resolver gets before the next one is asked
+TRY_TIMEOUT = 1.5  # seconds before the next resolver is tried
 MAX_TRIES = 3
 MAX_IN_FLIGHT = 1000
-"""Questions under way; more are refused, as CoreDNS' max_concurrent."""
+"""Maximum number of concurrent queries; further ones fail. Like `max_concurrent` in CoreDNS."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What follows the question in somebody else's answer."""
+    """The part of an upstream response that follows the question section."""
 
     flags: int
     """Second flags byte: RA, AD, rcode."""
     counts: bytes
-    """ANCOUNT and NSCOUNT; the additional section is left away with its OPT."""
+    """ANCOUNT and NSCOUNT. The additional section, including OPT, is dropped."""
     body: bytes
     ttl_offsets: tuple[int, ...]
-    """Where in `body` the TTLs are."""
+    """Offsets of the TTL fields in `body`."""
     ttl: int
-    """Seconds it may be kept."""
+    """Seconds for which the reply may be cached."""
     authoritative_denial: bool
 
     def aged(self, seconds: int) -> bytes:
@@ -59,31 +59,30 @@ class Reply:
 
 
 class BadReply(Exception):
-    """Not an answer to our question."""
+    """The packet is not a valid response to the query."""
 
 
 def parse_reply(data: bytes, identity: int, question: bytes) -> tuple[Reply, bool]:
     """
-    (reply, whether it was truncated) of a resolver's packet; the records' bytes stay as they are, since the question
-    in front of them, which their pointers aim at, keeps its length.
+    Parse a resolver's packet and return (reply, whether it was truncated).
 
-    Raises:
-        BadReply: forged, garbled, or something else's answer.
+    Record bytes are not rewritten: their compression pointers stay valid because the question section keeps its length.
+    Raises BadReply if the packet is forged, malformed or a response to another query.
     """
     if len(data) < HEADER + len(question) or int.from_bytes(data[:2], "big") != identity or not data[2] & 0x80:
-        raise BadReply("not an answer to our ID")
+        raise BadReply("the response ID does not match the query")
     qd, an, ns, _ = struct.unpack("!HHHH", data[4:HEADER])
     end = HEADER + len(question)
     if qd != 1 or data[HEADER : end - 4].lower() + data[end - 4 : end] != question:
-        raise BadReply("an answer to another question")
+        raise BadReply("the question section does not match the query")
     offsets, ttls, minimum, offset = [], [], None, end
     for index in range(an + ns):
         behind = name_end(data, offset)
         if behind is None:
-            raise BadReply("a name is cut off")
+            raise BadReply("a name is truncated")
         offset = behind
         if offset + 10 > len(data):
-            raise BadReply("a record is cut off")
+            raise BadReply("a record is truncated")
         rtype, _, ttl, length = struct.unpack_from("!HHIH", data, offset)
         offsets.append(offset + 4 - end)
         ttls.append(ttl)
@@ -91,14 +90,14 @@ def parse_reply(data: bytes, identity: int, question: bytes) -> tuple[Reply, boo
             (minimum,) = struct.unpack_from("!I", data, offset + 6 + length)
         offset += 10 + length
         if offset > len(data):
-            raise BadReply("a record is cut off")
+            raise BadReply("a record is truncated")
     rcode = data[3] & 0x0F
     if rcode not in (Rcode.NOERROR, Rcode.NXDOMAIN):
         keep = 0
     elif an:
         keep = min(ttls[:an])
     else:
-        # A denial without an SOA must not be kept: RFC 2308 §5.
+        # A negative response without an SOA must not be cached: RFC 2308 §5.
         keep = 0 if minimum is None else min(minimum, *ttls)
     reply = Reply(
         flags=0x80 | (data[3] & 0x2F),
@@ -111,7 +110,7 @@ def parse_reply(data: bytes, identity: int, question: bytes) -> tuple[Reply, boo
     return reply, bool(data[2] & 0x02)
 
 
-class _OneAnswer(asyncio.DatagramProtocol):
+class _ReplyProtocol(asyncio.DatagramProtocol):
     def __init__(self, identity: int, question: bytes) -> None:
         self._identity, self._question = identity, question
         self.reply: asyncio.Future[tuple[Reply, bool]] = asyncio.get_running_loop().create_future()
@@ -130,51 +129,48 @@ class _OneAnswer(asyncio.DatagramProtocol):
 
 
 class Forwarder:
-    """
-    Args:
-        resolvers: (address, port) in the order they are asked; empty: every question fails.
-    """
+    """A caching forwarder. `resolvers` are (address, port) pairs in query order; if empty, every query fails."""
 
     def __init__(self, resolvers: Sequence[tuple[str, int]]) -> None:
         self.resolvers = tuple(resolvers)
         self._first = 0
-        self._kept: dict[bytes, tuple[float, Reply]] = {}
-        self._under_way: dict[bytes, asyncio.Task[Reply | None]] = {}
+        self._cache: dict[bytes, tuple[float, Reply]] = {}
+        self._in_flight: dict[bytes, asyncio.Task[Reply | None]] = {}
 
     def cached(self, key: bytes) -> tuple[Reply, int] | None:
-        """A reply that is still good and its age in seconds."""
-        held = self._kept.get(key)
+        """Return an unexpired cached reply and its age in seconds."""
+        held = self._cache.get(key)
         if held is None:
             return None
         age = time.monotonic() - held[0]
         if age >= held[1].ttl:
-            del self._kept[key]
+            del self._cache[key]
             return None
         CACHE_HITS.inc("denial" if held[1].authoritative_denial else "success")
         return held[1], int(age)
 
     async def resolve(self, key: bytes) -> tuple[Reply, int] | None:
-        """The reply and its age; None when no resolver gave one (answer SERVFAIL). `key`: lower-cased question."""
+        """Return the reply and its age, or None if no resolver replied. `key` is the lower-cased question section."""
         held = self.cached(key)
         if held is not None:
             return held
-        task = self._under_way.get(key)
+        task = self._in_flight.get(key)
         if task is None:
-            if len(self._under_way) >= MAX_IN_FLIGHT:
+            if len(self._in_flight) >= MAX_IN_FLIGHT:
                 return None
-            task = self._under_way[key] = asyncio.create_task(self._ask(key))
-            task.add_done_callback(lambda _: self._under_way.pop(key, None))
-        # One impatient client must not take the answer from the others.
+            task = self._in_flight[key] = asyncio.create_task(self._query_upstream(key))
+            task.add_done_callback(lambda _: self._in_flight.pop(key, None))
+        # Cancelling one client must not cancel the query that others share.
         reply = await asyncio.shield(task)
         return None if reply is None else (reply, 0)
 
     async def close(self) -> None:
-        tasks = list(self._under_way.values())
+        tasks = list(self._in_flight.values())
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _ask(self, key: bytes) -> Reply | None:
+    async def _query_upstream(self, key: bytes) -> Reply | None:
         best: Reply | None = None
         for attempt in range(MAX_TRIES if self.resolvers else 0):
             resolver = self.resolvers[(self._first + attempt) % len(self.resolvers)]
@@ -187,19 +183,19 @@ class Forwarder:
                 continue
             if reply.flags & 0x0F in (Rcode.NOERROR, Rcode.NXDOMAIN):
                 self._first = (self._first + attempt) % len(self.resolvers)
-                self._keep(key, reply)
+                self._store(key, reply)
                 return reply
             best = reply
         return best
 
-    def _keep(self, key: bytes, reply: Reply) -> None:
+    def _store(self, key: bytes, reply: Reply) -> None:
         if reply.ttl < MIN_TTL:
             return
-        if len(self._kept) >= MAX_ENTRIES:
-            # Oldest first: dictionaries keep their order, and nothing is kept longer than MAX_TTL anyway.
-            for old in list(self._kept)[: MAX_ENTRIES // 10]:
-                del self._kept[old]
-        self._kept[key] = (time.monotonic(), reply)
+        if len(self._cache) >= MAX_ENTRIES:
+            # Evict the oldest entries. Dictionaries keep insertion order, and no entry outlives MAX_TTL.
+            for old in list(self._cache)[: MAX_ENTRIES // 10]:
+                del self._cache[old]
+        self._cache[key] = (time.monotonic(), reply)
 
 
 async def _exchange(resolver: tuple[str, int], key: bytes) -> Reply:
@@ -207,7 +203,7 @@ async def _exchange(resolver: tuple[str, int], key: bytes) -> Reply:
     identity = secrets.randbelow(1 << 16)
     packet = build_query(identity, key[:-4], int.from_bytes(key[-4:-2], "big"), payload=MAX_UDP_EDNS)
     transport, protocol = await loop.create_datagram_endpoint(
-        lambda: _OneAnswer(identity, key),
+        lambda: _ReplyProtocol(identity, key),
         remote_addr=resolver,
         family=socket.AF_INET6 if ":" in resolver[0] else socket.AF_INET,
     )
@@ -230,12 +226,12 @@ async def _exchange_tcp(resolver: tuple[str, int], packet: bytes, identity: int,
     return reply
 
 
-def reply_message(query: Query, reply: Reply, age: int, *, room: int) -> bytes:
-    """The message for the client that asked; with TC and no records when it exceeds `room` bytes."""
+def reply_message(query: Query, reply: Reply, age: int, *, max_size: int) -> bytes:
+    """Build the response to the client. If it exceeds `max_size` bytes, set TC and omit the records."""
     head = 0x80 | query.recursion_desired
     extra = b"\0\1" if query.opt else b"\0\0"
     size = HEADER + len(query.question) + len(reply.body) + len(query.opt)
-    if size > room:
+    if size > max_size:
         counts, body, head = b"\0\0\0\0", b"", head | 0x02
     else:
         counts, body = reply.counts, reply.aged(age)
@@ -244,7 +240,7 @@ def reply_message(query: Query, reply: Reply, age: int, *, room: int) -> bytes:
 
 
 def read_resolvers(path: Path, own: str) -> list[tuple[str, int]]:
-    """The IPv4 `nameserver` lines of a resolv.conf, without ourselves; a missing file names none."""
+    """Return the IPv4 `nameserver` entries of a resolv.conf except `own`. A missing file gives an empty list."""
     try:
         lines = path.read_text().splitlines()
     except FileNotFoundError:

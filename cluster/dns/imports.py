@@ -1,7 +1,7 @@
 """
-Follows ServiceImports, in clusters that have the kind, and puts their names into the zone clusterset.local.
+Watch ServiceImports and add their names to the clusterset.local zone.
 
-Where the kind is not defined, this costs one watch for its definition and the zone is not ours.
+If the ServiceImport CRD is not installed, only the CRD is watched and the zone is not served.
 """
 
 import asyncio
@@ -30,24 +30,26 @@ class Imports:
         self._slices = slices
         self._imports: Informer | None = None
         self._is_defined = asyncio.Event()
-        self._is_gone = asyncio.Event()
+        self._is_deleted = asyncio.Event()
         self._definitions = Informer(
             client,
             resources.named("customresourcedefinitions.apiextensions.k8s.io"),
             field_selector=f"metadata.name={DEFINITION}",
         )
-        self._definitions.add_handler(self._defined, lambda _, new: self._defined(new), lambda _: self._is_gone.set())
+        self._definitions.add_handler(
+            self._defined, lambda _, new: self._defined(new), lambda _: self._is_deleted.set()
+        )
         slices.add_index(_INDEX, lambda obj: [str(import_of(obj))])
         slices.add_handler(self._slice_changed, self._slice_updated, self._slice_changed)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._definitions.run())
             while True:
                 await self._is_defined.wait()
                 self._is_defined.clear()
-                self._is_gone.clear()
+                self._is_deleted.clear()
                 await self._follow()
 
     def _defined(self, definition: Object) -> None:
@@ -56,15 +58,15 @@ class Imports:
             self._is_defined.set()
 
     async def _follow(self) -> None:
-        """For as long as the kind is defined."""
+        """Watch ServiceImports until their CRD is deleted."""
         imports = self._imports = Informer(self._client, SERVICE_IMPORTS)
         imports.add_handler(self._changed, lambda _, new: self._changed(new), self._changed)
         running = asyncio.create_task(imports.run())
         try:
             await imports.wait_synced()
             self._zone.serve_clusterset(True)
-            log.info("answering for %s: %s ServiceImports", CLUSTERSET_DOMAIN, len(imports))
-            await self._is_gone.wait()
+            log.info("serving zone %s: %s ServiceImports", CLUSTERSET_DOMAIN, len(imports))
+            await self._is_deleted.wait()
         finally:
             running.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -94,11 +96,11 @@ class Imports:
 
 
 def import_of(each: Object) -> Key:
-    """The ServiceImport that an EndpointSlice belongs to; an empty name for one of this cluster's own."""
+    """Return the key of the ServiceImport that owns an EndpointSlice. The name is empty for a local slice."""
     metadata = each.get("metadata") or {}
     return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(SERVICE_LABEL) or "")
 
 
 def _owner(key: Key) -> Key:
-    """Beside Services of the same name."""
+    """Return an owner key that cannot collide with a Service of the same name."""
     return Key(f"import:{key.namespace}", key.name)

@@ -1,7 +1,4 @@
-"""
-Where the server listens: the cluster DNS address on an interface of this host that leads nowhere,
-so that every node answers its own pods.
-"""
+"""Assign the cluster DNS address to a dummy interface, so that every node serves its own pods."""
 
 import subprocess
 
@@ -9,40 +6,39 @@ from cluster.dns.access import is_own_address
 
 
 class InterfaceError(Exception):
-    """The interface could not be made. Remedy: give the process CAP_NET_ADMIN, or make the interface beforehand."""
+    """The interface could not be created. Give the process CAP_NET_ADMIN, or create the interface in advance."""
 
 
-# Not every kernel has dummy interfaces, nor can a container load the module; a bridge without ports serves as well.
+# Some kernels lack dummy interfaces and a container cannot load the module. A bridge without ports also works.
 KINDS = ("dummy", "bridge")
 
 
 def ensure_address(interface: str, address: str) -> bool:
     """
-    Give this host the address on an interface of its own, unless it has it already. Tells whether anything was done.
+    Assign the address to a dedicated interface unless the host already has it. Return whether anything changed.
 
-    Raises:
-        InterfaceError: with what `ip` said.
+    Raises InterfaceError with the error output of `ip`.
     """
     if is_own_address(address):
         return False
-    own, at_once = (f"{address}/128", ["nodad"]) if ":" in address else (f"{address}/32", [])
-    complaints = []
+    own, skip_dad = (f"{address}/128", ["nodad"]) if ":" in address else (f"{address}/32", [])
+    failures = []
     for kind in KINDS:
-        complaint = _ip("link", "add", interface, "type", kind)
-        if not complaint:
+        failure = _ip("link", "add", interface, "type", kind)
+        if not failure:
             break
-        complaints.append(complaint)
-    complaint = complaints[-1] if len(complaints) == len(KINDS) and "exists" not in complaints[-1] else ""
-    complaint = complaint or _ip("address", "replace", own, "dev", interface, *at_once)
-    complaint = complaint or _ip("link", "set", interface, "up")
-    if complaint:
+        failures.append(failure)
+    failure = failures[-1] if len(failures) == len(KINDS) and "exists" not in failures[-1] else ""
+    failure = failure or _ip("address", "replace", own, "dev", interface, *skip_dad)
+    failure = failure or _ip("link", "set", interface, "up")
+    if failure:
         raise InterfaceError(
-            f"cannot listen on {address}: {complaint}. Run as root, or create {interface} with {own} first."
+            f"cannot listen on {address}: {failure}. Run as root, or create {interface} with {own} first."
         )
     return True
 
 
 def _ip(*arguments: str) -> str:
-    """Empty when it worked, else what was tried and what `ip` said."""
+    """Run `ip`. Return an empty string on success, otherwise the command and its error output."""
     done = subprocess.run(["ip", *arguments], capture_output=True, text=True, check=False)
-    return f"`ip {' '.join(arguments)}` said {done.stderr.strip()!r}" if done.returncode else ""
+    return f"`ip {' '.join(arguments)}` failed: {done.stderr.strip()!r}" if done.returncode else ""

@@ -1,8 +1,8 @@
 """
-Follows the ConfigMap kube-system/kube-dns: what is changed there, holds at once, on every node.
+Watch the ConfigMap kube-system/kube-dns and apply changes immediately on every node.
 
-What cannot be read leaves everything as it was. Where this cluster is (zone, region), which names of federations
-need, is read from any Node's labels, as kube-dns does.
+An invalid ConfigMap leaves the previous settings in place. Federated names need the cluster's zone and region, which
+are read from Node labels, as in kube-dns.
 """
 
 import asyncio
@@ -20,15 +20,15 @@ from cluster.machinery.status_errors import ApiError
 log = logging.getLogger(__name__)
 
 NAMESPACE, NAME = "kube-system", "kube-dns"
-LOOK_AGAIN = 300.0  # seconds
-TRY_AGAIN = 10.0  # seconds, while no Node tells where it is
+REFRESH_INTERVAL = 300.0  # seconds
+RETRY_INTERVAL = 10.0  # seconds, while no Node has topology labels
 ZONE_LABELS = ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone")
 REGION_LABELS = ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region")
 MAX_NODES = 100
 
 
 class LiveSettings:
-    """`base`: what the flags say."""
+    """Applies the ConfigMap on top of `base`, the settings from the flags."""
 
     def __init__(self, client: ApiClient, zone: Zone, routes: Routes, base: NameSettings) -> None:
         self._client = client
@@ -43,7 +43,7 @@ class LiveSettings:
         self._apply(base)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._informer.run())
             tasks.create_task(self._locate())
@@ -52,7 +52,7 @@ class LiveSettings:
         try:
             settings = read_config_map(config_map.get("data") or {})
         except ConfigError as error:
-            log.error("ConfigMap %s/%s is not usable, what was before stays: %s", NAMESPACE, NAME, error)
+            log.error("ConfigMap %s/%s is invalid, keeping the previous settings: %s", NAMESPACE, NAME, error)
             return
         self._apply(settings.over(self._base))
 
@@ -72,14 +72,14 @@ class LiveSettings:
                 nodes = await self._client.list(resources.NODES, limit=MAX_NODES, metadata_only=True)
                 found = location(nodes.get("items") or ())
             except ApiError as error:
-                log.warning("cannot read in which zone and region this cluster is, trying again: %s", error)
+                log.warning("cannot read the cluster's zone and region, retrying: %s", error)
             if any(found):
                 self._zone.set_location(*found)
-            await asyncio.sleep(LOOK_AGAIN if any(found) else TRY_AGAIN)
+            await asyncio.sleep(REFRESH_INTERVAL if any(found) else RETRY_INTERVAL)
 
 
 def location(nodes: "list[Object] | tuple[Object, ...]") -> tuple[str, str]:
-    """(zone, region) of the first Node that has both, else of one that has something; empty: none says."""
+    """Return (zone, region) of the first Node with both labels, else of the first with one, else empty strings."""
     best = ("", "")
     for node in nodes:
         labels = node["metadata"].get("labels") or {}

@@ -1,7 +1,7 @@
 """
-Domain names as they are on the wire: length-prefixed labels, closed by the empty one, lower case.
+Domain names in wire format: lower-case, length-prefixed labels terminated by the empty label.
 
-Everything in this package passes names around in this form; text appears at the edges only.
+This package passes names in this format and converts to strings only for input and output.
 """
 
 from ipaddress import ip_address, ip_network
@@ -13,10 +13,9 @@ MAX_LABEL = 63
 
 def encode_name(text: str) -> bytes:
     """
-    `kube-dns.kube-system.svc.cluster.local` (final dot optional) -> wire form, lower case.
+    Encode a domain name (final dot optional) in lower-case wire format.
 
-    Raises:
-        ValueError: a label is empty or too long, or the name is; it cannot be a domain name.
+    Raises ValueError if a label is empty or too long, or if the name is too long.
     """
     stripped = text.rstrip(".")
     if not stripped:
@@ -37,12 +36,12 @@ def encode_name(text: str) -> bytes:
 
 
 def encode_labels(*labels: bytes) -> bytes:
-    """Labels one after the other, without an end: to be put in front of a name."""
+    """Encode labels without the terminating root label, for use as the prefix of a name."""
     return b"".join(bytes((len(label),)) + label for label in labels)
 
 
 def name_end(data: bytes, offset: int) -> int | None:
-    """Offset behind a name inside of a message, which may end in a pointer; None: it is cut off, or no name."""
+    """Return the offset after a possibly compressed name in a message, or None if it is truncated or invalid."""
     end = min(len(data), offset + MAX_NAME)
     while offset < end:
         length = data[offset]
@@ -75,7 +74,7 @@ def is_below(name: bytes, zone: bytes) -> bool:
     """Whether `name` is `zone` or inside it; both wire form and lower case."""
     if not name.endswith(zone):
         return False
-    # "xcluster.local" ends with the bytes of "…cluster.local" only if a length byte agrees: walk the labels.
+    # A matching byte suffix may start inside a label, so check that it starts at a label boundary.
     position = 0
     wanted = len(name) - len(zone)
     while position < wanted:
@@ -84,12 +83,12 @@ def is_below(name: bytes, zone: bytes) -> bool:
 
 
 def reverse_name(address: str) -> bytes:
-    """`10.96.0.1` -> 1.0.96.10.in-addr.arpa; of IPv6 below ip6.arpa."""
+    """Return the reverse lookup name: `10.96.0.1` -> 1.0.96.10.in-addr.arpa. IPv6 uses ip6.arpa."""
     return encode_name(ip_address(address).reverse_pointer)
 
 
 def reverse_zone(network: str) -> bytes:
-    """The smallest zone that holds the network: 10.96.0.0/12 -> 10.in-addr.arpa. A label is a byte, or half of one."""
+    """Return the smallest reverse zone that contains the network: 10.96.0.0/12 -> 10.in-addr.arpa."""
     parsed = ip_network(network)
     width = 8 if parsed.version == 4 else 4
     labels = parsed.network_address.reverse_pointer.split(".")

@@ -1,7 +1,7 @@
 """
-Names of a zone and what is at them, in parts: each part has an owner, which replaces all of its own at once.
+The names of a zone and their records, grouped by owner. An owner replaces all its names in one step.
 
-Called by   cluster.dns.zone (owners are Services) and federation.dns_server.zone (DNSRecordSets).
+Owners are Services in cluster.dns.zone and DNSRecordSets in federation.dns_server.zone.
 """
 
 from collections import Counter
@@ -21,7 +21,7 @@ class OwnedNames(Generic[Content]):
         self._descendants: Counter[bytes] = Counter()
 
     def put(self, owner: Key, names: Mapping[bytes, Content] | None) -> None:
-        """Replace everything that one owner has; None removes it."""
+        """Replace all names of one owner. None removes the owner."""
         for name in self._by_owner.pop(owner, ()):
             held = self._names[name]
             del held[owner]
@@ -47,11 +47,11 @@ class OwnedNames(Generic[Content]):
         return self._by_owner.get(owner)
 
     def at(self, name: bytes) -> Mapping[Key, Content] | None:
-        """By owner; None: nobody has the name, though there may be names below it."""
+        """Return the content of a name by owner, or None if it has none. The name may still have subdomains."""
         return self._names.get(name)
 
     def has_below(self, name: bytes) -> bool:
-        """Whether the name exists, if only because of longer ones."""
+        """Return whether the name has subdomains."""
         return name in self._descendants
 
     @property

@@ -1,5 +1,5 @@
 """
-Which DNS records a Service and its EndpointSlices stand for. Pure.
+Build the DNS records of a Service and its EndpointSlices. No I/O.
 
     <service>.<namespace>.svc.<domain>                       A, AAAA of the cluster IPs, or of endpoints (headless)
     <hostname|dashed-ip>.<service>.<namespace>.svc.<domain>  A, AAAA of one endpoint of a headless Service
@@ -7,8 +7,7 @@ Which DNS records a Service and its EndpointSlices stand for. Pure.
     <d.c.b.a>.in-addr.arpa, <…>.ip6.arpa                     PTR back to the name
     ExternalName                                             CNAME
 
-Called by   cluster.dns.zone, once a Service, when it or its slices changed.
-Not here    names made of a pod's address (zone.py answers them without any object).
+Names derived from a pod's IP need no API object and are resolved in zone.py.
 Source: Kubernetes DNS-Based Service Discovery, schema version 1.1.0.
 """
 
@@ -29,7 +28,7 @@ Records = dict[bytes, dict[int, list[bytes]]]
 class Port(NamedTuple):
     name: str
     protocol: str
-    """Lower case, as it stands in an SRV name."""
+    """Lower case, as in an SRV name."""
     number: int
 
 
@@ -62,7 +61,7 @@ def _external_name(records: Records, base: str, target: str) -> None:
         try:
             add(records, base, Type.CNAME, encode_name(target))
         except ValueError:
-            return  # validated by the apiserver; a name that is none has no records
+            return  # the apiserver validates this; an invalid name has no records
 
 
 def _cluster_ip(records: Records, base: str, spec: Object) -> None:
@@ -99,7 +98,7 @@ def _endpoint(records: Records, base: str, hostname: str, address: str, ports: I
 
 
 def ports_of(ports: Iterable[Object] | None) -> list[Port]:
-    """Of a Service, an import or a slice; one without a number, which a slice may have, leads nowhere."""
+    """Return the ports of a Service, ServiceImport or EndpointSlice, skipping those without a number."""
     return [
         Port(port.get("name") or "", (port.get("protocol") or "TCP").lower(), port["port"])
         for port in ports or ()
@@ -108,7 +107,7 @@ def ports_of(ports: Iterable[Object] | None) -> list[Port]:
 
 
 def add_srv(records: Records, base: str, port: Port, target: str) -> None:
-    """What a port of `base` is answered with, by its name and, all of them, by the Service's."""
+    """Add the SRV record of a port under the port's name and under the Service's name."""
     rdata = srv_rdata(port.number, encode_name(target))
     if port.name:
         add(records, f"_{port.name}._{port.protocol}.{base}", Type.SRV, rdata)
@@ -116,7 +115,7 @@ def add_srv(records: Records, base: str, port: Port, target: str) -> None:
 
 
 def add(records: Records, name: str, rtype: Type, rdata: bytes) -> None:
-    """Once, however often it is added. Raises ValueError: that is no name."""
+    """Add a record unless it already exists. Raises ValueError if the name is invalid."""
     _add_raw(records, encode_name(name), rtype, rdata)
 
 
@@ -135,19 +134,19 @@ def _is_address(text: str) -> bool:
 
 
 def add_address(records: Records, name: str, address: str) -> None:
-    """Nothing of what is no address."""
+    """Add an A or AAAA record. Invalid addresses are ignored."""
     if _is_address(address):
         packed = ip_address(address).packed
         add(records, name, type_of(packed), packed)
 
 
 def type_of(address: bytes) -> Type:
-    """Of an address's record."""
+    """Return the record type for a packed address."""
     return Type.A if len(address) == 4 else Type.AAAA
 
 
 def pod_address(label: bytes) -> bytes | None:
-    """`10-244-1-7`, `fd00-10-244-1--7` -> its bytes; None when the label is not an address with dashes."""
+    """Parse a label such as `10-244-1-7` or `fd00-10-244-1--7` into a packed address, or return None."""
     parts = label.split(b"-")
     if len(parts) > 4 or b"" in parts:
         written = label.decode("latin-1").replace("-", ":")

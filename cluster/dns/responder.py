@@ -1,8 +1,7 @@
 """
-The cluster's answers: authoritative for its names, forwarding for the rest.
+Respond to DNS queries: authoritatively for cluster names, by forwarding for all others.
 
-A question that was asked before is answered without being parsed. Nothing a client sends raises out of here.
-Called by   the sockets of cluster.dns.server; the records are zone.py's, the bytes wire.py's.
+A repeated query is answered from precompiled bytes without parsing. Malformed client input never raises.
 """
 
 import asyncio
@@ -17,11 +16,11 @@ from cluster.dns.splicing import fits, read_ordinary
 from cluster.dns.wire import HEADER, Answer, BadQuery, Query, Rcode, Record, Type, parse_query, query_flags, refusal
 from cluster.dns.zone import Zone
 
-ANSWERED = Counter("coredns_dns_responses_total", "Answers by rcode, those from compiled bytes aside.", ("rcode",))
+ANSWERED = Counter("coredns_dns_responses_total", "Responses by rcode, except precompiled ones.", ("rcode",))
 
 
 class Responder:
-    """Questions in, messages out, whatever the transport."""
+    """Turns queries into responses, independently of the transport."""
 
     def __init__(self, zone: Zone, forwarder: Routes, access: Access) -> None:
         self._zone = zone
@@ -31,8 +30,8 @@ class Responder:
         self.fast_answers = 0
 
     def respond(self, data: bytes, source: str, send: Send, *, datagram: bool) -> None:
-        """Answer one message through `send`, now or later. Never raises for what a client sent."""
-        message = self._spliced(data, datagram)
+        """Respond to one message through `send`, immediately or later. Malformed input never raises."""
+        message = self._precompiled_response(data, datagram)
         if message is not None:
             send(message)
             return
@@ -47,54 +46,56 @@ class Responder:
         answer = self._zone.answer(query.name, query.type, query.key)
         if answer is not None and not _leads_outside(answer, query.type):
             ANSWERED.inc(answer.rcode.name)
-            send(self._whole(query, answer, datagram))
+            send(self._encode_response(query, answer, datagram))
             return
         if not self._access.may_recurse(source):
             if answer is None:
                 answer = Answer(query.name, Rcode.REFUSED, authoritative=False)
             ANSWERED.inc(answer.rcode.name)
-            send(self._whole(query, answer, datagram))
+            send(self._encode_response(query, answer, datagram))
             return
         self._forward(query, answer, send, datagram)
 
-    def _spliced(self, data: bytes, datagram: bool) -> bytes | None:
-        """The answer from compiled bytes, or None when the long way has to be taken."""
-        asked = read_ordinary(data)
-        if asked is None:
+    def _precompiled_response(self, data: bytes, datagram: bool) -> bytes | None:
+        """Return the precompiled response, or None if the query needs full parsing."""
+        simple = read_ordinary(data)
+        if simple is None:
             return None
-        answer = self._zone.compiled(asked.key)
-        if answer is None or answer.leads_outside or (datagram and not fits(asked, answer)):
+        answer = self._zone.compiled(simple.key)
+        if answer is None or answer.leads_outside or (datagram and not fits(simple, answer)):
             return None
         self.fast_answers += 1
-        return answer.message(data[:2], asked.flags, asked.question, asked.opt)
+        return answer.message(data[:2], simple.flags, simple.question, simple.opt)
 
-    def _whole(self, query: Query, answer: Answer, datagram: bool) -> bytes:
+    def _encode_response(self, query: Query, answer: Answer, datagram: bool) -> bytes:
         message = answer.message(query.identity, query_flags(query), query.question, query.opt)
         return answer.truncated(query) if datagram and len(message) > query.payload else message
 
     def _forward(self, query: Query, prefix: Answer | None, send: Send, datagram: bool) -> None:
         cached = self._forwarder.cached(query.key) if prefix is None else None
-        room = query.payload if datagram else MAX_TCP_MESSAGE
+        max_size = query.payload if datagram else MAX_TCP_MESSAGE
         if cached is not None:
-            send(reply_message(query, *cached, room=room))
+            send(reply_message(query, *cached, max_size=max_size))
             return
-        task = asyncio.create_task(self._answer_later(query, prefix, send, datagram, room))
+        task = asyncio.create_task(self._answer_later(query, prefix, send, datagram, max_size))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _answer_later(self, query: Query, prefix: Answer | None, send: Send, datagram: bool, room: int) -> None:
+    async def _answer_later(
+        self, query: Query, prefix: Answer | None, send: Send, datagram: bool, max_size: int
+    ) -> None:
         if prefix is not None:
-            send(self._whole(query, await self._chase(prefix, query), datagram))
+            send(self._encode_response(query, await self._follow_cname(prefix, query), datagram))
             return
         found = await self._forwarder.resolve(query.key)
         if found is None:
             ANSWERED.inc("SERVFAIL")
-            send(self._whole(query, Answer(query.name, Rcode.SERVFAIL, authoritative=False), datagram))
+            send(self._encode_response(query, Answer(query.name, Rcode.SERVFAIL, authoritative=False), datagram))
         else:
-            send(reply_message(query, *found, room=room))
+            send(reply_message(query, *found, max_size=max_size))
 
-    async def _chase(self, prefix: Answer, query: Query) -> Answer:
-        """The answer with what is behind a CNAME out of the cluster: stub resolvers do not follow one."""
+    async def _follow_cname(self, prefix: Answer, query: Query) -> Answer:
+        """Append the records of an external CNAME target, because stub resolvers do not follow CNAMEs."""
         target = prefix.answers[-1].rdata
         found = await self._forwarder.resolve(target + query.question[-4:])
         if found is None:
@@ -114,9 +115,9 @@ def _leads_outside(answer: Answer, qtype: int) -> bool:
 
 def read_answers(name: bytes, tail: bytes, reply: Reply, age: int) -> list[Record]:
     """
-    The CNAME and address records of a resolver's reply, names unpacked, so that they can stand in another message.
+    Return the CNAME and address records of a reply with names decompressed, for use in another message.
 
-    `name` and `tail` are the question they answered. Records of other types, and garbled ones, are left away.
+    `name` and `tail` form the question section. Malformed records and other types are omitted.
     """
     message = b"\0" * HEADER + name + tail + reply.body
     offset = HEADER + len(name) + len(tail)
@@ -141,7 +142,7 @@ def read_answers(name: bytes, tail: bytes, reply: Reply, age: int) -> list[Recor
 
 
 def _read_name(message: bytes, offset: int) -> tuple[bytes, int] | None:
-    """(name in lower case, offset behind it) with pointers followed; None when they go forward or in a circle."""
+    """Return (lower-case name, offset after it), following pointers. Return None for forward or cyclic pointers."""
     out = bytearray()
     after = 0
     limit = offset

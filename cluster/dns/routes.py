@@ -1,7 +1,7 @@
 """
-Which resolvers are asked about a name: those of its zone where one is given to others, else those for everything.
+Select the resolvers for a name: those of its stub domain, otherwise the default ones.
 
-Zones come and go while the server runs; a zone that stays keeps its cache.
+Zones can change at runtime. An unchanged zone keeps its cache.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from cluster.dns.names import ROOT, is_below
 
 
 class Routes:
-    """Like a Forwarder, over several. `own`: our address, which would only ask itself."""
+    """Dispatches to one Forwarder per zone. `own` is this server's address, excluded to prevent loops."""
 
     def __init__(self, default: Sequence[tuple[str, int]], own: str = "") -> None:
         self._own = own
@@ -23,10 +23,10 @@ class Routes:
     def set_zones(
         self, zones: Iterable[tuple[bytes, Sequence[tuple[str, int]]]], upstream: Sequence[tuple[str, int]] = ()
     ) -> None:
-        """Give these zones (wire form) to these resolvers, and everything else to `upstream`, if there is any."""
+        """Set the resolvers of each zone (in wire format). Other names go to `upstream` if it is not empty."""
         wanted = {ROOT: tuple(upstream) or self._default, **{zone: tuple(servers) for zone, servers in zones}}
         old, self._by_zone = self._by_zone, {}
-        for zone, servers in sorted(wanted.items(), key=lambda each: -len(each[0])):  # the longest that fits
+        for zone, servers in sorted(wanted.items(), key=lambda each: -len(each[0])):  # longest match first
             resolvers = tuple(server for server in servers if server != (self._own, 53))
             held = old.get(zone)
             if held is not None and held.resolvers == resolvers:

@@ -1,7 +1,7 @@
 """
-A DNS server's sockets: UDP and TCP. What is said on them is a responder's business.
+The UDP and TCP sockets of a DNS server, shared by cluster DNS and federation DNS.
 
-Called by   cluster.dns.service and federation.dns_server.service.
+Messages are handled by a responder.
 """
 
 import asyncio
@@ -16,36 +16,36 @@ from typing import Any, Protocol, cast
 log = logging.getLogger(__name__)
 
 MAX_TCP_CONNECTIONS = 256
-MAX_TCP_OF_ONE = 64
-"""Connections of one address."""
+MAX_TCP_PER_CLIENT = 64
+"""Maximum number of connections from one client address."""
 TCP_IDLE = 10.0  # seconds
 MAX_TCP_MESSAGE = 65_535
-MAX_TCP_PENDING = 65_535 * 2  # bytes a client may send ahead of our answers
+MAX_TCP_PENDING = 65_535 * 2  # bytes a client may send ahead of the responses
 MAX_QUERY = 4096  # bytes over UDP
-AT_ONCE = 64
-"""Questions that are answered before anything else gets its turn."""
-RECEIVE_BUFFER = 4 << 20  # bytes: a burst of 10,000 questions waits there instead of being lost
+BATCH_SIZE = 64
+"""Maximum number of queries handled before yielding to the event loop."""
+RECEIVE_BUFFER = 4 << 20  # bytes: buffers a burst of 10,000 queries
 
 Send = Callable[[bytes], None]
 
 
-class Responds(Protocol):
-    """What the sockets below hand messages to."""
+class MessageHandler(Protocol):
+    """The interface of the object that handles received messages."""
 
     def respond(self, data: bytes, source: str, send: Send, *, datagram: bool) -> Iterator[bytes] | None:
         """
-        Answer one message through `send`, now or later, or not at all. Never raises for what a client sent.
+        Respond to one message through `send`: immediately, later or not at all. Malformed input never raises.
 
-        Returns, over TCP alone, messages that are to follow as fast as the client reads them.
+        Over TCP, may return further messages to send as fast as the client reads them.
         """
 
     async def close(self) -> None: ...
 
 
 class UdpServer:
-    """Reads until nothing is left: a fifth less CPU a question than asyncio's datagram transport."""
+    """Drains the socket on each wake-up, which uses 20% less CPU per query than asyncio's datagram transport."""
 
-    def __init__(self, responder: Responds, udp: socket.socket) -> None:
+    def __init__(self, responder: MessageHandler, udp: socket.socket) -> None:
         self._responder = responder
         self._socket = udp
         asyncio.get_running_loop().add_reader(udp.fileno(), self._readable)
@@ -53,19 +53,19 @@ class UdpServer:
     def _readable(self) -> None:
         receive, respond = self._socket.recvfrom, self._responder.respond
         try:
-            for _ in range(AT_ONCE):
+            for _ in range(BATCH_SIZE):
                 data, client = receive(MAX_QUERY)
                 if client[1]:
                     respond(data, plain_address(client[0]), partial(self._send, client), datagram=True)
         except BlockingIOError:
             pass
         except OSError as error:
-            log.debug("a client went away: %s", error)
+            log.debug("client disconnected: %s", error)
 
     def _send(self, client: tuple[Any, ...], message: bytes) -> None:
         try:
             self._socket.sendto(message, client)
-        except OSError as error:  # also a full buffer: the client asks again
+        except OSError as error:  # includes a full buffer; the client retries
             log.debug("cannot answer %s: %s", client, error)
 
     def close(self) -> None:
@@ -74,15 +74,15 @@ class UdpServer:
 
 
 class Connections:
-    """Those that are open, so that nobody takes all."""
+    """Tracks open TCP connections and limits them per client and in total."""
 
     def __init__(self) -> None:
         self._open: set[TcpConnection] = set()
         self._by_source: Counts[str] = Counts()
 
     def add(self, connection: "TcpConnection", source: str) -> bool:
-        """False: there are too many, of this source or of all."""
-        if len(self._open) >= MAX_TCP_CONNECTIONS or self._by_source[source] >= MAX_TCP_OF_ONE:
+        """Add a connection. Return False if the per-client or total limit is reached."""
+        if len(self._open) >= MAX_TCP_CONNECTIONS or self._by_source[source] >= MAX_TCP_PER_CLIENT:
             return False
         self._open.add(connection)
         self._by_source[source] += 1
@@ -101,9 +101,9 @@ class Connections:
 
 
 class TcpConnection(asyncio.Protocol):
-    """Messages with a two-byte length in front, several at a time; closed when idle, or when nothing is read."""
+    """A connection with pipelined, length-prefixed messages. It is closed when idle or if the client stops reading."""
 
-    def __init__(self, responder: Responds, connections: Connections) -> None:
+    def __init__(self, responder: MessageHandler, connections: Connections) -> None:
         self._responder = responder
         self._connections = connections
         self._buffer = bytearray()
@@ -113,7 +113,7 @@ class TcpConnection(asyncio.Protocol):
         self._following: Iterator[bytes] | None = None
         self._paused = False
         self._unread = 0
-        """Bytes that waited for the client when the idle timer was set."""
+        """Size of the write buffer when the idle timer was set."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -121,7 +121,7 @@ class TcpConnection(asyncio.Protocol):
         if not self._connections.add(self, self._source):
             self._transport.abort()
             return
-        self._wait()
+        self._reset_idle_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._connections.discard(self, self._source)
@@ -133,15 +133,15 @@ class TcpConnection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
-    def _wait(self) -> None:
+    def _reset_idle_timer(self) -> None:
         if self._idle is not None:
             self._idle.cancel()
         self._unread = self._transport.get_write_buffer_size() if self._transport is not None else 0
-        self._idle = asyncio.get_running_loop().call_later(TCP_IDLE, self._idled)
+        self._idle = asyncio.get_running_loop().call_later(TCP_IDLE, self._on_idle)
 
-    def _idled(self) -> None:
+    def _on_idle(self) -> None:
         if self._transport is not None and 0 < self._transport.get_write_buffer_size() < self._unread:
-            self._wait()  # a slow reader of a long answer
+            self._reset_idle_timer()  # the client is slowly reading a long response
         else:
             self.abort()
 
@@ -149,10 +149,10 @@ class TcpConnection(asyncio.Protocol):
         self._buffer += data
         self._answer()
         if len(self._buffer) > MAX_TCP_PENDING:
-            self.abort()  # asks on and on while a long answer is being sent
+            self.abort()  # too many queries queued behind a long response
 
     def _answer(self) -> None:
-        """What was asked, one after the other; a long answer is sent to its end before the next one."""
+        """Handle buffered queries in order. A multi-message response is completed before the next starts."""
         buffer = self._buffer
         while self._following is None and len(buffer) >= 2:
             size = buffer[0] << 8 | buffer[1]
@@ -160,9 +160,9 @@ class TcpConnection(asyncio.Protocol):
                 break
             message = bytes(buffer[2 : 2 + size])
             del buffer[: 2 + size]
-            self._wait()
+            self._reset_idle_timer()
             if self._transport is not None and self._transport.get_write_buffer_size() > MAX_TCP_PENDING:
-                self.abort()  # asks without reading
+                self.abort()  # the client sends queries but does not read
                 return
             self._following = self._responder.respond(message, self._source, self._send, datagram=False)
             self._follow()
@@ -180,7 +180,7 @@ class TcpConnection(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self._paused = False
-        self._wait()
+        self._reset_idle_timer()
         if self._following is not None:
             self._follow()
             self._answer()
@@ -191,14 +191,14 @@ class TcpConnection(asyncio.Protocol):
 
 
 def plain_address(source: str) -> str:
-    """An IPv4 client of an IPv6 socket by its own address."""
+    """Convert an IPv4-mapped IPv6 address to plain IPv4."""
     return source.removeprefix("::ffff:") if source.startswith("::ffff:") and "." in source else source
 
 
 class DnsServer:
-    """Listens on one address, UDP and TCP, for the length of `async with`. `::` takes IPv4, too."""
+    """Async context manager that listens on one address over UDP and TCP. `::` also accepts IPv4."""
 
-    def __init__(self, responder: Responds, address: str, port: int) -> None:
+    def __init__(self, responder: MessageHandler, address: str, port: int) -> None:
         self._responder = responder
         self._address = address
         self.port = port
@@ -207,7 +207,7 @@ class DnsServer:
         self._connections = Connections()
 
     async def __aenter__(self) -> "DnsServer":
-        """Raises OSError when the port is taken or the address is not this host's."""
+        """Start listening. Raises OSError if the port is in use or the address is not local."""
         loop = asyncio.get_running_loop()
         listener = self._bound(socket.SOCK_STREAM)
         self._tcp = await loop.create_server(
@@ -223,22 +223,22 @@ class DnsServer:
 
     def _bound(self, kind: socket.SocketKind) -> socket.socket:
         version = ip_address(self._address).version
-        # asyncio sets TCP_NODELAY where the protocol is named, and answers wait 40 ms without it
+        # asyncio sets TCP_NODELAY only if the protocol is explicit. Without it, responses are delayed by 40 ms.
         protocol = socket.IPPROTO_UDP if kind == socket.SOCK_DGRAM else socket.IPPROTO_TCP
-        made = socket.socket(socket.AF_INET if version == 4 else socket.AF_INET6, kind, protocol)
+        sock = socket.socket(socket.AF_INET if version == 4 else socket.AF_INET6, kind, protocol)
         try:
-            made.setblocking(False)
+            sock.setblocking(False)
             if kind == socket.SOCK_DGRAM:
-                made.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER)
             else:
-                made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             if version == 6:
-                made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-            made.bind((self._address, self.port))
+                sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+            sock.bind((self._address, self.port))
         except OSError:
-            made.close()
+            sock.close()
             raise
-        return made
+        return sock
 
     async def __aexit__(self, *_: object) -> None:
         if self._udp is not None:

@@ -1,4 +1,4 @@
-"""Name servers as they are written in settings and on command lines. Pure."""
+"""Parse name server addresses from settings and command lines."""
 
 from ipaddress import ip_address
 
@@ -8,7 +8,11 @@ Resolver = tuple[str, int]
 
 
 def read_server(text: str) -> Resolver:
-    """`192.0.2.1`, `192.0.2.1:53`, `2001:db8::1`, `[2001:db8::1]:53`. Raises ValueError, which says nothing of use."""
+    """
+    Parse `192.0.2.1`, `192.0.2.1:53`, `2001:db8::1` or `[2001:db8::1]:53`.
+
+    Raises ValueError, whose message is not suitable for users.
+    """
     host, port = text, str(DNS_PORT)
     if text.startswith("["):
         host, _, rest = text[1:].partition("]")

@@ -1,7 +1,7 @@
 """
-Cluster DNS as a running service: informers fill the zone, the server answers from it.
+The cluster DNS service: informers fill the zone and the server responds from it.
 
-Answers SERVFAIL for the cluster's names until everything is known once; other names work from the start.
+Cluster names get SERVFAIL until the informers have synced. External names resolve from the start.
 """
 
 import asyncio
@@ -32,10 +32,10 @@ from cluster.process.systemd import notify, notify_ready
 log = logging.getLogger(__name__)
 
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
-# systemd ends a unit that is not ready after 90 s; a host whose apiserver is away still gets its forwarding.
-READY_AT_LAST = 30.0  # seconds
+# systemd stops a unit that is not ready within 90 s. Forwarding must work even if the apiserver is unreachable.
+READY_TIMEOUT = 30.0  # seconds
 
-FAST_ANSWERS = CountedElsewhere("cluster_dns_spliced_answers_total", "Answers given from compiled bytes.")
+FAST_ANSWERS = CountedElsewhere("cluster_dns_spliced_answers_total", "Responses served from precompiled bytes.")
 SERVICES = Gauge("cluster_dns_services", "Services whose records are served.")
 
 
@@ -46,21 +46,21 @@ class DnsSettings:
     cluster_domain: str
     service_cidr: str
     cluster_cidr: str
-    """As the one before: a network, or one of each family with a comma between."""
+    """Like `service_cidr`: one CIDR, or one per IP family separated by a comma."""
     interface: str
-    """Created with the address when missing; empty: the address has to be there."""
+    """Created with the bind address if missing. If empty, the address must already be assigned."""
     forward: Path
-    """A resolv.conf."""
+    """Path of a resolv.conf file."""
     healthz: tuple[str, int]
     metrics: tuple[str, int]
     ttl: int
     """Seconds."""
     names: NameSettings
-    """What the flags say; the ConfigMap kube-system/kube-dns adds to it."""
+    """Settings from the flags. The ConfigMap kube-system/kube-dns adds to them."""
 
 
 class ZoneFeeder:
-    """Keeps the zone at what the informers know."""
+    """Keeps the zone in sync with the informers."""
 
     def __init__(self, zone: Zone, services: Informer, slices: Informer) -> None:
         self._zone = zone
@@ -88,7 +88,7 @@ class ZoneFeeder:
             self._zone.set_ready(key, False)
             return
         slices = self._slices.by_index("by-service", str(key))
-        # readiness first: whoever sees the new name sees where it leads
+        # Set readiness first, so that the new name resolves correctly as soon as it exists.
         self._zone.set_ready(key, _is_external(service) or any(map(has_ready, slices)))
         self._zone.put(key, service_records(service, slices if _is_headless(service) else [], self._zone.domain))
 
@@ -98,7 +98,7 @@ def _is_external(service: Object) -> bool:
 
 
 def has_ready(each: Object) -> bool:
-    """Whether one endpoint of the slice takes traffic; an unknown readiness counts as ready."""
+    """Return whether the slice has a ready endpoint. Unknown readiness counts as ready."""
     return any((one.get("conditions") or {}).get("ready") is not False for one in each.get("endpoints") or ())
 
 
@@ -107,7 +107,7 @@ def _is_headless(service: Object) -> bool:
 
 
 def service_of(each: Object) -> Key:
-    """The Service that an EndpointSlice belongs to; an empty name for one without the label."""
+    """Return the key of the Service that owns an EndpointSlice. The name is empty if the label is missing."""
     metadata = each.get("metadata") or {}
     return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(SERVICE_NAME_LABEL) or "")
 
@@ -132,12 +132,12 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
     FAST_ANSWERS.set_function(lambda: float(responder.fast_answers))
     SERVICES.set_function(lambda: float(zone.owners))
 
-    async def everybody(_: object) -> bool:
-        return True  # loopback or pod network only: the address says who reaches it
+    async def allow_all(_: object) -> bool:
+        return True  # the bind address restricts access to loopback or the pod network
 
-    # ready only with the zone complete; alive in any case
+    # Readiness requires a synced zone; liveness does not.
     health = HealthServer({"synced": lambda: zone.synced})
-    metrics = HealthServer({"synced": lambda: zone.synced}, allow=everybody)
+    metrics = HealthServer({"synced": lambda: zone.synced}, allow=allow_all)
     try:
         async with (
             serving(health, host=settings.healthz[0], port=settings.healthz[1], context=None),
@@ -145,7 +145,7 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
             DnsServer(responder, settings.bind_address, settings.port) as server,
             asyncio.TaskGroup() as tasks,
         ):
-            log.info("answering on %s:%s for %s", settings.bind_address, server.port, settings.cluster_domain)
+            log.info("listening on %s:%s for %s", settings.bind_address, server.port, settings.cluster_domain)
             tasks.create_task(services.run())
             tasks.create_task(slices.run())
             tasks.create_task(live.run())
@@ -156,7 +156,7 @@ async def serve_dns(settings: DnsSettings, client: ApiClient) -> None:
 
 
 async def _announce(zone: Zone, services: Informer, slices: Informer) -> None:
-    """READY=1 once the zone is complete, or after READY_AT_LAST without it."""
+    """Send READY=1 to systemd when the zone has synced, or after READY_TIMEOUT at the latest."""
 
     async def complete() -> None:
         await services.wait_synced()
@@ -165,11 +165,11 @@ async def _announce(zone: Zone, services: Informer, slices: Informer) -> None:
         zone.forget_compiled()
 
     try:
-        async with asyncio.timeout(READY_AT_LAST):
+        async with asyncio.timeout(READY_TIMEOUT):
             await complete()
     except TimeoutError:
-        notify("STATUS=no apiserver answers yet: cluster names fail, others are resolved")
+        notify("STATUS=waiting for the apiserver: only external names can be resolved")
         notify_ready()
         await complete()
     notify_ready()
-    log.info("the zone is complete: %s Services", zone.owners)
+    log.info("zone synced: %s Services", zone.owners)

@@ -1,4 +1,4 @@
-"""The ordinary question, found by its bytes alone: for answers that are compiled and only have to be put together."""
+"""Recognize simple queries from their raw bytes, so that precompiled responses can be sent without parsing."""
 
 from typing import NamedTuple
 
@@ -11,37 +11,35 @@ _OPT_END = b"\x00\x00\x00\x00\x00\x00"  # no extended rcode, version 0, no flags
 
 
 class Ordinary(NamedTuple):
-    """
-    What stands where a question does in a query without options. It may be garbage: nothing is compiled for that.
-    """
+    """A query without EDNS options. The question section is not validated: invalid ones have no cached response."""
 
     key: bytes
     """The question section in lower case."""
     question: bytes
     opt: bytes
     """The OPT record of the answer, or empty."""
-    room: int
-    """Bytes of a UDP answer."""
+    max_size: int
+    """Maximum size of a UDP response in bytes."""
     flags: int
     """1 with RD set, 2 with CD set."""
 
 
 def read_ordinary(data: bytes) -> Ordinary | None:
-    """None: the long way has to be taken."""
+    """Return the simple query, or None if the packet needs full parsing."""
     if len(data) < 17 or data[2] & 0xFE:
         return None
     counts = data[4:12]
     if counts == _PLAIN:
-        question, opt, room = data[12:], b"", 512
+        question, opt, max_size = data[12:], b"", 512
     elif counts == _WITH_OPT and data[-11:-8] == _OPT_START and data[-6:] == _OPT_END:
         question, opt = data[12:-11], OPT_ANSWER
-        room = min(max(data[-8] << 8 | data[-7], 512), 1232)
+        max_size = min(max(data[-8] << 8 | data[-7], 512), 1232)
     else:
         return None
     flags = (data[2] & 1) | (data[3] & 0x10) >> 3
-    return Ordinary(question[:-4].lower() + question[-4:], question, opt, room, flags)
+    return Ordinary(question[:-4].lower() + question[-4:], question, opt, max_size, flags)
 
 
-def fits(asked: Ordinary, answer: Answer) -> bool:
-    """Whether the answer can go over UDP as it is."""
-    return HEADER + len(asked.question) + answer.longest + len(asked.opt) <= asked.room
+def fits(query: Ordinary, answer: Answer) -> bool:
+    """Return whether the response fits in a UDP packet without truncation."""
+    return HEADER + len(query.question) + answer.longest + len(query.opt) <= query.max_size

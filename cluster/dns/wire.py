@@ -1,8 +1,9 @@
 """
-DNS messages as bytes: reading a query safely, and building answers that are spliced, not encoded, when they are sent.
+DNS wire format: parse queries safely and build precompiled responses. Independent of Kubernetes.
 
-A compiled answer holds everything after the question; to send it, the ID and the question in the client's own
-spelling are put in front (`Answer.message`). Nothing here knows what Kubernetes is.
+A compiled answer contains everything after the question section. `Answer.message` prepends the ID and the question in
+the client's original letter case.
+
 Source: RFC 1035, 2308 (negative answers), 2782 (SRV), 6891 (EDNS), 8482 (ANY).
 """
 
@@ -51,7 +52,7 @@ BADVERS_HIGH = 1  # upper bits of extended rcode 16
 _NO_EXTRA = b"\x00\x01\x00\x00\x00\x00\x00\x00"
 _ONE_EXTRA = b"\x00\x01\x00\x00\x00\x00\x00\x01"
 OPT_ANSWER = struct.pack("!BHHBBHH", 0, Type.OPT, MAX_UDP_EDNS, 0, 0, 0, 0)
-"""EDNS in an answer, when the client wants nothing special of it."""
+"""The OPT record of a response when the client requests no EDNS features."""
 _OPT_DO = struct.pack("!BHHBBHH", 0, Type.OPT, MAX_UDP_EDNS, 0, 0, 0x8000, 0)
 _OPT_BADVERS = struct.pack("!BHHBBHH", 0, Type.OPT, MAX_UDP_EDNS, BADVERS_HIGH, 0, 0, 0)
 _RR = struct.Struct("!HHIH")
@@ -76,35 +77,34 @@ class Query:
     """Lower case."""
     type: int
     key: bytes
-    """Lower-cased question section: what answers are looked up by."""
+    """Lower-cased question section, used as the lookup key."""
     question: bytes
-    """Question section as the client spelled it; goes back unchanged."""
+    """Question section exactly as the client sent it. It is echoed in the response."""
     identity: bytes
     recursion_desired: int
     checking_disabled: int
     payload: int
     """Bytes that fit into a UDP answer."""
     opt: bytes
-    """The OPT record that belongs into the answer; empty without EDNS."""
+    """The OPT record for the response. Empty without EDNS."""
 
 
 class BadQuery(Exception):
-    """The packet gets this rcode, or nothing at all when `rcode` is None (an answer, or too short to answer)."""
+    """An invalid query. `rcode` is None if it must be ignored because it is a response or too short."""
 
     def __init__(self, rcode: Rcode | None, opt: bytes = b"", question: bytes = b"") -> None:
         super().__init__(rcode)
         self.rcode = rcode
         self.opt = opt
         self.question = question
-        """The question section, if that much could be read; goes back, or clients would not know the answer."""
+        """The question section, if it was readable. It is echoed so that the client can match the response."""
 
 
 def read_question(data: bytes, offset: int) -> int:
     """
-    Offset just behind the name that starts at `offset`; compression has no place in a question.
+    Return the offset after the name that starts at `offset`.
 
-    Raises:
-        BadQuery: FORMERR.
+    Raises BadQuery with FORMERR if the name is malformed or compressed, which a question does not allow.
     """
     start = offset
     size = len(data)
@@ -123,12 +123,7 @@ def read_question(data: bytes, offset: int) -> int:
 
 
 def parse_query(data: bytes) -> Query:
-    """
-    Read any packet that claims to be a query.
-
-    Raises:
-        BadQuery: says what to answer, if anything.
-    """
+    """Parse an untrusted packet as a query. Raises BadQuery, which specifies the response to send, if any."""
     if len(data) < HEADER or data[2] & 0x80:
         raise BadQuery(None)
     if data[2] & 0x78:
@@ -153,7 +148,7 @@ def parse_query(data: bytes) -> Query:
 
 
 def _read_opt(data: bytes, offset: int) -> tuple[int, bytes]:
-    """(payload bytes, OPT for the answer) of the one additional record, which has to be an OPT that ends the packet."""
+    """Parse the OPT record, which must end the packet. Return (UDP payload size, OPT for the response)."""
     if len(data) < offset + 11 or data[offset] != 0:
         raise BadQuery(Rcode.FORMERR)
     rtype, size, _, version, flags, length = struct.unpack_from("!HHBBHH", data, offset + 1)
@@ -165,7 +160,7 @@ def _read_opt(data: bytes, offset: int) -> tuple[int, bytes]:
 
 
 def refusal(data: bytes, bad: BadQuery) -> bytes | None:
-    """The answer without records to a bad query; None: stay silent."""
+    """Build the error response to an invalid query, or return None if it must be ignored."""
     if bad.rcode is None:
         return None
     flags = 0x80 | (data[2] & 0x79)
@@ -175,11 +170,11 @@ def refusal(data: bytes, bad: BadQuery) -> bytes | None:
 
 class Answer:
     """
-    Everything that follows the question, in one or more rotations of the records, ready to be spliced.
+    The precompiled part of a response after the question section, in one or more rotations of the records.
 
     Args:
-        rcode: what to say.
-        answers, authority, extra: the sections. `question_name` is what pointers to the question stand for.
+        rcode: the response code.
+        answers, authority, extra: the sections. `question_name` is the target of compression pointers.
         authoritative: sets AA.
         recursive: sets RA.
     """
@@ -202,14 +197,14 @@ class Answer:
         leads_outside: bool = False,
     ) -> None:
         self.leads_outside = leads_outside
-        """The last record is a CNAME whose target somebody else has to resolve."""
+        """The last record is a CNAME whose target must be resolved upstream."""
         self.question_name = question_name
         self.rcode = rcode
         self._sections = (tuple(answers), tuple(authority), tuple(extra))
         self._authoritative = authoritative
         self._recursive = recursive
         self._shortened: dict[int, Answer] = {}
-        """Room in bytes -> the answer with what fits: to find it takes as long as a thousand splices."""
+        """Size limit in bytes -> truncated answer. Cached because truncating costs as much as 1,000 responses."""
         flags = 0x84 if authoritative else 0x80
         available = 0x80 if recursive else 0
         counts = (len(answers), len(authority), len(extra))
@@ -226,7 +221,7 @@ class Answer:
         return self._sections[0]
 
     def message(self, identity: bytes, flags: int, question: bytes, opt: bytes) -> bytes:
-        """The whole message. `flags`: 1 with RD set, 2 with CD set."""
+        """Return the complete message. In `flags`, 1 means RD and 2 means CD."""
         bodies = self.bodies
         if len(bodies) > 1:
             self._turn = turn = (self._turn + 1) % len(bodies)
@@ -237,27 +232,27 @@ class Answer:
         return b"".join((identity, head, question, body, opt))
 
     def truncated(self, query: Query) -> bytes:
-        """What fits into a UDP packet, with TC set: some resolvers (musl) never ask again over TCP."""
-        # Few sizes, so that few shortened answers have to be kept, whatever sizes clients think of.
+        """Return as many records as fit in a UDP packet, with TC set. Some resolvers (musl) never retry over TCP."""
+        # Round the size down to limit the number of cached truncated answers.
         payload = query.payload if query.payload >= MAX_UDP_EDNS else query.payload & ~127
-        room = payload - HEADER - len(query.question) - len(query.opt)
-        short = self._shortened.get(room)
+        max_size = payload - HEADER - len(query.question) - len(query.opt)
+        short = self._shortened.get(max_size)
         if short is None:
-            short = self._shortened[room] = self._shorten(room)
+            short = self._shortened[max_size] = self._shorten(max_size)
         message = bytearray(short.message(query.identity, query_flags(query), query.question, query.opt))
         message[2] |= 0x02
         return bytes(message)
 
-    def _shorten(self, room: int) -> "Answer":
-        """The same with as many records as have `room` bytes behind the question."""
+    def _shorten(self, max_size: int) -> "Answer":
+        """Return a copy with as many records as fit in `max_size` bytes after the question section."""
         answers, authority, _ = self._sections
         kept: list[Record] = []
         for record in answers:
-            if len(encode_records(self.question_name, [*kept, record])) > room:
+            if len(encode_records(self.question_name, [*kept, record])) > max_size:
                 break
             kept.append(record)
         rest = list(authority) if not answers else []
-        if len(encode_records(self.question_name, kept + rest)) > room:
+        if len(encode_records(self.question_name, kept + rest)) > max_size:
             rest = []
         return Answer(
             self.question_name, self.rcode, kept, rest, authoritative=self._authoritative, recursive=self._recursive
@@ -278,7 +273,7 @@ MAX_ROTATIONS = 8
 
 
 def _rotations(records: tuple[Record, ...]) -> list[tuple[Record, ...]]:
-    """Orders to take turns with, so that clients which use the first address spread; a CNAME chain keeps its order."""
+    """Return round-robin orders of the records, to spread clients. A CNAME chain keeps its order."""
     if len(records) < 2 or any(record.type == Type.CNAME for record in records):
         return [records]
     count = min(len(records), MAX_ROTATIONS)
@@ -335,7 +330,7 @@ def txt_rdata(text: str) -> bytes:
 def soa_rdata(
     primary: bytes, contact: bytes, *, serial: int, minimum: int, times: tuple[int, int, int] = (7200, 1800, 86400)
 ) -> bytes:
-    """`minimum`: seconds that a negative answer may be kept. `times`, for secondaries: refresh, retry, expire."""
+    """Encode SOA data. `minimum` is the negative caching TTL; `times` are refresh, retry and expire."""
     return primary + contact + struct.pack("!IIIII", serial, *times, minimum)
 
 

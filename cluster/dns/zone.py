@@ -1,9 +1,7 @@
 """
-The cluster's zone: all records of all Services, and what to answer to a question about them.
+The cluster's DNS zone: the records of all Services and the responses to queries for them. No I/O.
 
-Holds state, does no I/O. `answer()` is a dictionary lookup for every question that was asked before.
-Called by   cluster.dns.service (changes) and cluster.dns.server (questions).
-Not here    names outside the cluster (routes.py, forwarding.py).
+`answer()` is a dictionary lookup for a repeated query. External names are handled in routes.py and forwarding.py.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,9 +13,9 @@ from cluster.dns.records import SCHEMA_VERSION, Records, pod_address, type_of
 from cluster.dns.wire import ANY_HINFO, Answer, Rcode, Record, Type, soa_rdata, txt_rdata
 from cluster.machinery.objects import Key
 
-# Random names below the zone must not fill the memory: about 300 bytes each.
+# Bounds the memory used by queries for random names, at about 300 bytes each.
 MAX_COMPILED = 20_000
-# A CNAME inside the cluster may lead to another; more is a loop.
+# CNAMEs in the cluster may form a chain. A longer chain is treated as a loop.
 MAX_CHAIN = 8
 _OWN = Key("", "")
 _OWN_CLUSTERSET = Key("", "clusterset")
@@ -28,9 +26,9 @@ class Zone:
     """
     Args:
         domain: `cluster.local`.
-        address: where this server answers, given out as the zone's name server.
+        address: this server's address, published as the zone's name server.
         networks: service and pod networks: their reverse names are answered here and never forwarded.
-        ttl: seconds that answers, negative ones too, may be kept.
+        ttl: TTL in seconds, also for negative responses.
     """
 
     def __init__(self, domain: str, address: bytes, networks: Iterable[str], ttl: int = 5) -> None:
@@ -39,7 +37,7 @@ class Zone:
         self.ttl = ttl
         self.serial = 1
         self.synced = False
-        """Until every Service is known, a missing name proves nothing: SERVFAIL."""
+        """False until all Services are loaded. Until then, queries get SERVFAIL."""
         self.zones = (self.apex, *dict.fromkeys(reverse_zone(network) for network in networks))
         self._pods = encode_name(f"pod.{domain}")
         self._names: OwnedNames[dict[int, list[bytes]]] = OwnedNames()
@@ -53,14 +51,14 @@ class Zone:
             self.apex: {Type.NS: [self._nameserver]},
             self._nameserver: {type_of(address): [address]},
             encode_name(f"dns-version.{domain}"): {Type.TXT: [txt_rdata(SCHEMA_VERSION)]},
-            # They exist in an empty cluster too.
+            # These names also exist in an empty cluster.
             encode_name(f"svc.{domain}"): {},
             self._pods: {},
         }
         self.put(_OWN, own)
 
     def put(self, owner: Key, records: Records | None) -> bool:
-        """Replace everything that one Service contributes; None removes it. Tells whether anything changed."""
+        """Replace all records of one Service; None removes them. Return whether anything changed."""
         if self._names.of(owner) == records:
             return False
         self._names.put(owner, records)
@@ -71,31 +69,31 @@ class Zone:
     def forget_compiled(self) -> None:
         self._compiled.clear()
 
-    def serve_clusterset(self, ours: bool) -> None:
-        """Whether names below clusterset.local are answered here, or are nothing special."""
-        self.zones = tuple(zone for zone in self.zones if zone != _CLUSTERSET) + ((_CLUSTERSET,) if ours else ())
+    def serve_clusterset(self, enabled: bool) -> None:
+        """Enable or disable serving the clusterset.local zone."""
+        self.zones = tuple(zone for zone in self.zones if zone != _CLUSTERSET) + ((_CLUSTERSET,) if enabled else ())
         own: Records = {
             _CLUSTERSET: {Type.NS: [self._nameserver]},
             encode_name(f"svc.{CLUSTERSET_DOMAIN}"): {},
             encode_name(f"dns-version.{CLUSTERSET_DOMAIN}"): {Type.TXT: [txt_rdata(CLUSTERSET_VERSION)]},
         }
-        self.put(_OWN_CLUSTERSET, own if ours else None)
+        self.put(_OWN_CLUSTERSET, own if enabled else None)
         self._compiled.clear()
 
     def set_federations(self, domains: Mapping[str, str]) -> None:
-        """By the name of a federation its domain: names `service.namespace.NAME.svc` are answered from now on."""
+        """Set the domain of each federation, by name, for resolving `service.namespace.NAME.svc`."""
         self._federations = {name.encode(): domain for name, domain in domains.items()}
         self._compiled.clear()
 
     def set_location(self, zone: str, region: str) -> None:
-        """Where this cluster is: federations are asked for their nearest answer."""
+        """Set the cluster's zone and region, so that federated names resolve to the nearest endpoints."""
         location = "".join(f".{part.lower()}" for part in (zone, region) if part)
         if location != self._location:
             self._location = location
             self._compiled.clear()
 
     def set_ready(self, service: Key, ready: bool) -> None:
-        """Whether a Service has endpoints here; without any, a federation's other clusters answer for it."""
+        """Record whether a Service has local endpoints. If not, its federated name resolves to other clusters."""
         name = encode_name(f"{service.name}.{service.namespace}.svc.{self.domain}")
         if ready == (name in self._ready):
             return
@@ -111,25 +109,25 @@ class Zone:
         return sum(bool(owner.namespace) for owner in self._names.owners)
 
     def authority_for(self, name: bytes) -> bytes | None:
-        """The zone of ours that holds the name; None: it is the world's."""
+        """Return the served zone that contains the name, or None for an external name."""
         return next((zone for zone in self.zones if is_below(name, zone)), None)
 
     def compiled(self, key: bytes) -> Answer | None:
-        """The answer to a question (lower-cased question section) that was asked before."""
+        """Return the cached answer for a lower-cased question section."""
         return self._compiled.get(key)
 
     def answer(self, name: bytes, qtype: int, key: bytes) -> Answer | None:
         """
-        What to say about a name; None when it is not in a zone of ours.
+        Return the answer for a name, or None if it is not in a served zone.
 
-        An answer ending in a CNAME out of the cluster is left as it is: the server resolves the rest.
+        If the answer ends in a CNAME to an external name, the caller resolves the target.
         """
         known = self._compiled.get(key)
         if known is not None:
-            return known  # one that the server could not splice: a long one, or one that leads outside
+            return known  # too long for the fast path, or ends in an external CNAME
         zone = self.authority_for(name)
         if zone is None:
-            # An endpoint outside the pod network: its reverse name is known here though the network is not ours.
+            # An endpoint outside the pod network has a PTR record here although its reverse zone is not served.
             if name not in self._names:
                 return None
             zone = self.apex
@@ -165,7 +163,7 @@ class Zone:
         return Answer(name, Rcode.NOERROR, answers + found, (), self._glue(found, qtype))
 
     def _rrsets(self, name: bytes) -> dict[int, list[bytes]] | None:
-        """Types and data at a name, of all its owners; None: no such name, though there may be names below it."""
+        """Return the records of a name by type, merged across owners. None if it has none; subdomains may exist."""
         held = self._names.at(name)
         if held is None:
             return self._pod(name) or self._federated(name)
@@ -183,12 +181,12 @@ class Zone:
             return None
         labels = split_name(name[: -len(self._pods)] + ROOT)
         if len(labels) == 1:
-            return {}  # a namespace; whether it exists is not this server's business
+            return {}  # a namespace; its existence is not checked
         address = pod_address(labels[0]) if len(labels) == 2 else None
         return None if address is None else {type_of(address): [address]}
 
     def _federated(self, name: bytes) -> dict[int, list[bytes]] | None:
-        """`service.namespace.federation.svc`: here, when it has endpoints here, else where the federation says."""
+        """Resolve `service.namespace.federation.svc` locally if it has endpoints, else to the federation's domain."""
         if not self._federations or not is_below(name, self.apex):
             return None
         labels = split_name(name[: -len(self.apex)] + ROOT)
@@ -202,10 +200,10 @@ class Zone:
         try:
             return {Type.CNAME: [encode_name(f"{service}.{namespace}.{federation}.svc{self._location}.{domain}")]}
         except ValueError:
-            return None  # too long, or no name: nobody has it
+            return None  # too long or invalid, so the name does not exist
 
     def _glue(self, found: Iterable[Record], qtype: int) -> list[Record]:
-        """Addresses of the targets of SRV and NS records: saves the client a question each."""
+        """Return glue records for SRV and NS targets, which saves the client one query each."""
         skip = {Type.SRV: 6, Type.NS: 0}.get(Type(qtype)) if qtype in (Type.SRV, Type.NS) else None
         if skip is None:
             return []

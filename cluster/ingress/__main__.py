@@ -1,4 +1,4 @@
-"""`python -m cluster.ingress`: keeps the HAProxy of one node at what Ingresses say."""
+"""`python -m cluster.ingress`: configures one node's HAProxy from Ingresses and Gateways."""
 
 import argparse
 import logging
@@ -19,11 +19,11 @@ from cluster.process.service import run_service, start_logging, work_until_told_
 log = logging.getLogger("cluster.ingress")
 
 CONNECTIONS = 80
-"""Each watch holds one, those of Secrets too; the rest is for statuses."""
+"""Each watch uses one, including Secret watches. The rest are for status updates."""
 
 
 def secret(text: str) -> Key:
-    """`NAMESPACE/NAME`. Raises ArgumentTypeError."""
+    """Parse `NAMESPACE/NAME`. Raises ArgumentTypeError."""
     namespace, _, name = text.partition("/")
     if not namespace or not name:
         raise argparse.ArgumentTypeError(f"{text!r} is not NAMESPACE/NAME")
@@ -36,24 +36,31 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--hostname-override", default=socket.gethostname(), help="name of this host's Node")
     parser.add_argument("--node-ip", type=address, required=True, help="this node's address")
     parser.add_argument(
-        "--second-node-ip", default=os.environ.get("HANSE_SECOND_NODE_IP", ""), help="its address of the other family"
+        "--second-node-ip", default=os.environ.get("HANSE_SECOND_NODE_IP", ""), help="second node IP (dual-stack)"
     )
     parser.add_argument("--http-port", type=port, default=80)
     parser.add_argument("--https-port", type=port, default=443)
-    parser.add_argument("--haproxy", default="haproxy", help="the program, which checks configurations")
+    parser.add_argument("--haproxy", default="haproxy", help="HAProxy binary, used to validate configurations")
     parser.add_argument(
-        "--cluster-dns", default="", help="address of the cluster's DNS, for servers that judge requests"
+        "--cluster-dns", default="", help="cluster DNS address, used to resolve external authentication servers"
     )
-    parser.add_argument("--haproxy-user", default="", help="as whom HAProxy's workers run")
-    parser.add_argument("--haproxy-metrics-port", type=port, default=0, help="on loopback; 0: none")
-    parser.add_argument("--folder", type=Path, default=Path("/var/lib/hanse/ingress"), help="of HAProxy's files")
-    parser.add_argument("--run-folder", type=Path, default=Path("/run/hanse-ingress"), help="of its socket and PID")
+    parser.add_argument("--haproxy-user", default="", help="user that HAProxy workers run as")
+    parser.add_argument("--haproxy-metrics-port", type=port, default=0, help="metrics port on loopback; 0 disables it")
+    parser.add_argument(
+        "--folder", type=Path, default=Path("/var/lib/hanse/ingress"), help="HAProxy configuration directory"
+    )
+    parser.add_argument(
+        "--run-folder",
+        type=Path,
+        default=Path("/run/hanse-ingress"),
+        help="directory for HAProxy's socket and PID file",
+    )
     parser.add_argument(
         "--default-certificate",
         type=secret,
         default=Key("kube-system", "ingress-default-certificate"),
         metavar="NAMESPACE/NAME",
-        help="Secret with the certificate for hosts that have none",
+        help="Secret with the default TLS certificate",
     )
     parser.add_argument("--healthz-bind-address", type=address_and_port, default=("127.0.0.1", 10254))
     parser.add_argument("--v", "-v", type=int, default=0)
@@ -64,7 +71,7 @@ async def run(flags: argparse.Namespace) -> None:
     settings = IngressSettings(
         node_name=flags.hostname_override.lower(),
         node_addresses=(flags.node_ip, flags.second_node_ip) if flags.second_node_ip else (flags.node_ip,),
-        places=Places(
+        haproxy_settings=Places(
             socket=flags.run_folder / "haproxy.sock",
             bind_addresses=("", "::") if flags.second_node_ip else ("",),
             metrics_port=flags.haproxy_metrics_port,
@@ -85,7 +92,7 @@ async def run(flags: argparse.Namespace) -> None:
 def main() -> int:
     flags = parse_flags(sys.argv[1:])
     start_logging(flags.v)
-    os.umask(0o077)  # certificates and keys are written
+    os.umask(0o077)  # the files include private keys
     try:
         run_service(run(flags))
     except (KubeconfigError, ReloadFailed, OSError) as error:

@@ -1,4 +1,4 @@
-"""Ingresses that take a part of what another one gets: by weight, by a header or by a cookie. Pure."""
+"""Canary Ingresses, which receive part of another Ingress's traffic by weight, header or cookie. No I/O."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -11,43 +11,43 @@ from cluster.ingress.routes import Host, Route, Share, ValueMatch, in_order
 def with_canaries(
     routes: Iterable[Route], canaries: Iterable[tuple[Canary, tuple[Route, ...]]]
 ) -> tuple[tuple[Route, ...], list[Route]]:
-    """All routes in order, and those of canaries that have nobody to take a part of."""
-    found = {_place(route): route for route in reversed(list(routes))}
-    all_routes, lonely = list(routes), []
+    """Return all routes in priority order, and the canary routes that have no primary route."""
+    found = {_route_key(route): route for route in reversed(list(routes))}
+    all_routes, orphans = list(routes), []
     for canary, own in canaries:
         for part in own:
-            whole = found.get(_place(part))
-            if whole is None:
-                lonely.append(part)
+            primary = found.get(_route_key(part))
+            if primary is None:
+                orphans.append(part)
                 continue
-            all_routes += _by_request(canary, part, whole)
+            all_routes += _by_request(canary, part, primary)
             if canary.weight > 0:
                 shares = (
-                    *(replace(share, weight=max(0, canary.total - canary.weight)) for share in whole.shares[:1]),
+                    *(replace(share, weight=max(0, canary.total - canary.weight)) for share in primary.shares[:1]),
                     *(replace(share, weight=canary.weight) for share in part.shares[:1]),
                 )
-                all_routes[all_routes.index(whole)] = found[_place(part)] = replace(whole, shares=shares)
-    return in_order(all_routes), lonely
+                all_routes[all_routes.index(primary)] = found[_route_key(part)] = replace(primary, shares=shares)
+    return in_order(all_routes), orphans
 
 
-def _place(route: Route) -> tuple[Host, str, str]:
+def _route_key(route: Route) -> tuple[Host, str, str]:
     return route.host, route.match.kind, route.match.normal_path
 
 
-def _by_request(canary: Canary, part: Route, whole: Route) -> Iterator[Route]:
-    """Requests that say themselves where they want to go."""
+def _by_request(canary: Canary, part: Route, primary: Route) -> Iterator[Route]:
+    """Yield routes for requests that select the canary or the primary by header or cookie."""
     ways: list[tuple[ValueMatch, tuple[Share, ...]]] = []
     if canary.header and canary.value:
         ways.append((ValueMatch(canary.header, canary.value, canary.is_regex), part.shares))
     elif canary.header:
         ways += [
             (ValueMatch(canary.header, "always"), part.shares),
-            (ValueMatch(canary.header, "never"), whole.shares),
+            (ValueMatch(canary.header, "never"), primary.shares),
         ]
     if canary.cookie:
-        for answer, shares in (("always", part.shares), ("never", whole.shares)):
+        for answer, shares in (("always", part.shares), ("never", primary.shares)):
             text = rf"(.*;\s*)?{re.escape(canary.cookie)}={answer}(;.*)?"
             ways.append((ValueMatch("cookie", text, is_regex=True), shares))
     for condition, shares in ways:
-        # What is wrong with them is the canary's fault.
-        yield replace(whole, owner=part.owner, match=replace(whole.match, headers=(condition,)), shares=shares)
+        # Errors in these routes are attributed to the canary Ingress.
+        yield replace(primary, owner=part.owner, match=replace(primary.match, headers=(condition,)), shares=shares)

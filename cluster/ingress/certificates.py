@@ -1,4 +1,4 @@
-"""Certificates with their keys, out of Secrets of type kubernetes.io/tls. Judged as HAProxy will: by OpenSSL."""
+"""Read certificates and keys from kubernetes.io/tls Secrets and validate them with OpenSSL, as HAProxy does."""
 
 import os
 import ssl
@@ -13,11 +13,11 @@ from cluster.machinery.objects import Object
 
 
 class BadCertificate(ValueError):
-    """Nobody can be shown this. The text says what a Secret lacks: `has no tls.key`."""
+    """The certificate cannot be served. The message follows the Secret's name, for example `has no tls.key`."""
 
 
 def read_certificate(data: Mapping[str, str]) -> str:
-    """PEM of chain and key, in a Secret's `data`. Raises BadCertificate."""
+    """Return the chain and key from a Secret's `data` as PEM. Raises BadCertificate."""
     try:
         chain, private = from_base64(data["tls.crt"]), from_base64(data["tls.key"])
         shown = x509.load_pem_x509_certificates(chain)[0].public_key()
@@ -25,18 +25,18 @@ def read_certificate(data: Mapping[str, str]) -> str:
     except KeyError as error:
         raise BadCertificate(f"has no {error.args[0]}") from None
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-        raise BadCertificate(f"has no certificate with its key in PEM: {error}") from None
+        raise BadCertificate(f"has no valid PEM certificate and key: {error}") from None
     if not fits:
-        raise BadCertificate("has a certificate and a key that do not belong together")
-    # Around the blocks there may be words in any encoding.
+        raise BadCertificate("has a certificate and a key that do not match")
+    # Text around the PEM blocks may be in any encoding.
     pem = "".join(f"{part.decode('ascii', 'ignore').strip()}\n" for part in (chain, private))
-    if why := _openssl_refuses(pem):
-        raise BadCertificate(f"has a certificate that OpenSSL refuses: {why}")
+    if why := _openssl_error(pem):
+        raise BadCertificate(f"has a certificate that OpenSSL rejects: {why}")
     return pem
 
 
-def _openssl_refuses(pem: str) -> str:
-    """Why; empty for what can be shown. It reads files alone, so it gets one that is in memory."""
+def _openssl_error(pem: str) -> str:
+    """Return why OpenSSL rejects the PEM, or an empty string. OpenSSL only reads files, so use a memfd."""
     file = os.memfd_create("certificate")
     try:
         os.write(file, pem.encode())
@@ -49,7 +49,7 @@ def _openssl_refuses(pem: str) -> str:
 
 
 def certificate_in(secret: Object | None) -> str:
-    """The same; empty where there is none."""
+    """Like `read_certificate`, but return an empty string if the Secret is missing or invalid."""
     try:
         return read_certificate((secret or {}).get("data") or {})
     except BadCertificate:

@@ -1,6 +1,8 @@
 """
-Keeps this node's HAProxy at what the cluster's objects say. Endpoints go there by themselves, also during a reload;
-everything else is put together anew and compared.
+Keep this node's HAProxy in sync with the cluster's objects.
+
+Endpoint changes are applied separately, even during a reload. For any other change the complete configuration is
+rebuilt and compared.
 """
 
 import asyncio
@@ -19,9 +21,9 @@ from cluster.machinery.objects import Key, Object, key_of
 
 log = logging.getLogger(__name__)
 
-GATHER = 0.02  # seconds in which changes that come together are gathered
-SAVE = 2.0  # seconds after which endpoints are written for a HAProxy that starts anew
-RETRY = 5.0  # seconds after what failed
+DEBOUNCE = 0.02  # seconds to batch changes
+SAVE_DELAY = 2.0  # seconds before endpoints are saved to disk for a restarted HAProxy
+RETRY_DELAY = 5.0  # seconds before a retry
 
 ROUTES = Gauge("hanse_ingress_routes", "Routes of Ingresses and Gateways.")
 
@@ -32,53 +34,53 @@ def service_of(each: Object) -> Key:
     return Key(metadata.get("namespace") or "", (metadata.get("labels") or {}).get(SERVICE_LABEL) or "")
 
 
-async def _gathered(change: asyncio.Event) -> None:
+async def _debounced(change: asyncio.Event) -> None:
     await change.wait()
-    await asyncio.sleep(GATHER)
+    await asyncio.sleep(DEBOUNCE)
     change.clear()
 
 
 class IngressController:
     """
     Args:
-        sources: Each gives listeners and routes, without endpoints; None while it does not know all yet.
-        refused: Told what HAProxy does not take.
-        silent: Nodes that do not answer.
+        sources: Each returns listeners and routes without endpoints, or None until it has synced.
+        refused: Called with the routes that HAProxy rejected.
+        silent: Returns the unreachable nodes.
     """
 
     def __init__(
         self,
-        keeper: HaproxyKeeper,
+        manager: HaproxyKeeper,
         services: Informer,
         slices: Informer,
         sources: Sequence[Callable[[], Traffic | None]],
         refused: Callable[[Iterable[Refusal]], None],
         silent: Callable[[], Collection[str]] = frozenset,
     ) -> None:
-        self._keeper, self._services, self._slices = keeper, services, slices
+        self._manager, self._services, self._slices = manager, services, slices
         self._sources, self._refused, self._silent = sources, refused, silent
         self._all_changed, self._endpoints_changed = asyncio.Event(), asyncio.Event()
         self._later: asyncio.TimerHandle | None = None
         self._touched: set[Key] = set()
         self._targets: dict[Key, set[ServicePort]] = {}
-        """Service -> its ports that routes lead to."""
+        """Service -> its ports that routes refer to."""
         self._addresses: dict[ServicePort, Endpoint] = {}
         slices.add_index("by-service", lambda each: [str(service_of(each))])
         slices.add_handler(self._slice_changed, lambda _, new: self._slice_changed(new), self._slice_changed)
         services.add_handler(self._service_changed, lambda _, new: self._service_changed(new), self._service_changed)
 
-    def look_again(self) -> None:
-        """At everything."""
+    def trigger_sync(self) -> None:
+        """Schedule a full sync."""
         self._all_changed.set()
 
-    def _look_after(self, seconds: float) -> None:
-        """Once, however often that is asked for."""
+    def _sync_after(self, seconds: float) -> None:
+        """Schedule a full sync after a delay, replacing any delayed sync that is pending."""
         if self._later is not None:
             self._later.cancel()
-        self._later = asyncio.get_running_loop().call_later(seconds, self.look_again)
+        self._later = asyncio.get_running_loop().call_later(seconds, self.trigger_sync)
 
     def nodes_changed(self, nodes: Collection[str]) -> None:
-        """They have fallen silent, or answer again."""
+        """Update the endpoints on nodes that became unreachable or reachable again."""
         for each in self._slices.list():
             if any(endpoint.get("nodeName") in nodes for endpoint in each.get("endpoints") or ()):
                 self._touch(service_of(each))
@@ -89,7 +91,7 @@ class IngressController:
     def _service_changed(self, service: Object) -> None:
         self._touch(key_of(service))
         if any(self._address(one) != self._addresses.get(one) for one in self._targets.get(key_of(service), ())):
-            self.look_again()
+            self.trigger_sync()
 
     def _touch(self, service: Key) -> None:
         if service in self._targets:
@@ -97,54 +99,54 @@ class IngressController:
             self._endpoints_changed.set()
 
     async def run(self) -> None:
-        """Until cancelled. The informers run already."""
+        """Run until cancelled. The informers must already be running."""
         await self._services.wait_synced()
         await self._slices.wait_synced()
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._keep_endpoints())
+            tasks.create_task(self._sync_endpoints())
             while True:
-                await _gathered(self._all_changed)
+                await _debounced(self._all_changed)
                 await self._try_all()
 
-    async def _keep_endpoints(self) -> None:
+    async def _sync_endpoints(self) -> None:
         unsaved = False
         while True:
             try:
-                async with asyncio.timeout(SAVE if unsaved else None):
+                async with asyncio.timeout(SAVE_DELAY if unsaved else None):
                     await self._endpoints_changed.wait()
             except TimeoutError:
-                self._keeper.save()
+                self._manager.save()
                 unsaved = False
                 continue
-            await _gathered(self._endpoints_changed)
+            await _debounced(self._endpoints_changed)
             touched, self._touched = self._touched, set()
             for target in sorted(target for service in touched for target in self._targets.get(service, ())):
                 endpoints = self._endpoints(target)
-                await self._keeper.set_endpoints(target, endpoints)
+                await self._manager.set_endpoints(target, endpoints)
                 if self._silent():
-                    await self._keeper.give_up(target, set(self._endpoints(target, ())) - set(endpoints))
+                    await self._manager.abort_requests(target, set(self._endpoints(target, ())) - set(endpoints))
                 unsaved = True
-            if self._keeper.needs_reload:
-                self.look_again()
+            if self._manager.needs_reload:
+                self.trigger_sync()
 
     async def _try_all(self) -> None:
-        """What fails is tried again. HAProxy serves as before meanwhile."""
+        """Run a full sync and schedule a retry if it fails. HAProxy keeps its current configuration meanwhile."""
         try:
             await self._apply_all()
         except ReloadFailed as error:
             log.error("%s", error)
-        except Exception:  # something odd in one object must not end the ingress of all
-            log.exception("the routes of HAProxy stay as they were")
+        except Exception:  # one bad object must not stop ingress for all
+            log.exception("cannot update HAProxy, keeping the previous routes")
         else:
             return
-        self._look_after(RETRY)
+        self._sync_after(RETRY_DELAY)
 
     async def _apply_all(self) -> None:
-        """Raises ReloadFailed."""
+        """Build the routes from all sources and apply them. Raises ReloadFailed."""
         parts = [source() for source in self._sources]
         known = [part for part in parts if part is not None]
         if len(known) < len(parts):
-            return  # whoever is not ready tells when it is
+            return  # each source triggers a sync when it is ready
         targets = services_of(known)
         self._targets = {}
         for target in targets:
@@ -152,13 +154,13 @@ class IngressController:
         self._addresses = {target: found for target in targets if (found := self._address(target))}
         traffic = joined(known, {target: self._endpoints(target) for target in targets}, self._addresses)
         ROUTES.set(len(traffic.routes))
-        applied = await self._keeper.apply(traffic)
-        if applied.again_after:
-            self._look_after(applied.again_after)
+        applied = await self._manager.apply(traffic)
+        if applied.retry_after:
+            self._sync_after(applied.retry_after)
         else:
             self._refused(applied.refusals)
-            if self._keeper.needs_reload:
-                self.look_again()
+            if self._manager.needs_reload:
+                self.trigger_sync()
 
     def _address(self, target: ServicePort) -> Endpoint | None:
         return address_of(target, self._services.get(Key(target.namespace, target.service)))

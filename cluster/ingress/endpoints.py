@@ -1,4 +1,4 @@
-"""Which Pods are behind a Service's port, by its EndpointSlices; and which address leads to them. Pure."""
+"""Find the Pod endpoints and the cluster IP of a Service port. No I/O."""
 
 from collections.abc import Collection, Iterable
 
@@ -10,34 +10,34 @@ def endpoints_of(
     wanted: ServicePort, service: Object | None, slices: Iterable[Object], silent: Collection[str] = ()
 ) -> tuple[Endpoint, ...]:
     """
-    The ready ones; when there are none, those that still serve while they end. None for a port it does not have.
+    Return the ready endpoints, or else the terminating ones that still serve. Empty for an unknown port.
 
-    Those on nodes that are `silent` are taken when there are no others.
+    Endpoints on `silent` (unreachable) nodes are used only if there are no others.
     """
     found_port = _port(service, wanted.port)
     if found_port is None:
         return ()
     name = found_port.get("name") or ""
-    ready, ending, doubtful = set(), set(), set()
+    ready, terminating, unreachable = set(), set(), set()
     for each in slices:
         number = next((port.get("port") for port in each.get("ports") or () if (port.get("name") or "") == name), None)
         if not number or each.get("addressType") == "FQDN":
             continue
         for endpoint in each.get("endpoints") or ():
             conditions = endpoint.get("conditions") or {}
-            is_ready = conditions.get("ready") is not False  # not known counts as ready, says the API
+            is_ready = conditions.get("ready") is not False  # the API treats unknown as ready
             found = {Endpoint(address, number) for address in (endpoint.get("addresses") or ())[:1]}
             if is_ready and endpoint.get("nodeName") in silent:
-                doubtful |= found
+                unreachable |= found
             elif is_ready:
                 ready |= found
             elif conditions.get("serving") and conditions.get("terminating"):
-                ending |= found
-    return tuple(sorted(ready or ending or doubtful))
+                terminating |= found
+    return tuple(sorted(ready or terminating or unreachable))
 
 
 def address_of(wanted: ServicePort, service: Object | None) -> Endpoint | None:
-    """Where kube-proxy takes connections for all of its Pods; None where it does not."""
+    """Return the cluster IP and port that reach all Pods of the Service, or None if there is no such address."""
     port, spec = _port(service, wanted.port), (service or {}).get("spec") or {}
     if port is None or spec.get("clusterIP") in (None, "", "None") or spec.get("internalTrafficPolicy") == "Local":
         return None

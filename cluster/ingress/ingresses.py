@@ -1,21 +1,21 @@
 """
-Ingresses -> routes, by the rules of networking.k8s.io/v1. Pure.
+Translate networking.k8s.io/v1 Ingresses into routes. No I/O.
 
-Each Ingress is read by itself, then they are put together: what nobody answers for a host goes to the default backend
-of its Ingress, and of equal rules the oldest wins.
+Each Ingress is parsed separately and the results are merged. Unmatched requests for a host go to the default backend of
+its Ingress. Among identical rules, the oldest wins.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from cluster.ingress.annotations import Canary, Wishes, read_annotations
+from cluster.ingress.annotations import AnnotationSettings, Canary, read_annotations
 from cluster.ingress.canaries import with_canaries
 from cluster.ingress.options import Options
 from cluster.ingress.parts import Note
 from cluster.ingress.routes import (
     ANY_HOST,
-    Answer,
     Certificate,
+    FixedResponse,
     Host,
     Labels,
     Listener,
@@ -38,18 +38,18 @@ TABLE = "ingress"
 
 @dataclass(frozen=True, slots=True)
 class TlsEntry:
-    """What an Ingress says about a certificate."""
+    """One entry of an Ingress's `spec.tls`."""
 
     owner: Owner
     secret: Key | None
     hosts: tuple[Host, ...]
-    callers: str = ""
-    """As in Certificate."""
+    client_auth: str = ""
+    """Client CA certificates, as in Certificate."""
 
 
 @dataclass(frozen=True, slots=True)
-class ReadIngress:
-    """One Ingress, without a look at any other."""
+class ParsedIngress:
+    """One parsed Ingress, before it is merged with the others."""
 
     owner: Owner
     routes: tuple[Route, ...]
@@ -58,47 +58,47 @@ class ReadIngress:
     tls: tuple[TlsEntry, ...]
     notes: tuple[Note, ...] = ()
     canary: Canary | None = None
-    """Its routes stand for parts of others'."""
+    """If set, the routes take part of the traffic of other Ingresses' routes."""
     aliases: tuple[Route, ...] = ()
-    """For hosts that nobody else serves."""
+    """`www.` redirects, used only for hosts that no Ingress serves."""
 
 
-def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] = lambda _: {}) -> ReadIngress:
-    """`secret` gives the content of one of the same namespace; empty when there is none."""
+def read_ingress(ingress: Object, secret: Callable[[str], Mapping[str, bytes]] = lambda _: {}) -> ParsedIngress:
+    """Parse an Ingress. `secret` returns the data of a Secret in the same namespace, empty if it is missing."""
     metadata, spec = ingress["metadata"], ingress.get("spec") or {}
     owner = Owner(metadata.get("creationTimestamp") or "", metadata.get("namespace") or "", metadata["name"])
-    wishes = read_annotations(metadata.get("annotations") or {}, secret)
-    notes = [Note(owner, "NotHonoured", problem) for problem in wishes.problems]
-    callers = wishes.options.callers
-    tls = tuple(_tls(owner, spec, callers.authorities if callers else ""))
-    make = _Maker(owner, wishes, tls, notes)
+    settings = read_annotations(metadata.get("annotations") or {}, secret)
+    notes = [Note(owner, "NotHonoured", problem) for problem in settings.problems]
+    client_auth = settings.options.client_auth
+    tls = tuple(_tls(owner, spec, client_auth.authorities if client_auth else ""))
+    make = _RouteBuilder(owner, settings, tls, notes)
     routes: list[Route] = []
     hosts = set()
     for rule in spec.get("rules") or ():
         host = read_host(rule.get("host") or "")
         hosts.add(host)
-        if wishes.app_root:
-            routes.append(make.redirect(host, Match("/", PathKind.EXACT), Redirect(url=wishes.app_root)))
+        if settings.app_root:
+            routes.append(make.redirect(host, Match("/", PathKind.EXACT), Redirect(url=settings.app_root)))
         paths = (rule.get("http") or {}).get("paths") or ()
         routes += [make.route(host, make.match(path), path["backend"]) for path in paths]
-    return ReadIngress(
+    return ParsedIngress(
         owner,
         tuple(routes),
         frozenset(hosts),
         make.route(ANY_HOST, Match(), spec["defaultBackend"]) if spec.get("defaultBackend") else None,
         tls,
         tuple(notes),
-        wishes.canary,
-        tuple(make.alias(host) for host in hosts if host.wildcard is Labels.NONE) if wishes.www else (),
+        settings.canary,
+        tuple(make.alias(host) for host in hosts if host.wildcard is Labels.NONE) if settings.www else (),
     )
 
 
 @dataclass(frozen=True, slots=True)
-class _Maker:
-    """Routes of one Ingress: all have the same annotations."""
+class _RouteBuilder:
+    """Builds the routes of one Ingress, which all share its annotations."""
 
     owner: Owner
-    wishes: Wishes
+    settings: AnnotationSettings
     tls: tuple[TlsEntry, ...]
     notes: list[Note]
 
@@ -106,28 +106,28 @@ class _Maker:
         at = path.get("path") or "/"
         if path.get("pathType") == "Exact":
             return Match(at, PathKind.EXACT)
-        return Match(at, PathKind.REGEX if self.wishes.is_regex else PathKind.PREFIX)
+        return Match(at, PathKind.REGEX if self.settings.is_regex else PathKind.PREFIX)
 
     def _options(self, host: Host) -> Options:
-        secure = self.wishes.redirects_to_https
+        secure = self.settings.redirects_to_https
         if secure is None:
             secure = any(_covers(entry.hosts, host) for entry in self.tls)
-        return replace(self.wishes.options, redirect_to_https=secure)
+        return replace(self.settings.options, redirect_to_https=secure)
 
     def route(self, host: Host, match: Match, backend: Object) -> Route:
-        if self.wishes.closed:
-            return Route(TABLE, self.owner, host, match, (Share(Answer(403)),))
+        if self.settings.closed:
+            return Route(TABLE, self.owner, host, match, (Share(FixedResponse(403)),))
         share = _share(self.owner, backend, self.notes)
-        return Route(TABLE, self.owner, host, match, (share,), self.wishes.filters, self._options(host))
+        return Route(TABLE, self.owner, host, match, (share,), self.settings.filters, self._options(host))
 
     def redirect(self, host: Host, match: Match, to: Redirect) -> Route:
-        return Route(TABLE, self.owner, host, match, (Share(Answer(404)),), (to,), self._options(host))
+        return Route(TABLE, self.owner, host, match, (Share(FixedResponse(404)),), (to,), self._options(host))
 
     def alias(self, host: Host) -> Route:
-        """Of `www.` and the name without it the one that the Ingress does not name."""
+        """Return the redirect to this host from its `www.` or bare counterpart."""
         other = host.name.removeprefix("www.") if host.name.startswith("www.") else f"www.{host.name}"
         to = Redirect(status=308, host=host.name)
-        return Route(TABLE, self.owner, Host(other), Match(), (Share(Answer(404)),), (to,))
+        return Route(TABLE, self.owner, Host(other), Match(), (Share(FixedResponse(404)),), (to,))
 
 
 def read_host(text: str) -> Host:
@@ -137,14 +137,14 @@ def read_host(text: str) -> Host:
     return Host(text[2:], Labels.ONE) if text.startswith("*.") else Host(text)
 
 
-def _tls(owner: Owner, spec: Object, callers: str) -> Iterator[TlsEntry]:
+def _tls(owner: Owner, spec: Object, client_auth: str) -> Iterator[TlsEntry]:
     for entry in spec.get("tls") or ():
         secret = Key(owner.namespace, entry["secretName"]) if entry.get("secretName") else None
-        yield TlsEntry(owner, secret, tuple(read_host(host) for host in entry.get("hosts") or ()), callers)
+        yield TlsEntry(owner, secret, tuple(read_host(host) for host in entry.get("hosts") or ()), client_auth)
 
 
 def _covers(hosts: tuple[Host, ...], host: Host) -> bool:
-    """Whether a certificate for these names is one for the host; without names it is for all."""
+    """Return whether a TLS entry with these hosts covers the host. An entry without hosts covers all."""
     return (
         not hosts or host in hosts or (host.wildcard is Labels.NONE and any(each.matches(host.name) for each in hosts))
     )
@@ -153,8 +153,8 @@ def _covers(hosts: tuple[Host, ...], host: Host) -> bool:
 def _share(owner: Owner, backend: Object, notes: list[Note]) -> Share:
     service = backend.get("service")
     if not service:
-        notes.append(Note(owner, "UnsupportedBackend", "Only Services are served; a `resource` answers 503"))
-        return Share(Answer(503))
+        notes.append(Note(owner, "UnsupportedBackend", "Only Services are supported; a `resource` returns 503"))
+        return Share(FixedResponse(503))
     port = service.get("port") or {}
     return Share(ServicePort(owner.namespace, service["name"], str(port.get("number") or port.get("name") or "")))
 
@@ -163,21 +163,21 @@ def _place(route: Route) -> str:
     return f"{route.host.name or 'any host'}{route.match.path}"
 
 
-def put_together(
-    ingresses: Iterable[ReadIngress],
+def merge_ingresses(
+    ingresses: Iterable[ParsedIngress],
     certificate_of: Callable[[Key], str],
     own_certificate: Certificate,
     ports: tuple[int, int],
 ) -> tuple[Traffic, list[Note]]:
     """
-    Args:
-        certificate_of: PEM of a Secret; empty when there is none to use.
-        own_certificate: Shown where no other fits.
-        ports: For HTTP and HTTPS.
+    Merge parsed Ingresses into Traffic, and return it with the problems found.
+
+    `certificate_of` returns a Secret's PEM, or an empty string if it is unusable. `own_certificate` is the default
+    certificate. `ports` are the HTTP and HTTPS ports.
     """
-    everybody = sorted(ingresses, key=lambda each: each.owner)
-    notes = [note for each in everybody for note in each.notes]
-    ingresses = [each for each in everybody if each.canary is None]
+    by_age = sorted(ingresses, key=lambda each: each.owner)
+    notes = [note for each in by_age for note in each.notes]
+    ingresses = [each for each in by_age if each.canary is None]
     routes = [route for each in ingresses for route in each.routes]
     named = {route.host for route in routes}
     routes += [alias for each in ingresses for alias in each.aliases if alias.host not in named]
@@ -196,20 +196,22 @@ def put_together(
     ordered = in_order(routes)
     for lost, winner in shadowed(ordered):
         notes.append(Note(lost.owner, "Shadowed", f"{_place(lost)} is served by {winner.owner}, which is older"))
-    ordered, lonely = with_canaries(ordered, [(each.canary, each.routes) for each in everybody if each.canary])
-    notes += [Note(each.owner, "NotHonoured", f"canary: no Ingress serves {_place(each)}") for each in lonely]
+    ordered, orphans = with_canaries(ordered, [(each.canary, each.routes) for each in by_age if each.canary])
+    notes += [Note(each.owner, "NotHonoured", f"canary: no Ingress serves {_place(each)}") for each in orphans]
     certificates = [own_certificate]
     taken: set[Host] = set()
     for entry in (entry for each in ingresses for entry in each.tls):
         pem = certificate_of(entry.secret) if entry.secret else ""
         if not pem:
-            why = f"there is no usable certificate in Secret {entry.secret}" if entry.secret else "no Secret is named"
-            notes.append(Note(entry.owner, "DefaultCertificate", f"The default certificate is shown: {why}"))
+            why = (
+                f"there is no usable certificate in Secret {entry.secret}" if entry.secret else "secretName is not set"
+            )
+            notes.append(Note(entry.owner, "DefaultCertificate", f"Using the default certificate: {why}"))
             continue
         hosts = tuple(host for host in entry.hosts if host not in taken)
         taken.update(hosts)
         if hosts or not entry.hosts:
-            certificates.append(Certificate(str(entry.secret), pem, hosts, entry.callers))
+            certificates.append(Certificate(str(entry.secret), pem, hosts, entry.client_auth))
     listeners = (
         Listener("http", ports[0], Protocol.HTTP, TABLE),
         Listener("https", ports[1], Protocol.HTTPS, TABLE, certificates=tuple(certificates)),

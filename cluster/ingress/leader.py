@@ -1,4 +1,4 @@
-"""What one of all nodes does for Ingresses: their status, Events about them, and endpoints of nodes that are gone."""
+"""Tasks of the elected ingress leader: Ingress statuses, Events, and endpoint cleanup for failed nodes."""
 
 import logging
 from collections.abc import Callable, Iterable
@@ -9,24 +9,25 @@ from cluster.api.ingress_names import GATEWAY_MANAGER, INGRESS_MANAGER, MANAGER_
 from cluster.client.informer import Informer
 from cluster.client.leader_election import ElectionSettings, LeaderElector, LeadershipLost
 from cluster.client.rest import ApiClient
-from cluster.ingress.attempts import Attempts
 from cluster.ingress.ingress_source import IngressSource
 from cluster.ingress.parts import Note
 from cluster.ingress.presence import addresses
+from cluster.ingress.sync_trigger import SyncTrigger
 from cluster.ingress.writes import write_all
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 
 log = logging.getLogger(__name__)
 
-GATHER = 0.1  # seconds
+DEBOUNCE = 0.1  # seconds
 
 
 class IngressLeader:
     """
-    Args:
-        notes: What owners are to be told at present; None while that is not known.
-        began: Called when this process begins to lead.
+    Runs the leader tasks while this process holds the Lease.
+
+    `notes` returns the current problems to report, or None until they are known. `began` is called when this process
+    becomes the leader.
     """
 
     def __init__(
@@ -43,14 +44,14 @@ class IngressLeader:
         self._client, self._node, self._source = client, node, source
         self._services, self._slices, self._nodes = services, slices, nodes
         self._notes, self._began = notes, began
-        self._attempts = Attempts(GATHER)
+        self._trigger = SyncTrigger(DEBOUNCE)
         self.leads = False
 
-    def look_again(self) -> None:
-        self._attempts.look_again()
+    def trigger_sync(self) -> None:
+        self._trigger.trigger_sync()
 
     async def run(self) -> None:
-        """Until cancelled. Who does not know all yet leads nobody: it would take the rest for gone."""
+        """Run until cancelled. Campaign only after the informers sync, or missing objects would look deleted."""
         source = self._source
         for informer in (self._services, self._slices, self._nodes, source.ingresses, source.classes):
             await informer.wait_synced()
@@ -65,22 +66,22 @@ class IngressLeader:
             try:
                 await elector.run(self._lead)
             except LeadershipLost as lost:
-                log.warning("another node writes the status of Ingresses: %s", lost)
+                log.warning("lost the ingress leader election: %s", lost)
 
     async def _lead(self) -> None:
         self.leads = True
-        self.look_again()
+        self.trigger_sync()
         self._began()
         try:
             while True:
-                await self._attempts.next()
+                await self._trigger.next()
                 try:
                     await self._write()
                 except ApiError as error:
-                    log.warning("the status of Ingresses is written later: %s", error)
-                    self._attempts.failed()
+                    log.warning("cannot write Ingress statuses, retrying: %s", error)
+                    self._trigger.failed()
                 else:
-                    self._attempts.succeeded()
+                    self._trigger.succeeded()
         finally:
             self.leads = False
 
@@ -89,13 +90,13 @@ class IngressLeader:
         gateways = [each for each in self._slices.list() if _manager(each) == GATEWAY_MANAGER]
         notes = self._notes()
         if notes is not None:
-            self._source.tell(notes)
+            self._source.record_events(notes)
         told = addresses(self._services.get(SERVICE), slices)
-        dead = (partial(self._forget_dead, each) for each in (*slices, *gateways))
+        dead = (partial(self._clean_up_slice, each) for each in (*slices, *gateways))
         await write_all([*dead, partial(self._source.write_statuses, told)])
 
-    async def _forget_dead(self, each: Object) -> None:
-        """Nobody else says that a node's HAProxy is gone when the node is."""
+    async def _clean_up_slice(self, each: Object) -> None:
+        """Delete the EndpointSlice of a deleted node, or mark it not ready if the node is not ready."""
         endpoint = (each.get("endpoints") or [{}])[0]
         name = endpoint.get("nodeName")
         node = next((node for node in self._nodes.list() if node["metadata"]["name"] == name), None)

@@ -1,11 +1,11 @@
-"""How HAProxy treats the Pods and the clients of a route, beside leading one to the other. Pure."""
+"""Per-route options for how HAProxy handles clients and backend Pods."""
 
 from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
 class Cors:
-    """What scripts of other sites may do; `*`: any of them, or whatever methods and headers they ask for."""
+    """CORS policy. `*` allows any origin, or any requested method or header."""
 
     origins: tuple[str, ...] = ("*",)
     methods: str = "GET, PUT, POST, DELETE, PATCH, OPTIONS"
@@ -19,61 +19,61 @@ class Cors:
 
 
 @dataclass(frozen=True, slots=True)
-class Login:
-    """By name and password."""
+class BasicAuth:
+    """HTTP basic authentication."""
 
     realm: str
     users: tuple[tuple[str, str], ...] = field(repr=False)
-    """Name and hash, as crypt(3) knows them."""
+    """User names and password hashes in crypt(3) format."""
 
 
 @dataclass(frozen=True, slots=True)
-class Leave:
-    """Another server is asked about every request: 2xx lets it in."""
+class ExternalAuth:
+    """External authentication: another server is queried for every request, and a 2xx response allows it."""
 
     url: str
-    """May name `$host`, `$scheme` and `$request_uri`, as `login` may."""
+    """May contain `$host`, `$scheme` and `$request_uri`, as may `login`."""
     login: str = ""
-    """Where people go who are not known yet; empty: they get the other server's status."""
+    """Sign-in URL for unauthenticated clients. If empty, they get the authentication server's status."""
     headers: tuple[str, ...] = ()
-    """Of its answer, for the Pods."""
+    """Headers of the authentication response to pass to the Pods."""
 
 
 @dataclass(frozen=True, slots=True)
-class Callers:
-    """Clients that show who they are by a certificate."""
+class ClientAuth:
+    """Client certificate authentication."""
 
     authorities: str = field(repr=False)
-    """Whom certificates have to be from, in PEM."""
+    """Trusted CA certificates in PEM format."""
     optional: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """How HAProxy treats the Pods and the clients of a route. Each default is what a route gets that says nothing."""
+    """Options of a route. The defaults apply to a route that specifies nothing."""
 
     connect_timeout: float = 0
-    """Seconds; 0: the usual one. So are the others."""
+    """In seconds; 0 uses the default. The same applies to the other timeouts."""
     response_timeout: float = 0
-    """Between two pieces of an answer."""
+    """Maximum time between two reads of a response."""
     server_protocol: str = "HTTP"
     """HTTP, HTTPS, GRPC (HTTP/2 without TLS) or GRPCS."""
     redirect_to_https: bool = False
     allowed: tuple[str, ...] = ()
-    """Networks that may come; empty: all."""
+    """Allowed client CIDRs. If empty, all are allowed."""
     denied: tuple[str, ...] = ()
-    most_bytes: int = 0
-    """Of a request's body; 0: any number."""
-    requests_a_second: int = 0
-    """Of one client; 0: any number."""
+    max_body_bytes: int = 0
+    """Maximum request body size; 0 means unlimited."""
+    requests_per_second: int = 0
+    """Request rate limit per client; 0 means unlimited."""
     connections: int = 0
-    """Of one client at a time; 0: any number."""
-    login: Login | None = None
-    leave: Leave | None = None
-    callers: Callers | None = None
+    """Concurrent connection limit per client; 0 means unlimited."""
+    login: BasicAuth | None = None
+    external_auth: ExternalAuth | None = None
+    client_auth: ClientAuth | None = None
     cors: Cors | None = None
     cookie: str = ""
-    """Name of the one that keeps a client with its Pod; empty: none does."""
+    """Name of the session affinity cookie. If empty, affinity is off."""
 
 
-USUAL = Options()
+DEFAULT_OPTIONS = Options()

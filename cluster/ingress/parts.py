@@ -1,4 +1,4 @@
-"""What Ingresses and Gateways add to the traffic, put together; and what their owners are told. Pure."""
+"""Merge the traffic of Ingresses and Gateways, and describe problems to report to their owners. No I/O."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from cluster.ingress.routes import Endpoint, Owner, ServicePort, Traffic, in_ord
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """Becomes an Event about the owner."""
+    """A problem that is reported as an Event on the owner."""
 
     owner: Owner
     reason: str
@@ -16,7 +16,7 @@ class Note:
 
 
 def services_of(parts: Iterable[Traffic]) -> frozenset[ServicePort]:
-    """All that routes lead to."""
+    """Return all Service ports that routes refer to."""
     return frozenset(
         target
         for part in parts

@@ -1,6 +1,7 @@
 """
-The address of all Ingresses: that of the Service kube-system/ingress, behind which is the HAProxy of every node; where
-the Service has none, the nodes' own.
+Register each node's HAProxy as an endpoint of the Service kube-system/ingress, and find the Ingress address.
+
+The address is that of the Service or, if it has none, the nodes' addresses.
 """
 
 import logging
@@ -18,23 +19,23 @@ log = logging.getLogger(__name__)
 
 
 def slice_name(service: str, node: str, address: str) -> str:
-    """Slices hold addresses of one family, and Services have no dots in their names."""
+    """Return a unique slice name per node and IP family. The dots cannot collide with a Service name."""
     return f"{service}.ipv6.{node}" if ":" in address else f"{service}-{node}"
 
 
-def is_presence(each: Object) -> bool:
-    """Whether a node says in this EndpointSlice that it serves Ingresses."""
+def is_node_slice(each: Object) -> bool:
+    """Return whether the EndpointSlice registers a node's HAProxy for Ingresses."""
     return (each["metadata"].get("labels") or {}).get(MANAGER_LABEL) == INGRESS_MANAGER
 
 
-def served_there(service: Object, addresses: Iterable[str]) -> Iterator[str]:
-    """Those of the families that a Service has."""
+def addresses_for_service(service: Object, addresses: Iterable[str]) -> Iterator[str]:
+    """Return the addresses that match the Service's IP families."""
     families = service["spec"].get("ipFamilies") or ["IPv4"]
     return (address for address in addresses if family_of(address).name in families)
 
 
 def slice_of(service: Object, node: str, address: str, ports: tuple[int, int], ready: bool) -> Object:
-    """This node's HAProxy as a Pod of the Service, with which it goes."""
+    """Build the EndpointSlice for this node's HAProxy, owned by the Service."""
     numbers = zip(("http", "https"), ports, strict=True)
     return {
         "apiVersion": "discovery.k8s.io/v1",
@@ -54,28 +55,28 @@ def slice_of(service: Object, node: str, address: str, ports: tuple[int, int], r
 
 
 async def offer(client: ApiClient, slices: Informer, wanted: Object) -> None:
-    """Write the slice where it differs. Raises ApiError."""
+    """Create or update the EndpointSlice if it differs. Raises ApiError."""
     namespace, name = wanted["metadata"]["namespace"], wanted["metadata"]["name"]
     have = slices.get(Key(namespace, name))
     if have is None:
         try:
             await client.create(resources.ENDPOINT_SLICES, wanted)
         except AlreadyExists:
-            return  # the cache is behind
+            return  # the informer cache is stale
     elif any(have.get(part) != wanted[part] for part in ("endpoints", "ports")):
         change = {part: wanted[part] for part in ("endpoints", "ports")}
         await client.patch(resources.ENDPOINT_SLICES, name, change, namespace=namespace)
 
 
 def addresses(service: Object | None, slices: Iterable[Object]) -> list[Object]:
-    """What `status.loadBalancer.ingress` of an Ingress says."""
+    """Return the value for `status.loadBalancer.ingress` of an Ingress."""
     found = (((service or {}).get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
     if found:
         return [{part: each[part] for part in ("ip", "hostname") if each.get(part)} for each in found]
     nodes = {
         endpoint["addresses"][0]
         for each in slices
-        if is_presence(each)
+        if is_node_slice(each)
         for endpoint in each.get("endpoints") or ()
         if (endpoint.get("conditions") or {}).get("ready") is not False
     }

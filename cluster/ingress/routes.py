@@ -1,34 +1,33 @@
 """
-What enters a cluster, and where it goes: ports, hosts, matches, filters and Services, without any Kubernetes object.
+The routing model for incoming traffic: ports, hosts, matches, filters and Services. No I/O.
 
-Ingresses and Gateways are translated into this model; cluster.ingress.haproxy carries it out. Pure.
+Ingresses and Gateways are translated into this model, and cluster.ingress.haproxy implements it.
 
-A request comes in by a Listener. The most specific host of the Listener's table decides, and of that host's routes the
-first that matches, in the order of `priority`. Nothing is looked for elsewhere when none does: that is the table's
-default, or 404.
+A request arrives at a Listener. The most specific host in the Listener's table is selected, then that host's first
+matching route in `priority` order. If none matches, the request goes to the table's default route or gets 404.
 """
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, StrEnum
 
-from cluster.ingress.options import USUAL, Options
+from cluster.ingress.options import DEFAULT_OPTIONS, Options
 
 
 class Protocol(StrEnum):
     HTTP = "HTTP"
     HTTPS = "HTTPS"
     TLS = "TLS"
-    """Passed on unread, by the name that the client asks for."""
+    """TLS passthrough, routed by SNI."""
     TCP = "TCP"
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Owner:
-    """Whose rule it is: named in Events, and the older one wins."""
+    """The object that defines a route. Events refer to it, and the older owner wins a conflict."""
 
     created: str
-    """creationTimestamp, as it is on the wire."""
+    """The creationTimestamp string."""
     namespace: str
     name: str
     kind: str = "Ingress"
@@ -38,7 +37,7 @@ class Owner:
 
 
 class Labels(Enum):
-    """How many labels `*` stands for."""
+    """How many DNS labels a `*` wildcard matches."""
 
     NONE = 0
     ONE = 1
@@ -49,13 +48,13 @@ class Labels(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """`shop.example.com`; what follows the `*.` of a wildcard; or all hosts: `Host("", Labels.MANY)`."""
+    """An exact host, the suffix after `*.` of a wildcard, or all hosts: `Host("", Labels.MANY)`."""
 
     name: str
     wildcard: Labels = Labels.NONE
 
     def matches(self, host: str) -> bool:
-        """Whether a request's host, in lower case and without a port, is meant."""
+        """Return whether a request's host (lower case, without port) matches."""
         if self.wildcard is Labels.NONE:
             return host == self.name
         if not self.name:
@@ -67,7 +66,7 @@ class Host:
 
     @property
     def precedence(self) -> tuple[bool, int]:
-        """Smallest first: exact names, then the longest wildcard."""
+        """Sort key: exact names first, then the longest wildcard."""
         return self.wildcard is not Labels.NONE, -len(self.name)
 
 
@@ -77,42 +76,42 @@ ANY_HOST = Host("", Labels.MANY)
 @dataclass(frozen=True, slots=True)
 class Certificate:
     name: str
-    """Of its Secret, `shop/web-tls`."""
+    """Namespace and name of the Secret, such as `shop/web-tls`."""
     pem: str = field(repr=False)
     """The chain, then the key."""
     hosts: tuple[Host, ...] = ()
-    """For which names it is shown; empty: for those that it has itself."""
-    callers: str = field(default="", repr=False)
-    """PEM of the authorities by whose certificates clients may say who they are."""
+    """Hosts for which the certificate is served. If empty, the names in the certificate."""
+    client_auth: str = field(default="", repr=False)
+    """CA certificates in PEM format for verifying client certificates."""
 
 
 @dataclass(frozen=True, slots=True)
 class Listener:
     name: str
     port: int
-    """On the nodes. A Service of type LoadBalancer may lead another port of its address there."""
+    """The port on the nodes. A LoadBalancer Service may map a different external port to it."""
     protocol: Protocol
     table: str
-    """Whose routes are looked at: listeners may share a table. A Gateway's listeners have one each."""
+    """The routing table to use. Listeners may share a table; each Gateway listener has its own."""
     host: Host = ANY_HOST
-    """Of the listeners of a port the one with the most specific host gets a request."""
+    """Among the listeners of a port, the one with the most specific host receives a request."""
     certificates: tuple[Certificate, ...] = ()
-    """The first one is shown where no other fits."""
+    """The first certificate is the default."""
     outer_port: int = 0
-    """Where clients come to, if a Service leads from there; servers are told. 0: `port`."""
+    """The port that clients connect to, sent to backends as X-Forwarded-Port. 0 means the same as `port`."""
 
 
 class PathKind(StrEnum):
     EXACT = "Exact"
     PREFIX = "Prefix"
-    """By elements: `/foo` matches `/foo` and `/foo/x`, not `/foobar`."""
+    """Matches path segments: `/foo` matches `/foo` and `/foo/x`, not `/foobar`."""
     REGEX = "Regex"
-    """Anchored at the begin of the path; only where it says so at the end."""
+    """Always anchored at the start of the path, and at the end only if the expression ends in `$`."""
 
 
 @dataclass(frozen=True, slots=True)
 class ValueMatch:
-    """Of a header (its name in lower case) or a query parameter."""
+    """A match on a header (with a lower-case name) or a query parameter."""
 
     name: str
     value: str
@@ -124,18 +123,18 @@ class Match:
     path: str = "/"
     kind: PathKind = PathKind.PREFIX
     method: str = ""
-    """Empty: any."""
+    """If empty, any method matches."""
     headers: tuple[ValueMatch, ...] = ()
     query: tuple[ValueMatch, ...] = ()
 
     @property
     def is_plain(self) -> bool:
-        """Only a path decides, and it can be looked up."""
+        """Whether the match depends only on a literal path, so that a map lookup is enough."""
         return self.kind is not PathKind.REGEX and not (self.method or self.headers or self.query)
 
     @property
     def normal_path(self) -> str:
-        """`/foo` and `/foo/` are the same prefix."""
+        """The path without a trailing slash for a prefix match, since `/foo` and `/foo/` are equivalent."""
         return (self.path.rstrip("/") or "/") if self.kind is PathKind.PREFIX else self.path
 
 
@@ -158,9 +157,9 @@ class HeaderFilter:
 class PathChange(StrEnum):
     FULL = "ReplaceFullPath"
     PREFIX = "ReplacePrefixMatch"
-    """Of the route's own path; nothing else makes sense with it."""
+    """Replaces the prefix that the route matched. Valid only with a prefix match."""
     REGEX = "Regex"
-    """`value` may name groups of the route's own regular expression: `/\\2`."""
+    """`value` may refer to capture groups of the route's regular expression."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,16 +170,16 @@ class NewPath:
 
 @dataclass(frozen=True, slots=True)
 class Redirect:
-    """Answers at once. What is empty stays as the request has it."""
+    """Responds with a redirect. Empty fields keep the request's value."""
 
     status: int = 302
     scheme: str = ""
     host: str = ""
     port: int = 0
-    """0: the one of the new scheme, or the listener's where there is none."""
+    """0 means the default port of the new scheme, or the listener's port if the scheme is unchanged."""
     path: NewPath | None = None
     url: str = ""
-    """Goes there, whatever the rest says."""
+    """A complete target URL, which overrides the other fields."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,7 +193,7 @@ class ServicePort:
     namespace: str
     service: str
     port: str
-    """Its number, or its name where an Ingress says so."""
+    """The port number, or the port name if the Ingress uses one."""
 
     def __str__(self) -> str:
         return f"{self.namespace}/{self.service}:{self.port}"
@@ -202,28 +201,28 @@ class ServicePort:
 
 @dataclass(frozen=True, slots=True)
 class Mirror:
-    """Another Service gets a copy of `part` of `whole` requests; nobody waits for its answers."""
+    """Copies `part` out of every `total` requests to another Service and ignores its responses."""
 
     target: ServicePort
     part: int = 1
-    whole: int = 1
+    total: int = 1
 
 
 Filter = HeaderFilter | Redirect | Rewrite | Mirror
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """In place of a Service that is missing or may not be named."""
+class FixedResponse:
+    """A fixed response, used when a Service is missing or the reference is not permitted."""
 
     status: int
 
 
 @dataclass(frozen=True, slots=True)
 class Share:
-    """So many of all shares' requests go here."""
+    """A weighted backend of a route."""
 
-    target: ServicePort | Answer
+    target: ServicePort | FixedResponse
     weight: int = 1
     filters: tuple[Filter, ...] = ()
 
@@ -236,20 +235,24 @@ class Route:
     match: Match = Match()
     shares: tuple[Share, ...] = ()
     filters: tuple[Filter, ...] = ()
-    options: Options = USUAL
+    options: Options = DEFAULT_OPTIONS
 
     @property
     def mirrors(self) -> tuple[Mirror, ...]:
         return tuple(one for one in self.filters if isinstance(one, Mirror))
 
     def closed(self) -> "Route":
-        """Answers 503. Without it a broader route would get the requests, and may let in whom this one would not."""
-        return replace(self, shares=(Share(Answer(503)),), filters=(), options=USUAL)
+        """
+        Return a copy that responds with 503.
+
+        Dropping the route instead would send its requests to a broader route, which may have weaker access control.
+        """
+        return replace(self, shares=(Share(FixedResponse(503)),), filters=(), options=DEFAULT_OPTIONS)
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Endpoint:
-    """A Pod that is ready, or the last ones that still serve while they end."""
+    """The address of a ready Pod, or of a terminating one that still serves."""
 
     address: str
     port: int
@@ -257,24 +260,24 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """All that HAProxy is to do."""
+    """The complete desired state of HAProxy."""
 
     listeners: tuple[Listener, ...] = ()
     routes: tuple[Route, ...] = ()
     """In the order of `priority`."""
     defaults: Mapping[str, Route] = field(default_factory=dict)
-    """By table: what becomes of requests that no route matches; without one 404."""
+    """The route for unmatched requests, by table. Without one they get 404."""
     endpoints: Mapping[ServicePort, tuple[Endpoint, ...]] = field(default_factory=dict)
-    """A Service without any answers 503."""
+    """A Service without endpoints returns 503."""
     addresses: Mapping[ServicePort, Endpoint] = field(default_factory=dict)
-    """Of those Services that have one which leads to all of their Pods."""
+    """Cluster IPs of the Services whose cluster IP reaches all their Pods."""
 
 
 def priority(route: Route) -> tuple[object, ...]:
     """
-    The rules of Ingress and of Gateway API; an Ingress has no methods, headers or parameters.
+    Return the sort key that implements Ingress and Gateway API route precedence.
 
-    Exact paths, the longest path, a method, most headers, most parameters; then the oldest owner, then by name.
+    The order is: exact path, longest path, method, most headers, most query parameters, oldest owner, name.
     """
     match = route.match
     return (
@@ -288,12 +291,12 @@ def priority(route: Route) -> tuple[object, ...]:
 
 
 def in_order(routes: Iterable[Route]) -> tuple[Route, ...]:
-    """Rules of one owner that are otherwise equal stay in its order."""
+    """Sort routes by priority. Otherwise equal rules of one owner keep their order."""
     return tuple(sorted(routes, key=priority))
 
 
 def shadowed(routes: Iterable[Route]) -> list[tuple[Route, Route]]:
-    """Of routes in order those that no request reaches, each with the one that is asked before it."""
+    """Return each unreachable route with the route that shadows it. `routes` must be in priority order."""
     first: dict[tuple[object, ...], Route] = {}
     lost = []
     for route in routes:

@@ -1,4 +1,4 @@
-"""Secrets that Ingresses and Gateways name."""
+"""Cache the Secrets that Ingresses and Gateways refer to."""
 
 import asyncio
 import logging
@@ -11,35 +11,35 @@ from cluster.machinery.status_errors import ApiError, Forbidden, NotFound
 
 log = logging.getLogger(__name__)
 
-FOLLOWED = 40
-"""Secrets that are watched, a connection each: what is renewed there is in use at once."""
-WATCH = 300  # seconds; then it is seen whether the Secret is still named
-AGAIN = 15.0  # seconds between two looks at each of the others
-SOON = 2.0  # seconds, where it is not there, or the server does not answer
-MOST = 50.0  # reads a second, however many Secrets there are
+MAX_WATCHES = 40
+"""Maximum number of watched Secrets, one connection each. Changes to them apply immediately."""
+WATCH_TIMEOUT = 300  # seconds; then check that the Secret is still referenced
+POLL_INTERVAL = 15.0  # seconds between reads of each unwatched Secret
+RETRY_DELAY = 2.0  # seconds, if the Secret is missing or the apiserver does not respond
+MAX_READ_RATE = 50.0  # reads per second for all Secrets together
 READERS = 8
 TRIES = 5
-"""At a Secret that may not be read: the server may hear a moment later than we that an Ingress names it."""
+"""Attempts to read a forbidden Secret. The authorizer may see a new Ingress slightly later than this process."""
 
 
-class NamedSecrets:
+class ReferencedSecrets:
     """
-    Read and watched one by one: the API shows a node those that are named, and no lists.
+    Reads and watches Secrets individually, because a node may read referenced Secrets but not list them.
 
-    `changed` is called when one that was asked for is another one, or has come.
+    `changed` is called when a requested Secret appears or changes.
     """
 
     def __init__(self, client: ApiClient, changed: Callable[[], None]) -> None:
         self._client, self._changed = client, changed
         self._known: dict[Key, Object | None] = {}
-        """None: there is none."""
+        """The value is None if the Secret does not exist."""
         self._unread: dict[Key, int] = {}
-        """How often each was refused."""
+        """Secrets not read yet -> number of forbidden attempts."""
         self._due: asyncio.Queue[Key] = asyncio.Queue()
         self._followed: dict[Key, asyncio.Task[None]] = {}
 
     def get(self, key: Key) -> Object | None:
-        """None as well until it has been read: `changed` tells then."""
+        """Return the Secret, or None if it is missing or not read yet. `changed` is called once it has been read."""
         if key.name and key not in self._known and key not in self._unread:
             self._unread[key] = 0
             self._due.put_nowait(key)
@@ -47,11 +47,11 @@ class NamedSecrets:
 
     @property
     def settled(self) -> bool:
-        """Whether all that were asked for have been looked for."""
+        """Whether every requested Secret has been looked up."""
         return not self._unread
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 for number in range(READERS):
@@ -71,8 +71,8 @@ class NamedSecrets:
             except Forbidden:
                 self._refused(key)
             except ApiError as error:
-                log.warning("Secret %s cannot be read, trying again: %s", key, error)
-                self._look_after(SOON, key)
+                log.warning("cannot read Secret %s, retrying: %s", key, error)
+                self._sync_after(RETRY_DELAY, key)
             else:
                 self._found(key, found)
 
@@ -81,17 +81,17 @@ class NamedSecrets:
         self._unread.pop(key, None)
         self._known[key] = secret
         if secret is None:
-            self._look_after(SOON, key)
-        elif len(self._followed) < FOLLOWED:
+            self._sync_after(RETRY_DELAY, key)
+        elif len(self._followed) < MAX_WATCHES:
             version = secret["metadata"]["resourceVersion"]
             self._followed[key] = asyncio.create_task(self._follow(key, version), name=f"watch Secret {key}")
         else:
-            self._look_after(AGAIN, key)
+            self._sync_after(POLL_INTERVAL, key)
         if secret != before or (is_first and not self._unread):
             self._changed()
 
     async def _follow(self, key: Key, version: str) -> None:
-        """Until it changes, or for a while; then it is read again."""
+        """Watch the Secret until it changes or the watch times out, then read it again."""
         pause = 0.0
         try:
             async for event in self._client.watch(
@@ -99,30 +99,30 @@ class NamedSecrets:
                 namespace=key.namespace,
                 field_selector=f"metadata.name={key.name}",
                 resource_version=version,
-                timeout_seconds=WATCH,
+                timeout_seconds=WATCH_TIMEOUT,
             ):
                 if event.type != "BOOKMARK":
                     break
         except ApiError as error:
-            log.debug("Secret %s is not watched any more: %s", key, error)
-            pause = SOON
+            log.debug("the watch of Secret %s ended: %s", key, error)
+            pause = RETRY_DELAY
         del self._followed[key]
-        self._look_after(pause, key)
+        self._sync_after(pause, key)
 
     def _refused(self, key: Key) -> None:
-        if key not in self._unread:  # nobody names it any more; who asks for it once more begins anew
+        if key not in self._unread:  # no longer referenced; a later `get` starts over
             if self._known.pop(key, None) is not None:
                 self._changed()
             return
         self._unread[key] += 1
         if self._unread[key] < TRIES:
-            self._look_after(SOON / TRIES, key)
+            self._sync_after(RETRY_DELAY / TRIES, key)
             return
         del self._unread[key]
         self._known[key] = None
-        self._look_after(AGAIN, key)
+        self._sync_after(POLL_INTERVAL, key)
         self._changed()
 
-    def _look_after(self, seconds: float, key: Key) -> None:
-        least = len(self._known) / MOST
+    def _sync_after(self, seconds: float, key: Key) -> None:
+        least = len(self._known) / MAX_READ_RATE
         asyncio.get_running_loop().call_later(max(seconds, least), self._due.put_nowait, key)

@@ -1,4 +1,4 @@
-"""The ingress of one node as a running service: informers, what routes are made of, and the HAProxy beside it."""
+"""The ingress service of one node: connects the informers, the route sources and the local HAProxy."""
 
 import asyncio
 import datetime as dt
@@ -17,17 +17,17 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.ingress.certificates import certificate_in
 from cluster.ingress.controller import IngressController
-from cluster.ingress.gateway.source import GatewaySource, Node, Surroundings
+from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
 from cluster.ingress.haproxy.beginning import Places
 from cluster.ingress.haproxy.configuration import Refusal
 from cluster.ingress.haproxy.keeper import HaproxyKeeper
 from cluster.ingress.ingress_source import IngressSource
-from cluster.ingress.ingresses import put_together
+from cluster.ingress.ingresses import merge_ingresses
 from cluster.ingress.leader import IngressLeader
 from cluster.ingress.parts import Note
-from cluster.ingress.presence import is_presence, offer, served_there, slice_of
+from cluster.ingress.presence import addresses_for_service, is_node_slice, offer, slice_of
 from cluster.ingress.routes import Certificate, Traffic
-from cluster.ingress.secrets import NamedSecrets
+from cluster.ingress.secrets import ReferencedSecrets
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
 from cluster.net.neighbours import Neighbours, addresses_of_others
@@ -37,32 +37,32 @@ from cluster.process.systemd import notify_ready
 
 log = logging.getLogger(__name__)
 
-LOOK = 2.0  # seconds between looks at HAProxy
+HEALTH_CHECK_INTERVAL = 2.0  # seconds between HAProxy health checks
 OWN_NAME = "ingress.invalid"
-"""In the certificate that stands in for all that are missing."""
+"""The name in the self-signed fallback certificate."""
 
 
 @dataclass(frozen=True, slots=True)
 class IngressSettings:
     node_name: str
     node_addresses: tuple[str, ...]
-    """One, or one of each family."""
-    places: Places
+    """One address, or one per IP family."""
+    haproxy_settings: Places
     folder: Path
     pid_file: Path
     haproxy: str
     ports: tuple[int, int]
     default_certificate: Key
-    """A Secret; without it one is made that nobody trusts."""
+    """Secret with the default certificate. If it is missing, an untrusted one is generated."""
     healthz: tuple[str, int]
 
 
-async def _everybody(_: web.BaseRequest) -> bool:
-    return True  # on loopback
+async def _allow_all(_: web.BaseRequest) -> bool:
+    return True  # the server listens on loopback
 
 
 def self_made_certificate(now: dt.datetime) -> str:
-    """PEM of a certificate that says that there is none."""
+    """Generate the PEM of the fallback certificate."""
     content = CertificateContent(common_name=OWN_NAME, dns_names=(OWN_NAME,), usages=(Usage.SERVER,))
     pair = issue_key_pair(make_authority("Hanse ingress, no certificate given", now=now), content, now=now)
     return (pair.certificate_pem + pair.key_pem).decode()
@@ -74,25 +74,25 @@ class IngressService:
         self._self_made = Certificate("self-made", self_made_certificate(dt.datetime.now(dt.UTC)))
         self._notes: list[Note] | None = None
         self._refusals: list[Note] = []
-        self.keeper = HaproxyKeeper(settings.places, settings.folder, settings.pid_file, settings.haproxy)
+        self.manager = HaproxyKeeper(settings.haproxy_settings, settings.folder, settings.pid_file, settings.haproxy)
         self._events = EventRecorder(client, "ingress", host=settings.node_name)
         self._services = Informer(client, resources.SERVICES)
         self._slices = Informer(client, resources.ENDPOINT_SLICES)
         self._nodes = Informer(client, resources.NODES)
-        self._secrets = NamedSecrets(client, self._look_again)
+        self._secrets = ReferencedSecrets(client, self._trigger_sync)
         self._ingresses = IngressSource(
-            client, self._events, self._secrets.get, self._default_certificate, settings.ports, self._look_again
+            client, self._events, self._secrets.get, self._default_certificate, settings.ports, self._trigger_sync
         )
         self._gateways = GatewaySource(
             client,
             Node(settings.node_name, settings.node_addresses),
-            Surroundings(
+            SharedState(
                 self._services,
                 self._slices,
                 self._secrets.get,
                 lambda: self._secrets.settled,
                 lambda: self._leader.leads,
-                lambda: self._controller.look_again(),
+                lambda: self._controller.trigger_sync(),
             ),
         )
         sources = [self._traffic_of_ingresses, self._gateways.traffic]
@@ -101,7 +101,7 @@ class IngressService:
             lambda nodes: self._controller.nodes_changed(nodes),
         )
         self._controller = IngressController(
-            self.keeper, self._services, self._slices, sources, self._refused, lambda: self._neighbours.silent
+            self.manager, self._services, self._slices, sources, self._refused, lambda: self._neighbours.silent
         )
         self._leader = IngressLeader(
             client,
@@ -111,52 +111,52 @@ class IngressService:
             self._slices,
             self._nodes,
             lambda: None if self._notes is None else [*self._notes, *self._refusals],
-            self._gateways.look_again,
+            self._gateways.trigger_sync,
         )
         self._services.add_handler(self._address_changed, lambda _, new: self._address_changed(new))
         self._slices.add_handler(self._node_changed, lambda _, new: self._node_changed(new), self._node_changed)
         self._nodes.add_handler(None, lambda _, new: self._node_changed(new), self._node_changed)
 
-    def _look_again(self) -> None:
-        self._controller.look_again()
-        self._leader.look_again()
-        self._gateways.look_again()
+    def _trigger_sync(self) -> None:
+        self._controller.trigger_sync()
+        self._leader.trigger_sync()
+        self._gateways.trigger_sync()
 
     def _address_changed(self, service: Object) -> None:
         if key_of(service) == SERVICE:
-            self._leader.look_again()
+            self._leader.trigger_sync()
 
     def _node_changed(self, each: Object) -> None:
-        if each["kind"] == "Node" or is_presence(each):
-            self._leader.look_again()
+        if each["kind"] == "Node" or is_node_slice(each):
+            self._leader.trigger_sync()
 
     def _default_certificate(self) -> Certificate:
         pem = certificate_in(self._secrets.get(self._settings.default_certificate))
         return Certificate("default", pem) if pem else self._self_made
 
     def _traffic_of_ingresses(self) -> Traffic | None:
-        """None until Ingresses and the Secrets that they name are known."""
+        """Return None until the Ingresses and the Secrets they refer to have been loaded."""
         if not (self._ingresses.ingresses.has_synced and self._ingresses.classes.has_synced):
             return None
         traffic, notes = self._ingresses.traffic()
         if not self._secrets.settled:
             return None
         self._notes = notes
-        self._leader.look_again()
+        self._leader.trigger_sync()
         return traffic
 
     def _refused(self, refusals: Iterable[Refusal]) -> None:
         refusals = list(refusals)
         self._gateways.refused(refusals)
-        self._refusals = [Note(each.owner, "Refused", f"HAProxy does not take it: {each.why}") for each in refusals]
-        self._leader.look_again()
+        self._refusals = [Note(each.owner, "Refused", f"HAProxy rejected it: {each.why}") for each in refusals]
+        self._leader.trigger_sync()
 
     async def run(self) -> None:
-        """Until cancelled. Raises ReloadFailed when HAProxy does not even take an empty configuration."""
-        empty, _ = put_together((), lambda _: "", self._self_made, self._settings.ports)
-        await self.keeper.prepare(empty)
-        notify_ready()  # HAProxy starts after us, with what is there
-        health = HealthServer({"routes": lambda: self._notes is not None}, allow=_everybody)
+        """Run until cancelled. Raises ReloadFailed if HAProxy rejects even an empty configuration."""
+        empty, _ = merge_ingresses((), lambda _: "", self._self_made, self._settings.ports)
+        await self.manager.prepare(empty)
+        notify_ready()  # systemd starts HAProxy next, with the existing configuration
+        health = HealthServer({"routes": lambda: self._notes is not None}, allow=_allow_all)
         async with (
             serving(health, host=self._settings.healthz[0], port=self._settings.healthz[1], context=None),
             asyncio.TaskGroup() as tasks,
@@ -174,24 +174,24 @@ class IngressService:
             tasks.create_task(self._neighbours.run(), name="other nodes")
 
     async def _follow(self, informer: Informer) -> None:
-        """An empty list tells nobody anything, and is one."""
+        """Run the informer and trigger a sync once it has synced, because an empty list calls no handler."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(informer.run())
             await informer.wait_synced()
-            self._look_again()
+            self._trigger_sync()
 
     async def _offer(self) -> None:
-        """This node's HAProxy to the Service, as long as it answers."""
+        """Keep this node's EndpointSlices in sync with the health of its HAProxy."""
         await self._slices.wait_synced()
         settings = self._settings
         while True:
-            ready, service = await self.keeper.serves(), self._services.get(SERVICE)
+            ready, service = await self.manager.serves(), self._services.get(SERVICE)
             try:
                 if service is not None:
-                    for address in served_there(service, settings.node_addresses):
+                    for address in addresses_for_service(service, settings.node_addresses):
                         wanted = slice_of(service, settings.node_name, address, settings.ports, ready)
                         await offer(self._client, self._slices, wanted)
                 await self._gateways.offer(ready)
             except ApiError as error:
-                log.warning("other nodes are not told of this node's HAProxy: %s", error)
-            await asyncio.sleep(LOOK)
+                log.warning("cannot update this node's ingress EndpointSlices: %s", error)
+            await asyncio.sleep(HEALTH_CHECK_INTERVAL)

@@ -1,16 +1,16 @@
-"""Writes that have nothing to do with each other: one that is refused keeps no other from its turn."""
+"""Run independent API writes concurrently, so that one failure does not block the others."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 
-AT_ONCE = 8
+CONCURRENCY = 8
 
 Write = Callable[[], Awaitable[object]]
 
 
 async def write_all(writes: Iterable[Write]) -> None:
-    """Raises the first fault, after all have been tried."""
-    turn = asyncio.Semaphore(AT_ONCE)
+    """Attempt all writes, then raise the first error."""
+    turn = asyncio.Semaphore(CONCURRENCY)
 
     async def write(one: Write) -> None:
         async with turn:

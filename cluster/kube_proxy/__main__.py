@@ -13,7 +13,7 @@ from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
 from cluster.kube_proxy import rules
 from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError, remove_all as remove_addresses
-from cluster.kube_proxy.load_balancer.routed_addresses import DEVICE, forget_device
+from cluster.kube_proxy.load_balancer.routed_addresses import DEVICE, delete_device
 from cluster.kube_proxy.network_policy import rules as policy_rules
 from cluster.kube_proxy.nftables import (
     Nftables,
@@ -42,24 +42,24 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser.add_argument(
         "--node-ip",
         default="",
-        help="this node's address, or one of each family with a comma between: node ports are served there",
+        help="IP on which node ports are served; for dual-stack, two separated by a comma",
     )
-    parser.add_argument("--cluster-cidr", default=contract.POD_CIDR, help="network of all pods, or one of each family")
-    parser.add_argument("--service-cidr", default=contract.SERVICE_CIDR, help="network of all Services, or the same")
+    parser.add_argument("--cluster-cidr", default=contract.POD_CIDR, help="pod CIDR, or one per IP family")
+    parser.add_argument("--service-cidr", default=contract.SERVICE_CIDR, help="Service CIDR, or one per IP family")
     parser.add_argument("--proxy-mode", choices=["nftables"], default="nftables")
     parser.add_argument(
-        "--nodeport-addresses", default="primary", help="`primary` (--node-ip), or networks, separated by commas"
+        "--nodeport-addresses", default="primary", help="`primary` (--node-ip), or comma-separated CIDRs"
     )
     parser.add_argument("--healthz-bind-address", type=address_and_port, default=("0.0.0.0", 10256))  # noqa: S104
     parser.add_argument("--metrics-bind-address", type=address_and_port, default=("127.0.0.1", 10249))
     parser.add_argument("--pod-network", type=Mode, choices=list(Mode), default=Mode.VXLAN)
     parser.add_argument("--cni-conf-dir", type=Path, default=Path(contract.CNI_CONF_DIR))
-    parser.add_argument("--cni-bin-dir", type=Path, help="checked for the plugins that the configuration names")
+    parser.add_argument("--cni-bin-dir", type=Path, help="directory to check for the required CNI plugins")
     parser.add_argument(
         "--pod-starts-socket",
         type=Path,
         default=os.environ.get(contract.POD_STARTS_VARIABLE),
-        help=f"where the kubelet tells of new Pods; default ${contract.POD_STARTS_VARIABLE}, or nowhere",
+        help=f"socket on which the kubelet reports new Pods; default ${contract.POD_STARTS_VARIABLE}, or disabled",
     )
     parser.add_argument("--api-virtual-address", default="", help="ADDRESS/PREFIX shared by the masters")
     parser.add_argument("--api-virtual-address-interface", default="host0")
@@ -67,11 +67,11 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         "--load-balancer-mode",
         choices=["layer2", "bgp"],
         default="layer2",
-        help=f"who hears of Services' addresses: the hosts' own network, or routers, by a daemon that reads {DEVICE}",
+        help=f"announce LoadBalancer IPs on the local network, or through a BGP daemon that reads {DEVICE}",
     )
     parser.add_argument("--api-local-server", default=f"https://127.0.0.1:{contract.APISERVER_PORT}")
     parser.add_argument("--libnftables", default="", help="path of libnftables.so.1; searched for when empty")
-    parser.add_argument("--cleanup", action="store_true", help="remove our tables, addresses, device, routes, and end")
+    parser.add_argument("--cleanup", action="store_true", help="remove all rules, addresses and routes, then exit")
     parser.add_argument("--v", "-v", type=int, default=0)
     return parser.parse_args(argv)
 
@@ -83,13 +83,13 @@ def _node_ports(flags: argparse.Namespace, family: Family) -> tuple[str, ...]:
 
 
 def _proxies(flags: argparse.Namespace) -> tuple[ProxySettings, ...]:
-    """Raises ValueError."""
+    """Build the proxy settings for each IP family. Raises ValueError."""
     pods, services = networks_by_family(flags.cluster_cidr), networks_by_family(flags.service_cidr)
     addresses = flags.node_ip.split(",")
     if list(pods) != list(services) or not all(family.first_of(addresses) for family in pods):
         raise ValueError(
             f"--cluster-cidr {flags.cluster_cidr}, --service-cidr {flags.service_cidr} and --node-ip {flags.node_ip} "
-            "are not of the same families in the same order; give each of them one of IPv4, one of IPv6, or both"
+            "must have the same IP families in the same order: IPv4, IPv6 or both"
         )
     return tuple(
         ProxySettings(
@@ -103,7 +103,7 @@ def _proxies(flags: argparse.Namespace) -> tuple[ProxySettings, ...]:
 
 
 def settings_from(flags: argparse.Namespace) -> KubeProxySettings:
-    """Raises ValueError for an address or network that is none."""
+    """Build the settings from the flags. Raises ValueError for an invalid address or CIDR."""
     virtual = None
     if flags.api_virtual_address:
         virtual = VirtualAddress(
@@ -121,12 +121,12 @@ def settings_from(flags: argparse.Namespace) -> KubeProxySettings:
         metrics=flags.metrics_bind_address,
         virtual_address=virtual,
         local_apiserver=flags.api_local_server,
-        tells_routers=flags.load_balancer_mode == "bgp",
+        uses_bgp=flags.load_balancer_mode == "bgp",
     )
 
 
 def _guess_address() -> str:
-    """The address that packets to anywhere would leave with; nothing is sent."""
+    """Return the source address of the default route. No packet is sent."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.connect(("192.0.2.1", 9))
         return str(probe.getsockname()[0])
@@ -134,8 +134,8 @@ def _guess_address() -> str:
 
 async def run(flags: argparse.Namespace, settings: KubeProxySettings) -> None:
     nftables = open_nftables(flags.libnftables)
-    nftables.run("list tables ip\n")  # an early word when the kernel or our rights are lacking
-    # Eight watches keep one each while there are NetworkPolicies and addresses of Services.
+    nftables.run("list tables ip\n")  # fail early if kernel support or privileges are missing
+    # With NetworkPolicies and load balancer addresses, eight watches use one connection each.
     async with ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="kube-proxy", connections=16) as client:
         await work_until_told_to_stop(serve_proxy(settings, client, nftables), "kube-proxy")
 
@@ -143,15 +143,15 @@ async def run(flags: argparse.Namespace, settings: KubeProxySettings) -> None:
 def _clean_up(nftables: Nftables, family: Family) -> None:
     remove_addresses(addresses_in(nftables, rules.TABLE, "balanced-ips", family))
     for table in (rules.TABLE, policy_rules.TABLE):
-        if family is IPV4 or table_exists(nftables, table, family):  # not every kernel knows tables of IPv6
+        if family is IPV4 or table_exists(nftables, table, family):  # some kernels lack IPv6 tables
             remove_table(nftables, table, family)
 
 
-def _texts(errors: BaseExceptionGroup[BaseException]) -> list[str]:
-    """What the errors of a group say, those of groups within it too."""
+def _messages(errors: BaseExceptionGroup[BaseException]) -> list[str]:
+    """Return the messages of all errors in a group, including nested groups."""
     found: list[str] = []
     for error in errors.exceptions:
-        found += _texts(error) if isinstance(error, BaseExceptionGroup) else [str(error) or repr(error)]
+        found += _messages(error) if isinstance(error, BaseExceptionGroup) else [str(error) or repr(error)]
     return found
 
 
@@ -163,11 +163,11 @@ def main() -> int:
             nftables = open_nftables(flags.libnftables)
             for family in FAMILIES:
                 _clean_up(nftables, family)
-            forget_device()
+            delete_device()
             remove_all()
             return 0
         if not flags.kubeconfig:
-            log.error("--kubeconfig is missing: it says where the apiservers are and who we are.")
+            log.error("--kubeconfig is required: it specifies the apiservers and the credentials.")
             return 1
         flags.node_ip = flags.node_ip or _guess_address()
         missing = missing_plugins(flags.cni_bin_dir) if flags.cni_bin_dir and flags.pod_network != Mode.NONE else []
@@ -178,7 +178,7 @@ def main() -> int:
         log.error("%s", error)
         return 1
     except ExceptionGroup as errors:
-        log.error("%s", "; ".join(_texts(errors)), exc_info=flags.v >= 4)
+        log.error("%s", "; ".join(_messages(errors)), exc_info=flags.v >= 4)
         return 1
     return 0
 

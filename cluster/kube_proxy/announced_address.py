@@ -1,8 +1,7 @@
 """
-An address that moves between hosts: on an interface here, and told to the neighbours, by IPv4 with a gratuitous ARP
-and by IPv6 with an unsolicited neighbour advertisement.
+Manage an IP address that moves between hosts: add it to an interface and announce it on the link.
 
-Needs CAP_NET_ADMIN and CAP_NET_RAW.
+IPv4 uses gratuitous ARP, and IPv6 unsolicited neighbour advertisements. Needs CAP_NET_ADMIN and CAP_NET_RAW.
 """
 
 import socket
@@ -19,12 +18,14 @@ import orjson
 from cluster.net.families import FAMILIES, Family, family_of
 
 ANNOUNCEMENTS = (0.0, 0.2, 1.0, 2.0, 3.0, 4.0, 5.0, 7.0, 10.0)
-"""Seconds after taking the address. The kernel of a host that is about to end may go on telling that it is there."""
-REFRESH = 30.0  # seconds between later announcements, for switches that forget
-_AT_ONCE: dict[int, tuple[str, ...]] = {4: (), 6: ("nodad",)}
-HEEDED = 1.2
-"""Seconds from taking the address until neighbours go by it: Linux passes over what it hears within a second of the
-last news, and hears it again then."""
+"""Announcement times in seconds after acquiring the address. A host that is shutting down may still claim it."""
+REFRESH = 30.0  # seconds between later announcements, because switch entries expire
+_SKIP_DAD: dict[int, tuple[str, ...]] = {4: (), 6: ("nodad",)}
+PROPAGATION_DELAY = 1.2
+"""
+Seconds until neighbours use the new holder. Linux ignores updates within one second of the previous one, so a repeated
+announcement is needed.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,26 +38,26 @@ class VirtualAddress:
 
 
 class VirtualAddressError(Exception):
-    """The address cannot be put on the interface. The text says what to change."""
+    """The address cannot be added to or removed from the interface."""
 
 
 def arp_announcement(mac: bytes, address: bytes) -> bytes:
-    """An Ethernet frame that tells everybody on the link where the address is (ARP request for oneself, RFC 5227)."""
+    """Build a gratuitous ARP frame (RFC 5227)."""
     broadcast = b"\xff" * 6
     ethernet = broadcast + mac + struct.pack("!H", 0x0806)
     return ethernet + struct.pack("!HHBBH", 1, 0x0800, 6, 4, 1) + mac + address + b"\0" * 6 + address
 
 
 def neighbour_advertisement(mac: bytes, address: bytes) -> bytes:
-    """The same by IPv6: an advertisement that nobody asked for and that overrides what is known (RFC 4861, 7.2.6)."""
-    everybody = IPv6Address("ff02::1").packed
+    """Build an unsolicited IPv6 neighbour advertisement with the override flag (RFC 4861, 7.2.6)."""
+    all_nodes = IPv6Address("ff02::1").packed
     message = struct.pack("!BBHI", 136, 0, 0, 0x20000000) + address + struct.pack("!BB", 2, 1) + mac
-    covered = address + everybody + struct.pack("!II", len(message), 58) + message
+    covered = address + all_nodes + struct.pack("!II", len(message), 58) + message
     total = sum(struct.unpack(f"!{len(covered) // 2}H", covered))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)
     message = message[:2] + struct.pack("!H", 0xFFFF ^ total) + message[4:]
-    header = struct.pack("!IHBB", 6 << 28, len(message), 58, 255) + address + everybody
+    header = struct.pack("!IHBB", 6 << 28, len(message), 58, 255) + address + all_nodes
     return b"\x33\x33\0\0\0\1" + mac + struct.pack("!H", 0x86DD) + header + message
 
 
@@ -64,8 +65,8 @@ def announce(wanted: VirtualAddress) -> None:
     mac = bytes.fromhex(Path(f"/sys/class/net/{wanted.interface}/address").read_text().strip().replace(":", ""))
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as channel:
         channel.bind((wanted.interface, 0))
-        telling = arp_announcement if wanted.address.version == 4 else neighbour_advertisement
-        channel.send(telling(mac, wanted.address.ip.packed))
+        build_frame = arp_announcement if wanted.address.version == 4 else neighbour_advertisement
+        channel.send(build_frame(mac, wanted.address.ip.packed))
 
 
 def _ip(*arguments: str) -> str:
@@ -73,13 +74,13 @@ def _ip(*arguments: str) -> str:
     if done.returncode:
         raise VirtualAddressError(
             f"`ip {' '.join(arguments)}` failed: {done.stderr.strip()}. "
-            "Look at the address and the interface that it names; the process needs CAP_NET_ADMIN."
+            "Check the address and the interface; the process needs CAP_NET_ADMIN."
         )
     return done.stdout
 
 
 def remove_all(addresses: Iterable[str], *, but_on: str = "") -> None:
-    """Take them from whatever interface has them, but that one. Raises VirtualAddressError."""
+    """Remove the addresses from every interface except `but_on`. Raises VirtualAddressError."""
     gone = set(addresses)
     for family in FAMILIES if gone else ():
         for row in _held(family):
@@ -94,7 +95,7 @@ def _held(family: Family, *where: str) -> list[dict[str, Any]]:
 
 
 def held_on(interface: str) -> set[str]:
-    """All of both families but those that the kernel gave. Raises VirtualAddressError."""
+    """Return the interface's IPv4 and IPv6 addresses, except link-local ones. Raises VirtualAddressError."""
     rows = [row for family in FAMILIES for row in _held(family, "dev", interface)]
     return {a["local"] for row in rows for a in row.get("addr_info", ()) if a.get("scope") != "link"}
 
@@ -106,13 +107,13 @@ def is_held(wanted: VirtualAddress) -> bool:
 
 
 def put(wanted: VirtualAddress) -> None:
-    """Raises VirtualAddressError."""
-    # By IPv6 the kernel would ask the neighbours for a second whether somebody has it; the Lease says that.
-    _ip("address", "replace", str(wanted.address), "dev", wanted.interface, *_AT_ONCE[wanted.address.version])
+    """Add the address to the interface. Raises VirtualAddressError."""
+    # Skip IPv6 duplicate address detection, which takes one second. The Lease already ensures a single holder.
+    _ip("address", "replace", str(wanted.address), "dev", wanted.interface, *_SKIP_DAD[wanted.address.version])
 
 
 def remove(wanted: VirtualAddress) -> bool:
-    """Tells whether it was there. Raises VirtualAddressError."""
+    """Remove the address and return whether it was present. Raises VirtualAddressError."""
     if not is_held(wanted):
         return False
     _ip("address", "del", str(wanted.address), "dev", wanted.interface)

@@ -1,7 +1,7 @@
 """
-The connections that the kernel tracks: list them, forget some.
+List and delete the kernel's conntrack entries through ctnetlink.
 
-Speaks ctnetlink on a socket of its own; needs CAP_NET_ADMIN. Source: linux/netfilter/nfnetlink_conntrack.h.
+Needs CAP_NET_ADMIN. Source: linux/netfilter/nfnetlink_conntrack.h.
 """
 
 import logging
@@ -32,32 +32,32 @@ class Flow(NamedTuple):
     """One tracked connection."""
 
     destination: str
-    """Whom the client addressed."""
+    """The destination address before NAT."""
     port: int
-    """0 where the protocol has none."""
-    answered_by: Backend
-    """Who answers: the backend after NAT, else the destination itself."""
+    """0 if the protocol has no ports."""
+    reply_source: Backend
+    """The source of replies: the backend after NAT, otherwise the destination."""
     original: bytes
-    """The attribute that names the flow to the kernel."""
+    """The netlink attribute that identifies the flow."""
     protocol: str = "udp"
     source: str = ""
-    """The client, as it sent the packet."""
+    """The client address before NAT."""
 
 
 def tracked_flows(family: Family = IPV4) -> list[Flow]:
-    """Raises OSError when the kernel refuses to list them."""
+    """List the conntrack entries. Raises OSError."""
     with _channel() as channel:
         return list(_dump(channel, family))
 
 
-def forget(flows: Iterable[Flow]) -> None:
-    """What they send next is judged as a connection's first packet. Raises OSError."""
+def delete_flows(flows: Iterable[Flow]) -> None:
+    """Delete conntrack entries, so that their next packet is filtered as a new connection. Raises OSError."""
     with _channel() as channel:
         for flow in flows:
             _send(channel, _DELETE, _REQUEST | _ACK, family_of(flow.destination), flow.original)
             for kind, payload in _messages(channel.recv(65536)):
                 if kind == _ERROR and (code := struct.unpack_from("=i", payload)[0]):
-                    log.debug("a flow to %s:%s had gone by itself: error %s", flow.destination, flow.port, code)
+                    log.debug("the flow to %s:%s had already expired: error %s", flow.destination, flow.port, code)
 
 
 def _channel() -> socket.socket:
@@ -111,7 +111,7 @@ def _attributes(data: bytes) -> dict[int, bytes]:
 def _read_flow(data: bytes) -> Flow | None:
     found = _attributes(data)
     original, reply = found.get(_TUPLE_ORIG, b""), found.get(_TUPLE_REPLY, b"")
-    there, back = _ends(original), _ends(reply)
+    there, back = _parse_tuple(original), _parse_tuple(reply)
     if there is None or back is None:
         return None
     protocol, source, (destination, port) = there
@@ -119,8 +119,8 @@ def _read_flow(data: bytes) -> Flow | None:
     return Flow(destination, port, back[1], attribute, protocol, source.address)
 
 
-def _ends(data: bytes) -> tuple[str, Backend, Backend] | None:
-    """(protocol, source, destination) of a tuple; None for protocols nobody asks about."""
+def _parse_tuple(data: bytes) -> tuple[str, Backend, Backend] | None:
+    """Return (protocol, source, destination) of a conntrack tuple, or None for an unsupported protocol."""
     parts = _attributes(data)
     addresses, numbers = _attributes(parts.get(_TUPLE_IP, b"")), _attributes(parts.get(_TUPLE_PROTO, b""))
     protocol = _PROTOCOLS.get(numbers.get(1, b"\0")[0])

@@ -1,19 +1,20 @@
 """
-Forget the kernel's flows to UDP backends that are gone: a client that keeps its port would go on talking to nobody.
+Delete conntrack entries for removed UDP backends.
 
-TCP needs none of this, its clients notice.
+A UDP client that keeps its source port would otherwise keep sending to the old backend. TCP clients detect this
+themselves.
 """
 
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from cluster.kube_proxy.conntrack import Flow, forget, tracked_flows
+from cluster.kube_proxy.conntrack import Flow, delete_flows, tracked_flows
 from cluster.kube_proxy.services import Backend
 from cluster.net.families import IPV4, Family
 
 
 class Stale(NamedTuple):
-    """Flows to forget: those to (destination, port) whose answers come from none of `backends`. Empty: any address."""
+    """Selects flows to (destination, port) that none of `backends` serves. An empty destination matches any."""
 
     destination: str
     port: int
@@ -21,7 +22,7 @@ class Stale(NamedTuple):
 
 
 def choose_stale(flows: Iterable[Flow], stale: Iterable[Stale]) -> list[Flow]:
-    """Pure: the UDP flows that lead to a backend that a frontend has no longer."""
+    """Return the UDP flows whose backend no longer belongs to their frontend."""
     wanted = {(s.destination, s.port): s.backends for s in stale}
     chosen = []
     for flow in flows:
@@ -30,13 +31,13 @@ def choose_stale(flows: Iterable[Flow], stale: Iterable[Stale]) -> list[Flow]:
         backends = wanted.get((flow.destination, flow.port))
         if backends is None:
             backends = wanted.get(("", flow.port))
-        if backends is not None and flow.answered_by not in backends:
+        if backends is not None and flow.reply_source not in backends:
             chosen.append(flow)
     return chosen
 
 
-def forget_flows(stale: Iterable[Stale], family: Family = IPV4) -> int:
-    """Remove them; returns how many. Raises OSError when the kernel refuses to list flows."""
+def delete_stale_flows(stale: Iterable[Stale], family: Family = IPV4) -> int:
+    """Delete the stale flows and return their number. Raises OSError if flows cannot be listed."""
     flows = choose_stale(tracked_flows(family), stale)
-    forget(flows)
+    delete_flows(flows)
     return len(flows)

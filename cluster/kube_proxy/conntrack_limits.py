@@ -1,5 +1,5 @@
 """
-How many connections the kernel follows, and for how long: without them no Service is reached.
+Set the kernel's conntrack table size and timeouts. Services are unreachable if the table is full.
 
 Source: kubernetes, pkg/proxy/conntrack/sysctls.go and kube-proxy's defaults.
 """
@@ -11,30 +11,30 @@ from pathlib import Path
 log = logging.getLogger(__name__)
 
 DIRECTORY = Path("/proc/sys/net/netfilter")
-PER_CORE, LEAST, MOST = 32 * 1024, 128 * 1024, 1024 * 1024
+PER_CORE, MIN_ENTRIES, MAX_ENTRIES = 32 * 1024, 128 * 1024, 1024 * 1024
 
 TIMEOUTS = {
     "nf_conntrack_tcp_timeout_established": 24 * 3600,
-    # One side may go on sending for long after the other has closed.
+    # One side may keep sending long after the other has closed.
     "nf_conntrack_tcp_timeout_close_wait": 3600,
 }
-TOLERANT = "nf_conntrack_tcp_be_liberal"
+BE_LIBERAL = "nf_conntrack_tcp_be_liberal"
 """
-A late packet outside of the window counts as its connection's. Otherwise it would reach the client with the backend's
-address, and the client would reset a connection that is well.
+Treat out-of-window packets as part of their connection. Otherwise they would reach the client with the backend's
+address, and the client would reset a healthy connection.
 """
 
 
-def most_connections(cores: int) -> int:
-    return min(max(PER_CORE * cores, LEAST), MOST)
+def max_connections(cores: int) -> int:
+    return min(max(PER_CORE * cores, MIN_ENTRIES), MAX_ENTRIES)
 
 
 def set_up(directory: Path = DIRECTORY, cores: int | None = None) -> None:
-    """What cannot be set here, as the number in a container, stays as it is and is told."""
-    for name, value in {**TIMEOUTS, TOLERANT: 1}.items():
+    """Apply the sysctls. Log and skip those that cannot be set, such as the table size in a container."""
+    for name, value in {**TIMEOUTS, BE_LIBERAL: 1}.items():
         _set(directory / name, value)
-    # An administrator may have allowed for more.
-    _set(directory / "nf_conntrack_max", most_connections(cores or os.cpu_count() or 1), only_raise=True)
+    # Keep a higher limit that an administrator has set.
+    _set(directory / "nf_conntrack_max", max_connections(cores or os.cpu_count() or 1), only_raise=True)
 
 
 def _set(path: Path, value: int, *, only_raise: bool = False) -> None:

@@ -1,9 +1,11 @@
 """
-What load balancers and probes ask kube-proxy: its own health, and per Service whether this node has backends.
+Health endpoints of kube-proxy for load balancers and probes.
 
-/healthz  503 when the rules could not be brought up to date for a while, or the node is being deleted
-/livez    the same, the node's state aside
-Each Service of type LoadBalancer with externalTrafficPolicy: Local has a port of its own (healthCheckNodePort).
+- /healthz returns 503 if rule syncs keep failing or the node is being deleted.
+- /livez is the same but ignores the node's state.
+- Each LoadBalancer Service with externalTrafficPolicy: Local has a healthCheckNodePort that reports whether this node
+  has endpoints.
+
 Source: kube-proxy, pkg/proxy/healthcheck.
 """
 
@@ -32,9 +34,9 @@ def _when(seconds: float) -> str:
 
 class ProxyHealth:
     """
-    Args:
-        proxies: one a family.
-        node_eligible: false while the node is going away: load balancers shall stop sending.
+    Reports the health of `proxies`, one per IP family.
+
+    `node_eligible` returns False while the node is being deleted, so that load balancers stop sending traffic.
     """
 
     def __init__(self, proxies: Sequence[ServiceProxy], node_eligible: Callable[[], bool]) -> None:
@@ -66,7 +68,7 @@ class ProxyHealth:
 
 
 class ServiceHealthPorts:
-    """The healthCheckNodePorts, opened and closed as Services come and go."""
+    """Opens and closes healthCheckNodePorts as Services change."""
 
     def __init__(self, health: ProxyHealth, services: Callable[[], Mapping[Key, ProxiedService]]) -> None:
         self._health = health
@@ -81,7 +83,7 @@ class ServiceHealthPorts:
         return {s.health_check_port: key for key, s in self._services().items() if s.health_check_port}
 
     async def run(self) -> None:
-        """Until cancelled; closes all ports then."""
+        """Run until cancelled, then close all ports."""
         try:
             while True:
                 await self._wake.wait()
@@ -103,10 +105,10 @@ class ServiceHealthPorts:
         runner = web.ServerRunner(web.Server(handle, access_log=None), shutdown_timeout=0.5)
         await runner.setup()
         try:
-            await web.TCPSite(runner, "0.0.0.0", port).start()  # noqa: S104  (load balancers ask from outside)
+            await web.TCPSite(runner, "0.0.0.0", port).start()  # noqa: S104  (for external load balancers)
         except OSError as error:
             await runner.cleanup()
-            log.error("the health check port %s cannot be opened: %s. Free it, or change the Service's.", port, error)
+            log.error("cannot open health check port %s: %s. Free it or change healthCheckNodePort.", port, error)
             raise
         self._open[port] = runner
 

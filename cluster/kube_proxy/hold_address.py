@@ -1,7 +1,7 @@
 """
-`python -m cluster.kube_proxy.hold_address`: the API's virtual address without the rest of kube-proxy.
+`python -m cluster.kube_proxy.hold_address`: manages the API's virtual IP without the rest of kube-proxy.
 
-For hosts that serve an API and run no Pods. The flags are kube-proxy's.
+For hosts that run an apiserver but no Pods. The flags are the same as kube-proxy's.
 """
 
 import argparse
@@ -22,16 +22,16 @@ log = logging.getLogger("cluster.kube_proxy.hold_address")
 
 def parse_flags(argv: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="api-address", description=__doc__, allow_abbrev=False)
-    parser.add_argument("--kubeconfig", required=True, help="its first server is the apiserver of this host")
+    parser.add_argument("--kubeconfig", required=True, help="its first server must be this host's apiserver")
     parser.add_argument("--api-virtual-address", required=True, type=ipaddress.IPv4Interface, metavar="ADDRESS/PREFIX")
     parser.add_argument("--api-virtual-address-interface", required=True)
-    parser.add_argument("--hostname-override", required=True, help="this host's name, as the Lease's holder")
+    parser.add_argument("--hostname-override", required=True, help="host name, used as the Lease holder identity")
     parser.add_argument("--v", "-v", type=int, default=0)
     return parser.parse_args(argv)
 
 
 async def run(flags: argparse.Namespace) -> None:
-    """Until SIGTERM. Raises KubeconfigError, VirtualAddressError."""
+    """Run until SIGTERM. Raises KubeconfigError or VirtualAddressError."""
     wanted = VirtualAddress(flags.api_virtual_address, flags.api_virtual_address_interface)
     server = load_kubeconfig(flags.kubeconfig).servers[0]
     notify_ready()

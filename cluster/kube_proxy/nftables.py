@@ -1,8 +1,7 @@
 """
-Apply nftables text in one transaction: through libnftables in this process, or through a child `nft` without it.
+Apply an nftables script in one transaction, through libnftables or else an `nft` subprocess.
 
-The library saves the fork and the reading of the whole ruleset: one change takes 0.1 ms instead of 15.
-Needs CAP_NET_ADMIN. Not here    what the text says (rules.py, table.py).
+The library avoids a fork and reading the entire ruleset: one change takes 0.1 ms instead of 15 ms. Needs CAP_NET_ADMIN.
 """
 
 import ctypes
@@ -20,7 +19,7 @@ LIBRARY = "libnftables.so.1"
 
 
 class NftablesError(Exception):
-    """nft refused the text. `output` is its complaint, with the place."""
+    """nft rejected the script. `output` is its error message, with the position."""
 
     def __init__(self, output: str) -> None:
         super().__init__(f"nftables refused the ruleset: {output.strip()[:2000]}")
@@ -29,14 +28,14 @@ class NftablesError(Exception):
 
 class Nftables(Protocol):
     def run(self, text: str) -> str:
-        """Apply; returns what nft printed. Raises NftablesError, and then nothing of the text is in effect."""
+        """Apply the script and return nft's output. Raises NftablesError, in which case nothing was applied."""
 
 
 class LibraryNftables:
     """
-    libnftables by ctypes. One context has one netlink socket and one pair of buffers: threads take turns.
+    Calls libnftables through ctypes. Raises OSError if the library cannot be loaded.
 
-    Raises OSError when the library cannot be loaded.
+    A context has one netlink socket and one pair of buffers, so calls are serialized with a lock.
     """
 
     def __init__(self, path: str = LIBRARY) -> None:
@@ -49,24 +48,24 @@ class LibraryNftables:
             getattr(library, name).restype = ctypes.c_char_p
             getattr(library, name).argtypes = [ctypes.c_void_p]
         library.nft_run_cmd_from_buffer.argtypes = [ctypes.c_void_p, ctypes.c_char_p]
-        self._turn = threading.Lock()
+        self._lock = threading.Lock()
         self._library = library
         self._context = library.nft_ctx_new(0)
         library.nft_ctx_buffer_output(self._context)
         library.nft_ctx_buffer_error(self._context)
 
     def run(self, text: str) -> str:
-        with self._turn:
+        with self._lock:
             failed = self._library.nft_run_cmd_from_buffer(self._context, text.encode())
             output = (self._library.nft_ctx_get_output_buffer(self._context) or b"").decode()
-            complaint = (self._library.nft_ctx_get_error_buffer(self._context) or b"").decode()
+            error_output = (self._library.nft_ctx_get_error_buffer(self._context) or b"").decode()
         if failed:
-            raise NftablesError(complaint)
+            raise NftablesError(error_output)
         return output
 
 
 class ChildNftables:
-    """`nft -f -`."""
+    """Runs `nft -f -` as a subprocess."""
 
     def run(self, text: str) -> str:
         done = subprocess.run(["nft", "-f", "-"], input=text, capture_output=True, text=True, check=False)
@@ -77,8 +76,9 @@ class ChildNftables:
 
 def open_nftables(library: str = "") -> Nftables:
     """
-    The library when it can be loaded, else a child. `library`: its path; empty: the usual name, found
-    through LD_LIBRARY_PATH.
+    Return the libnftables backend if the library loads, otherwise the subprocess backend.
+
+    `library` is its path. If empty, the default name is searched for, including in LD_LIBRARY_PATH.
     """
     try:
         return LibraryNftables(library or LIBRARY)
@@ -88,17 +88,17 @@ def open_nftables(library: str = "") -> Nftables:
 
 
 def remove_table(nftables: Nftables, name: str, family: Family = IPV4) -> None:
-    """Fine when there is none."""
+    """Delete the table if it exists."""
     nftables.run(f"add table {family.word} {name}\ndelete table {family.word} {name}\n")
 
 
 def table_exists(nftables: Nftables, name: str, family: Family = IPV4) -> bool:
-    """Whether the table is there; somebody may have flushed the whole ruleset."""
+    """Return whether the table exists. Another program may have flushed the ruleset."""
     return f"table {family.word} {name}" in nftables.run(f"list tables {family.word}\n").splitlines()
 
 
 def addresses_in(nftables: Nftables, table: str, name: str, family: Family = IPV4) -> list[str]:
-    """Elements of a set of addresses; none when there is no such set."""
+    """Return the addresses in a set, or an empty list if the set does not exist."""
     try:
         _, _, elements = nftables.run(f"list set {family.word} {table} {name}\n").partition("elements = {")
     except NftablesError:

@@ -1,8 +1,8 @@
 """
-The service proxy of one family: informers tell what changed, the table is brought to it, old UDP flows are forgotten.
+The service proxy of one IP family: syncs the nftables table with the informers and deletes stale UDP flows.
 
-Changes are gathered for a moment and applied in one transaction. A transaction that nft refuses, and a table that
-somebody removed, lead to a full replacement.
+Changes are batched and applied in one transaction. If nft rejects a transaction or the table is removed externally, the
+entire table is replaced.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from cluster.client.metrics import Counter, Gauge, Histogram
-from cluster.kube_proxy.conntrack_cleanup import Stale, forget_flows
+from cluster.kube_proxy.conntrack_cleanup import Stale, delete_stale_flows
 from cluster.kube_proxy.nftables import Nftables, NftablesError, table_exists
 from cluster.kube_proxy.rules import TABLE, ProxySettings, compile_host_ports, compile_service, proxy_table
 from cluster.kube_proxy.services import Backend, Frontend, NodeContext, ProxiedService, read_service
@@ -24,32 +24,32 @@ from cluster.process.systemd import notify_failing
 
 log = logging.getLogger(__name__)
 
-GATHER = 0.02  # seconds a change waits for others
-LEAVERS_WAIT = 1.0  # seconds until emptied chains are removed
+DEBOUNCE = 0.02  # seconds to batch changes
+CLEANUP_DELAY = 1.0  # seconds until emptied chains are removed
 RETRY = 1.0  # seconds after a refused transaction; doubles
 MAX_RETRY = 30.0  # seconds
-CHECK_PERIOD = 30.0  # seconds between looks whether the table is still there
+CHECK_PERIOD = 30.0  # seconds between checks that the table still exists
 
 SYNC_SECONDS = Histogram("kubeproxy_sync_proxy_rules_duration_seconds", "Time of one synchronisation.")
 PROGRAMMED = Histogram(
     "kubeproxy_network_programming_duration_seconds",
-    "Seconds from a change of a Service's Pods until this node had it.",
+    "Seconds from a change of a Service's Pods until it was applied on this node.",
     buckets=(0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 40.0, 60.0, 120.0, 180.0, 240.0, 300.0),
 )
-SYNC_FAILURES = Counter("kubeproxy_sync_proxy_rules_nftables_sync_failures_total", "Transactions that nft refused.")
+SYNC_FAILURES = Counter("kubeproxy_sync_proxy_rules_nftables_sync_failures_total", "Transactions that nft rejected.")
 LAST_SYNC = Gauge("kubeproxy_sync_proxy_rules_last_timestamp_seconds", "When the last synchronisation succeeded.")
 
 _TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
 HOST_PORTS = Key("", "host-ports")
 """Owner of the host ports' elements; no Service can have this key."""
 BALANCED = Key("", "balanced-ips")
-"""Owner of the addresses that nodes hold for Services: at ports that no Service has, nobody answers."""
+"""Owner of the LoadBalancer IPs. Connections to ports that no Service uses are rejected."""
 
 
 class ServiceProxy:
     """
     Args:
-        service_of, slices_of: what the informers know of a Service at the moment.
+        service_of, slices_of: look up a Service and its EndpointSlices in the informer caches.
         pods: the pods of this node.
     """
 
@@ -78,10 +78,9 @@ class ServiceProxy:
         self.has_synced = asyncio.Event()
         self.last_success = 0.0
         """time.time() of the last good synchronisation; 0 before the first."""
-        self.failing_since = 0.0
+        self.failing_since = 0.0  # time.time() of the first consecutive sync failure; 0 if syncs succeed
         self.is_refused = False
-        """The kernel does not take the whole table either."""
-        """time.time() since when synchronisations fail; 0 while they do not."""
+        """Whether the kernel also rejected a replacement of the entire table."""
 
     def touch(self, key: Key) -> None:
         """A Service, one of its slices, or the host ports (HOST_PORTS) changed."""
@@ -89,19 +88,19 @@ class ServiceProxy:
         self._wake.set()
 
     def balance(self, addresses: frozenset[str]) -> None:
-        """Nodes hold these addresses for Services: their own ports are not to be reached there."""
+        """Set the LoadBalancer IPs. The node's own ports must not be reachable through them."""
         self._balanced = frozenset(filter(None, map(self._family.address, addresses)))
         self.touch(BALANCED)
 
     def use_node(self, node: NodeContext) -> None:
-        """This node's zone changed: hints mean something else now."""
+        """Update the node context. A zone change affects which topology hints apply."""
         if node != self.node:
             self.node = node
             self._changed.update(self.proxied)
             self._wake.set()
 
-    def miss(self, silent: frozenset[str], services: Iterable[Key]) -> None:
-        """These nodes do not answer; the Services have Pods on one of which that was not known."""
+    def set_unreachable_nodes(self, silent: frozenset[str], services: Iterable[Key]) -> None:
+        """Set the unreachable nodes and resync the Services with Pods on nodes whose state changed."""
         self.node = replace(self.node, silent=silent)
         self._changed.update(services)
         self._wake.set()
@@ -113,37 +112,37 @@ class ServiceProxy:
             try:
                 await self.sync()
                 pause = RETRY
-                self._tell_refusal("")
-                timeout = LEAVERS_WAIT if self._table.has_leavers else CHECK_PERIOD
+                self._report_failure("")
+                timeout = CLEANUP_DELAY if self._table.has_pending_deletions else CHECK_PERIOD
             except NftablesError as error:
                 SYNC_FAILURES.inc()
-                if self.failing_since:  # once may be somebody else's doing
-                    self._tell_refusal(str(error))
+                if self.failing_since:  # a single failure may be caused by an external change
+                    self._report_failure(str(error))
                 self.failing_since = self.failing_since or time.time()
-                log.error("%s. The whole table is replaced in %.0f s.", error, pause)
-                self._table.forget_kernel()
+                log.error("%s. Replacing the entire table in %.0f s.", error, pause)
+                self._table.invalidate()
                 timeout, pause = pause, min(pause * 2, MAX_RETRY)
             if not self._changed:
                 self._wake.clear()
             try:
                 async with asyncio.timeout(timeout):
                     await self._wake.wait()
-                await asyncio.sleep(GATHER)
+                await asyncio.sleep(DEBOUNCE)
             except TimeoutError:
                 await self._check_table()
 
-    def _tell_refusal(self, why: str) -> None:
+    def _report_failure(self, why: str) -> None:
         if bool(why) != self.is_refused:
             self.is_refused = bool(why)
             notify_failing(why)
 
     async def _check_table(self) -> None:
         if self.last_success and not await asyncio.to_thread(table_exists, self._nftables, TABLE, self._family):
-            log.warning("somebody removed the table; it is made again")
-            self._table.forget_kernel()
+            log.warning("the nftables table was removed externally; recreating it")
+            self._table.invalidate()
 
     async def sync(self) -> None:
-        """Apply what changed since the last time. Raises NftablesError; what was gathered is kept."""
+        """Apply the pending changes. Raises NftablesError, in which case they remain pending."""
         started = time.monotonic()
         keys, self._changed = self._changed, set()
         stale = [each for key in keys for each in self._recompile(key)]
@@ -153,10 +152,10 @@ class ServiceProxy:
                 await asyncio.to_thread(self._nftables.run, text)
             finally:
                 if stale:
-                    await asyncio.to_thread(_forget, stale, self._family)
+                    await asyncio.to_thread(_delete_stale, stale, self._family)
         self._table.applied()
         now = time.time()
-        if self.last_success:  # what was there before us has waited for us, and not for the network
+        if self.last_success:  # do not count changes from before this process started
             for changed in self._triggers(keys):
                 if changed > self.last_success:
                     PROGRAMMED.observe(max(now - changed, 0.0))
@@ -168,14 +167,14 @@ class ServiceProxy:
             self.on_health_ports()
 
     def _triggers(self, keys: Iterable[Key]) -> Iterable[float]:
-        """When the Pods changed of which these Services' slices tell."""
+        """Yield the last-change-trigger-time of each EndpointSlice of these Services."""
         for key in keys:
             for piece in self._slices_of(key) if key != HOST_PORTS else ():
                 told = (piece["metadata"].get("annotations") or {}).get(_TRIGGER_TIME)
                 try:
                     yield parse_time(told or "").timestamp()
                 except ValueError:
-                    continue  # whoever wrote the slice did not say, or says it in another way
+                    continue  # the annotation is missing or malformed
 
     def _recompile(self, key: Key) -> list[Stale]:
         if key == HOST_PORTS:
@@ -197,7 +196,7 @@ class ServiceProxy:
 
 
 def stale_flows(old: ProxiedService | None, new: ProxiedService | None) -> list[Stale]:
-    """Which UDP frontends lost a backend or got their first one: flows to anything else have to go."""
+    """Return the UDP frontends that lost a backend or got their first, whose other flows must be deleted."""
     before, after = _udp(old), _udp(new)
     stale = []
     for where, backends in before.items():
@@ -208,7 +207,7 @@ def stale_flows(old: ProxiedService | None, new: ProxiedService | None) -> list[
 
 
 def stale_host_flows(before: Rules, after: Rules, node_networks: Iterable[str]) -> list[Stale]:
-    """The same for host ports. `node_networks`: those of one address are the node's own."""
+    """Like `stale_flows`, for host ports. Single-address entries of `node_networks` are the node's IPs."""
     single = [network.partition("/") for network in node_networks]
     own = [address for address, _, size in single if int(size) == family_of(address).bits]
     old, new = _udp_host_ports(before, own), _udp_host_ports(after, own)
@@ -232,11 +231,11 @@ def _udp(service: ProxiedService | None) -> dict[tuple[str, int], frozenset[Back
     return {(f.address, f.port): frozenset((*f.backends, *f.inside_backends)) for f in frontends if f.protocol == "udp"}
 
 
-def _forget(stale: list[Stale], family: Family) -> None:
+def _delete_stale(stale: list[Stale], family: Family) -> None:
     try:
-        count = forget_flows(stale, family)
+        count = delete_stale_flows(stale, family)
     except OSError as error:
-        log.warning("tracked UDP flows cannot be forgotten, clients may wait for their timeout: %s", error)
+        log.warning("cannot delete stale UDP conntrack entries, clients may wait for their timeout: %s", error)
     else:
         if count:
-            log.info("forgot %s UDP flows to backends that are gone", count)
+            log.info("deleted %s UDP conntrack entries for removed backends", count)

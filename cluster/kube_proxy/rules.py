@@ -1,14 +1,14 @@
 """
-Services -> an nftables ruleset: one table a family, a few verdict maps, and chains that Services share. Pure.
+Compile Services into nftables rules: one table per IP family, with verdict maps and shared chains. No I/O.
 
-Each frontend is one element of a verdict map (`service-ips` or `service-nodeports`) that names a chain by what is to
-be done and by the number of backends, e.g. `cluster-ip-tcp-3`; the chain draws a number and looks the backend up in
-`endpoints-ip-tcp`, `endpoints-nodeport-tcp` and so on. So a change of a Service is a handful of element changes,
-whatever the size of the cluster. Only frontends with session affinity have chains of their own.
+Each frontend is one element of a verdict map (`service-ips` or `service-nodeports`). It jumps to a chain named after
+the behaviour and the number of backends, such as `cluster-ip-tcp-3`. The chain picks a random index and looks up the
+backend in a map such as `endpoints-ip-tcp`. A Service change therefore touches only a few elements, regardless of
+cluster size. Only frontends with session affinity have their own chains.
 
-A second list of backends, for pods and this node under a Local policy, is stored from index INSIDE_OFFSET on.
+Under a Local policy, the backends for traffic from pods and the node are stored from index INSIDE_OFFSET.
 
-cluster.kube_proxy.table finds the difference, cluster.kube_proxy.nftables applies it.
+cluster.kube_proxy.table computes the difference and cluster.kube_proxy.nftables applies it.
 """
 
 import hashlib
@@ -23,25 +23,25 @@ from cluster.net.families import IPV4, Family, family_of
 
 TABLE = "hanse-proxy"
 MASQUERADE_MARK = 0x4000
-"""The bit kube-proxy has always used; set from NAT to postrouting and cleared there."""
+"""Upstream kube-proxy's mark bit. It is set during NAT and cleared in postrouting."""
 INSIDE_OFFSET = 65_536
 PROTOCOLS = ("tcp", "udp", "sctp")
 
 
 @dataclass(frozen=True, slots=True)
 class ProxySettings:
-    """What the fixed part of the table depends on."""
+    """The settings that the static part of the table depends on."""
 
     cluster_cidr: str
     service_cidr: str
     node_port_addresses: tuple[str, ...]
-    """Networks whose local addresses take node ports, e.g. 10.0.0.5/32."""
+    """CIDRs whose local addresses serve node ports, such as 10.0.0.5/32."""
     masquerade_pods: bool
-    """Pods that leave the cluster network get the node's address."""
+    """Whether pod traffic that leaves the cluster network is masqueraded."""
 
     @property
     def family(self) -> Family:
-        """The one that all of these are of."""
+        """The IP family of all these settings."""
         return family_of(self.cluster_cidr)
 
 
@@ -50,7 +50,7 @@ def proxy_table(settings: ProxySettings) -> Table:
 
 
 def base_table(settings: ProxySettings) -> str:
-    """The fixed part, inside of `table ip hanse-proxy { … }`."""
+    """Return the static contents of `table ip hanse-proxy { … }`."""
     pods = settings.cluster_cidr
     node_ports = ", ".join(settings.node_port_addresses)
     node_ports = f"elements = {{ {node_ports} }}" if node_ports else ""
@@ -61,13 +61,13 @@ def base_table(settings: ProxySettings) -> str:
         else ""
     )
     endpoints = "\n".join(_endpoint_maps(protocol) for protocol in PROTOCOLS)
-    # One a protocol: beside ranges nft 1.0.6 swaps two bytes of the protocol's one, which newer kernels refuse.
+    # One set per protocol: in interval sets nft 1.0.6 byte-swaps the protocol, which newer kernels reject.
     admitted = "\n".join(
         f"  set admitted-{protocol} {{ type ipv4_addr . inet_service . ipv4_addr; flags interval; }}"
         for protocol in PROTOCOLS
     )
     admission = "\n".join(f"    ip daddr . {one} dport . ip saddr @admitted-{one} return" for one in PROTOCOLS)
-    # A TCP client is reset, since the kernel sends it an ICMP error once a second at most.
+    # Reject TCP with a reset, because the kernel sends at most one ICMP error per second.
     return f"""
   map service-ips {{
     type ipv4_addr . inet_proto . inet_service : verdict
@@ -180,9 +180,10 @@ def base_table(settings: ProxySettings) -> str:
 
 def _endpoint_maps(protocol: str) -> str:
     """
-    One pair a protocol, for a number in a key can be told by `typeof` only, and that binds the map to a protocol.
+    Return the endpoint maps of one protocol.
 
-    With `th dport` nft 1.0.6 makes the map but refuses any rule that is added to it later.
+    A `numgen` key can only be declared with `typeof`, which binds the map to a protocol. With `th dport`, nft 1.0.6
+    creates the map but rejects any rule added later.
     """
     number = f"numgen random mod {2 * INSIDE_OFFSET}"
     return f"""\
@@ -250,28 +251,28 @@ def _endpoints_map(frontend: Frontend) -> str:
 
 
 def _shared_chain(rules: Rules, frontend: Frontend, cluster_cidr: str) -> str:
-    """Name of the chain for this behaviour and these numbers; put into the rules too."""
+    """Add the shared chain for the frontend's behaviour and backend counts, and return its name."""
     count, inside = len(frontend.backends), len(frontend.inside_backends)
     kind = f"{frontend.origin}-{frontend.protocol}"
     if _needs_inside_list(frontend):
         name = f"{kind}-local-{count}-of-{inside}"
-        lines = _local_policy(cluster_cidr, [_draw(frontend, inside, INSIDE_OFFSET)])
-        lines += [_draw(frontend, count, 0)] if count else []
+        lines = _local_policy(cluster_cidr, [_pick_random(frontend, inside, INSIDE_OFFSET)])
+        lines += [_pick_random(frontend, count, 0)] if count else []
     elif frontend.origin is Origin.CLUSTER_IP:
         name = f"cluster-ip-{frontend.protocol}-{count}"
-        lines = [f"ip saddr != {cluster_cidr} jump mark-for-masquerade", _draw(frontend, count, 0)]
+        lines = [f"ip saddr != {cluster_cidr} jump mark-for-masquerade", _pick_random(frontend, count, 0)]
     else:
         name = f"{kind}-{count}"
-        lines = ["jump mark-for-masquerade", _draw(frontend, count, 0)]
+        lines = ["jump mark-for-masquerade", _pick_random(frontend, count, 0)]
     rules.shared_chains[name] = tuple(lines)
     return name
 
 
 def _local_policy(cluster_cidr: str, inside: Iterable[str]) -> list[str]:
     """
-    Pods of this node and the node itself are not bound by externalTrafficPolicy: Local.
+    Return rules that exempt local pods and the node itself from externalTrafficPolicy: Local.
 
-    The node's own packets are masqueraded: the backend may be elsewhere, and the answer has to come back here.
+    The node's packets are masqueraded, because the backend may be remote and the reply must return to this node.
     """
     lines = ["fib saddr type local jump mark-for-masquerade"]
     for line in inside:
@@ -279,35 +280,35 @@ def _local_policy(cluster_cidr: str, inside: Iterable[str]) -> list[str]:
     return lines
 
 
-def _draw(frontend: Frontend, count: int, offset: int) -> str:
+def _pick_random(frontend: Frontend, count: int, offset: int) -> str:
     number = f"numgen random mod {count}" + (f" offset {offset}" if offset else "")
     address = "ip daddr . " if frontend.address else ""
     return f"dnat ip to {address}{frontend.protocol} dport . {number} map @{_endpoints_map(frontend)}"
 
 
 def _affinity_chain(rules: Rules, key: Key, frontend: Frontend, cluster_cidr: str) -> str:
-    """A chain of this frontend's own, which sends known clients to their endpoint and draws for the others."""
+    """Add a chain that sends known clients to their endpoint and others to a random one. Return its name."""
     name = f"affinity-{_digest(str(key), frontend.protocol, _match_key(frontend))}"
     inside_list = _needs_inside_list(frontend)
     if frontend.origin is Origin.CLUSTER_IP:
         lines = [f"ip saddr != {cluster_cidr} jump mark-for-masquerade"]
     elif inside_list:
         inner = f"{name}-inside"
-        rules.own_chains[inner] = tuple(_stay_or_draw(rules, key, frontend, frontend.inside_backends))
+        rules.own_chains[inner] = tuple(_affinity_rules(rules, key, frontend, frontend.inside_backends))
         lines = _local_policy(cluster_cidr, [f"goto {inner}"])
     else:
         lines = ["jump mark-for-masquerade"]
-    rules.own_chains[name] = (*lines, *_stay_or_draw(rules, key, frontend, frontend.backends))
+    rules.own_chains[name] = (*lines, *_affinity_rules(rules, key, frontend, frontend.backends))
     return name
 
 
-def _stay_or_draw(rules: Rules, key: Key, frontend: Frontend, backends: tuple[Backend, ...]) -> list[str]:
+def _affinity_rules(rules: Rules, key: Key, frontend: Frontend, backends: tuple[Backend, ...]) -> list[str]:
     if not backends:
         return []
     chains = []
     lines = []
     for backend in backends:
-        target = _written(backend)
+        target = _format_backend(backend)
         digest = _digest(str(key), frontend.protocol, str(frontend.affinity_seconds), target)
         clients, chain = f"clients-{digest}", f"endpoint-{digest}"
         rules.sets[clients] = _clients_set(frontend.affinity_seconds)
@@ -321,13 +322,13 @@ def _stay_or_draw(rules: Rules, key: Key, frontend: Frontend, backends: tuple[Ba
     return [*lines, f"numgen random mod {len(chains)} vmap {{ {drawn} }}"]
 
 
-def _written(backend: Backend) -> str:
+def _format_backend(backend: Backend) -> str:
     address = f"[{backend.address}]" if ":" in backend.address else backend.address
     return f"{address}:{backend.port}"
 
 
 def _clients_set(seconds: int) -> str:
-    """For as long as a client stays with its endpoint."""
+    """Return the declaration of a client set whose entries expire after the affinity timeout."""
     return f"{{ type ipv4_addr; flags dynamic,timeout; timeout {seconds}s; size 65535; }}"
 
 
@@ -336,7 +337,7 @@ def _digest(*parts: str) -> str:
 
 
 def compile_host_ports(pods: Iterable[Object], family: Family = IPV4) -> Rules:
-    """hostPort of the pods on this node that have an address of their own."""
+    """Compile the hostPort rules of this node's pods that have their own IP."""
     rules = Rules()
     for pod in sorted(pods, key=lambda p: str((p.get("metadata") or {}).get("creationTimestamp") or "")):
         spec, status = pod.get("spec") or {}, pod.get("status") or {}

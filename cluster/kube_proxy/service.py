@@ -1,6 +1,4 @@
-"""
-kube-proxy as a running service: informers, the proxy, the pod network's agent, the virtual address, health ports.
-"""
+"""The kube-proxy service: runs the informers, service proxy, pod network agent, virtual IP and health ports."""
 
 import asyncio
 import logging
@@ -18,7 +16,7 @@ from cluster.kube_proxy import conntrack_limits
 from cluster.kube_proxy.announced_address import VirtualAddress
 from cluster.kube_proxy.health import ProxyHealth, ServiceHealthPorts
 from cluster.kube_proxy.load_balancer.balancer import Balancer
-from cluster.kube_proxy.load_balancer.routed_addresses import RoutedAddresses, forget_device
+from cluster.kube_proxy.load_balancer.routed_addresses import RoutedAddresses, delete_device
 from cluster.kube_proxy.load_balancer.wanted_addresses import WantedAddresses
 from cluster.kube_proxy.network_policy.enforcement import PolicyEnforcer
 from cluster.kube_proxy.nftables import Nftables
@@ -36,9 +34,9 @@ log = logging.getLogger(__name__)
 
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 ZONE_LABEL = "topology.kubernetes.io/zone"
-GOING_AWAY_TAINT = "ToBeDeletedByClusterAutoscaler"
-# systemd ends a unit that is not ready after its time limit; a host may boot while no apiserver answers.
-READY_AT_LAST = 30.0  # seconds
+TO_BE_DELETED_TAINT = "ToBeDeletedByClusterAutoscaler"
+# systemd stops a unit that is not ready in time, and a host may boot while no apiserver is reachable.
+READY_TIMEOUT = 30.0  # seconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +44,9 @@ class KubeProxySettings:
     kubeconfig: str
     node_name: str
     node_addresses: tuple[str, ...]
-    """The first one is the Node's, and the tunnels' end; of two families each has one."""
+    """One per IP family. The first is the Node's primary address and the tunnel endpoint."""
     proxies: tuple[ProxySettings, ...]
-    """One a family, the cluster's first one first."""
+    """One per IP family, the cluster's primary family first."""
     pod_network: Mode
     cni_directory: Path
     pod_starts_socket: Path | None
@@ -57,12 +55,12 @@ class KubeProxySettings:
     virtual_address: VirtualAddress | None
     local_apiserver: str
     """URL, for the virtual address only."""
-    tells_routers: bool = False
-    """Whether addresses of Services are told to routers, and not to the hosts' own network."""
+    uses_bgp: bool = False
+    """Whether LoadBalancer IPs are advertised over BGP instead of announced on the local network."""
 
 
 class _PlainServer(HealthServer):
-    """The health server of upstream's shape in place of the plain one."""
+    """A health server that responds in upstream kube-proxy's format."""
 
     def __init__(self, health: ProxyHealth) -> None:
         super().__init__({})
@@ -73,7 +71,7 @@ class _PlainServer(HealthServer):
 
 
 class Informers:
-    """What the proxy knows, and how it hears of changes."""
+    """The informers that kube-proxy uses."""
 
     def __init__(self, client: ApiClient, node_name: str) -> None:
         self.services = Informer(client, resources.SERVICES)
@@ -86,7 +84,7 @@ class Informers:
         return self.slices.by_index("by-service", str(key))
 
     def services_on(self, nodes: Collection[str]) -> set[Key]:
-        """Those with Pods there."""
+        """Return the Services with Pods on these nodes."""
         return {
             _service_of(each)
             for each in self.slices.list()
@@ -94,7 +92,7 @@ class Informers:
         }
 
     def feed(self, proxy: ServiceProxy) -> None:
-        """Tell the proxy which Services are to be looked at again."""
+        """Register handlers that mark changed Services in the proxy."""
 
         def service_changed(obj: Object) -> None:
             proxy.touch(key_of(obj))
@@ -127,7 +125,7 @@ def _service_of(each: Object) -> Key:
 
 
 async def _metrics_are_open(_: web.BaseRequest) -> bool:
-    return True  # on loopback
+    return True  # the server listens on loopback
 
 
 async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: Nftables) -> None:
@@ -161,22 +159,22 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         lambda family: pod_cidr(informers.nodes.get(Key("", settings.node_name)) or {}, family),
     )
 
-    def tell_proxies(addresses: frozenset[str]) -> None:
+    def notify_proxies(addresses: frozenset[str]) -> None:
         for proxy in proxies:
             proxy.balance(addresses)
 
-    wanted = WantedAddresses(informers.services, informers.slices_of, tell_proxies)
+    wanted = WantedAddresses(informers.services, informers.slices_of, notify_proxies)
     balancer: Balancer | RoutedAddresses
-    if settings.tells_routers:
+    if settings.uses_bgp:
         balancer = RoutedAddresses(settings.node_name, informers.nodes, wanted)
     else:
-        await asyncio.to_thread(forget_device)
+        await asyncio.to_thread(delete_device)
         balancer = Balancer(client, settings.node_name, settings.node_addresses, informers.nodes, wanted)
 
     def missed(nodes: Collection[str]) -> None:
         services = informers.services_on(nodes)
         for proxy in proxies:
-            proxy.miss(neighbours.silent, services)
+            proxy.set_unreachable_nodes(neighbours.silent, services)
 
     neighbours = Neighbours(lambda: addresses_of_others(informers.nodes.list(), settings.node_name), missed)
     for proxy in proxies:
@@ -211,42 +209,42 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         tasks.create_task(neighbours.run(), name="other nodes")
         for proxy in proxies:
             tasks.create_task(_run_proxy(proxy, informers), name="service proxy")
-        tasks.create_task(_follow_connections(proxies[0]), name="connection tracking")
+        tasks.create_task(_configure_conntrack(proxies[0]), name="connection tracking")
         await _announce(proxies)
 
 
 def _proxied(proxies: Sequence[ServiceProxy]) -> Mapping[Key, ProxiedService]:
-    """What of a Service's first family is known, where two have it."""
+    """Merge the Services of all proxies. For a dual-stack Service, the primary family wins."""
     if len(proxies) == 1:
         return proxies[0].proxied
     return {key: service for proxy in reversed(proxies) for key, service in proxy.proxied.items()}
 
 
 async def _run_agent(agent: PodNetworkAgent, informers: Informers) -> None:
-    # Before all nodes are known, routes left by the last run would be taken for strangers'.
+    # Until all nodes are known, routes from the previous run would look stale.
     await informers.nodes.wait_synced()
     await agent.run()
 
 
 async def _run_proxy(proxy: ServiceProxy, informers: Informers) -> None:
-    # The table of the last run keeps working until everything is known; then it is replaced in one step.
+    # The previous run's table keeps working until the informers have synced and is then replaced atomically.
     await informers.services.wait_synced()
     await informers.slices.wait_synced()
     await proxy.run()
 
 
-async def _follow_connections(proxy: ServiceProxy) -> None:
-    """The kernel has these settings once a rule asks for the state of a connection."""
+async def _configure_conntrack(proxy: ServiceProxy) -> None:
+    """Set the conntrack sysctls, which exist only once a rule uses connection state."""
     await proxy.has_synced.wait()
     conntrack_limits.set_up()
 
 
 async def _announce(proxies: Sequence[ServiceProxy]) -> None:
-    """READY=1 after the first synchronisation or its refusal, or after READY_AT_LAST without either."""
-    deadline = asyncio.get_running_loop().time() + READY_AT_LAST
+    """Send READY=1 to systemd after the first sync succeeds or is rejected, or after READY_TIMEOUT."""
+    deadline = asyncio.get_running_loop().time() + READY_TIMEOUT
     while not all(proxy.last_success or proxy.is_refused for proxy in proxies):
         if asyncio.get_running_loop().time() > deadline:
-            notify("STATUS=no apiserver answers yet: the rules of the last run stay")
+            notify("STATUS=waiting for the apiserver: keeping the rules of the previous run")
             break
         await asyncio.sleep(0.05)
     notify_ready()
@@ -265,7 +263,7 @@ def _follow_nodes(nodes: Informer, own_name: str, proxies: Sequence[ServiceProxy
 
     def updated(old: Object, new: Object) -> None:
         own(new)
-        # A node reports its status every few minutes; only these fields mean anything here.
+        # Nodes update their status every few minutes, but only these fields affect the pod network.
         if _network_of(old) != _network_of(new):
             agent.touch()
 
@@ -280,5 +278,5 @@ def _is_eligible(node: Object | None) -> bool:
     if node is None:
         return True
     taints = (node.get("spec") or {}).get("taints") or ()
-    going = any(taint.get("key") == GOING_AWAY_TAINT for taint in taints)
+    going = any(taint.get("key") == TO_BE_DELETED_TAINT for taint in taints)
     return not going and not node["metadata"].get("deletionTimestamp")

@@ -1,10 +1,9 @@
 """
-What a Service and its EndpointSlices mean to the traffic of this node: frontends, and the backends behind each. Pure.
+Derive this node's frontends and backends from a Service and its EndpointSlices. No I/O.
 
-A frontend is one address (or a node port) of one port of a Service. Which backends it has depends on readiness,
-on traffic policies, and on where the packet comes from.
-Called by   cluster.kube_proxy.proxy, once a Service, when it or its slices changed.
-Not here    how that is said in nftables (rules.py).
+A frontend is one address, or the node port, of one Service port. Its backends depend on readiness, traffic policies and
+the packet's source. rules.py turns them into nftables rules.
+
 Source: Kubernetes API reference, Service and EndpointSlice; KEP-1669 (terminating endpoints), KEP-2433 (hints).
 """
 
@@ -23,14 +22,14 @@ DEFAULT_AFFINITY_SECONDS = 10_800  # three hours; Service API, clientIP.timeoutS
 
 
 class Backend(NamedTuple):
-    """Where a packet goes."""
+    """The address and port of an endpoint."""
 
     address: str
     port: int
 
 
 class Origin(StrEnum):
-    """Who is served by a frontend."""
+    """The kind of address that a frontend serves."""
 
     CLUSTER_IP = "cluster"
     EXTERNAL = "external"
@@ -39,26 +38,26 @@ class Origin(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Frontend:
-    """One thing that clients connect to."""
+    """An address and port that clients connect to."""
 
     origin: Origin
     address: str
-    """Empty for a node port: it is every node address."""
+    """Empty for a node port, which is served on every node address."""
     protocol: str
     """`tcp`, `udp` or `sctp`."""
     port: int
     backends: tuple[Backend, ...]
-    """For the packets that the policy is about: all of them, or those on this node under a Local policy."""
+    """Backends for traffic that the traffic policy applies to: all, or the local ones under a Local policy."""
     inside_backends: tuple[Backend, ...]
-    """For packets from pods and from this node itself, when a Local policy does not bind them."""
+    """Backends for traffic from pods and the node itself, which an external Local policy does not restrict."""
     local: bool
-    """A Local policy holds: without a backend here packets are dropped, and the client's address is kept."""
+    """Whether a Local policy applies: client IPs are preserved, and packets are dropped without a local backend."""
     exists_elsewhere: bool
-    """There are backends, though maybe not for this node: drop instead of reject."""
+    """Whether any node has a backend. If so, unserved packets are dropped instead of rejected."""
     affinity_seconds: int
-    """0: none."""
+    """Session affinity timeout; 0 disables affinity."""
     source_ranges: tuple[str, ...] | None
-    """Networks that may come in; None: all."""
+    """Allowed source CIDRs; None allows all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +65,7 @@ class ProxiedService:
     cluster_ips: tuple[str, ...]
     frontends: tuple[Frontend, ...]
     health_check_port: int
-    """Where load balancers ask whether this node has backends; 0: nowhere."""
+    """The healthCheckNodePort, or 0 if there is none."""
     local_backends: int
 
 
@@ -76,7 +75,7 @@ class NodeContext:
     zone: str = ""
     """topology.kubernetes.io/zone of this node."""
     silent: frozenset[str] = frozenset()
-    """Nodes that do not answer it: their Pods are the last choice."""
+    """Unreachable nodes. Their Pods are used only as a last resort."""
 
 
 class _Endpoint(NamedTuple):
@@ -90,7 +89,7 @@ class _Endpoint(NamedTuple):
 
 
 def cluster_addresses(service: Object, family: Family) -> tuple[str, ...]:
-    """None when it is not this proxy's to serve: headless, an ExternalName, or labelled for another proxy."""
+    """Return the cluster IPs. Empty for a headless or ExternalName Service, or one labelled for another proxy."""
     spec = service.get("spec") or {}
     labels = (service.get("metadata") or {}).get("labels") or {}
     if spec.get("type") == "ExternalName" or PROXY_NAME_LABEL in labels:
@@ -101,7 +100,7 @@ def cluster_addresses(service: Object, family: Family) -> tuple[str, ...]:
 def read_service(
     service: Object, slices: Iterable[Object], node: NodeContext, family: Family = IPV4
 ) -> ProxiedService | None:
-    """Everything this node does for one Service in one family; None when it is not this proxy's."""
+    """Return this node's view of a Service in one IP family, or None if this proxy does not serve it."""
     cluster_ips = cluster_addresses(service, family)
     if not cluster_ips:
         return None
@@ -132,7 +131,7 @@ def _port_frontends(
     family: Family,
 ) -> Iterable[Frontend]:
     spec = service["spec"]
-    everywhere = choose_backends(_hinted(_answering(endpoints, node), node))
+    everywhere = choose_backends(_hinted(_reachable(endpoints, node), node))
     here = choose_backends([e for e in endpoints if e.node == node.name])
     inside_local = spec.get("internalTrafficPolicy") == "Local"
     outside_local = spec.get("externalTrafficPolicy") == "Local"
@@ -167,20 +166,20 @@ def _port_frontends(
 
 
 def choose_backends(endpoints: Sequence[_Endpoint]) -> tuple[Backend, ...]:
-    """The ready ones; when there are none, those that still serve while they terminate."""
+    """Return the ready endpoints, or else the terminating ones that still serve."""
     chosen = [e.backend for e in endpoints if e.ready]
     if not chosen:
         chosen = [e.backend for e in endpoints if e.serving and e.terminating]
     return tuple(dict.fromkeys(sorted(chosen)))
 
 
-def _answering(endpoints: Sequence[_Endpoint], node: NodeContext) -> Sequence[_Endpoint]:
+def _reachable(endpoints: Sequence[_Endpoint], node: NodeContext) -> Sequence[_Endpoint]:
     well = [e for e in endpoints if e.node not in node.silent]
     return well if any(e.ready for e in well) else endpoints
 
 
 def _hinted(endpoints: Sequence[_Endpoint], node: NodeContext) -> Sequence[_Endpoint]:
-    """Those meant for this node, then for its zone; all of them when a ready one lacks the hint or none is meant."""
+    """Filter by node hints, then zone hints. Return all endpoints if hints are incomplete or none match."""
     ready = [e for e in endpoints if e.ready]
     if not ready:
         return endpoints

@@ -1,12 +1,11 @@
 """
-A table as it should be, and the smallest transaction that leads there from what was applied last. Pure.
+The desired state of an nftables table and the minimal transaction to reach it. No I/O.
 
-Each owner, a Service or a Pod, contributes elements, chains and sets. Two may want one element (an externalIP claimed
-twice): the first by name has it, and the other gets it when the first goes. Chains and sets that nobody uses any more
-are emptied at once and removed one transaction later: kernels before 6.2 refuse to remove a chain in the transaction
-that removes the last element leading to it.
+Each owner (a Service or a Pod) contributes elements, chains and sets. If two claim the same element, such as an
+externalIP, the first by name wins until it is deleted. Unused chains and sets are emptied immediately and deleted in
+the next transaction, because kernels before 6.2 cannot delete a chain together with the last element that refers to it.
 
-Rules are written in the words of IPv4; a table of IPv6 says the same in its own.
+Rules are written with IPv4 keywords and translated for IPv6 tables.
 """
 
 import re
@@ -20,22 +19,22 @@ Element = tuple[str, str]
 """Map or set, and the key in it."""
 Elements = dict[str, dict[str, str]]
 """Map or set -> key -> value; the value of a set's element is empty."""
-_WORDS = re.compile(r"\bip(?= (?:saddr|daddr|to)\b)|\bipv4(?=_addr\b)")
-_OF_IPV6 = {"ip": "ip6", "ipv4": "ipv6"}
-_CHUNK = 2000  # elements in one statement: nft's parser is fastest with long lists, but not endless ones
+_IPV4_KEYWORDS = re.compile(r"\bip(?= (?:saddr|daddr|to)\b)|\bipv4(?=_addr\b)")
+_IPV6_KEYWORDS = {"ip": "ip6", "ipv4": "ipv6"}
+_CHUNK = 2000  # elements per statement: nft parses long lists fastest, up to a point
 
 
 @dataclass(slots=True)
 class Rules:
-    """What one owner puts into the table."""
+    """The elements, chains and sets that one owner contributes."""
 
     elements: Elements = field(default_factory=dict)
     shared_chains: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """Named by their content; others use them too. They stay."""
+    """Chains that are named by their content, shared between owners and never deleted."""
     own_chains: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """They go with the last owner that names them."""
+    """Chains that are deleted with their last owner."""
     sets: dict[str, str] = field(default_factory=dict)
-    """Name -> what the set is declared as, in braces."""
+    """Set name -> declaration, in braces."""
 
     def put(self, table_map: str, key: str, value: str = "") -> None:
         self.elements.setdefault(table_map, {})[key] = value
@@ -43,9 +42,9 @@ class Rules:
 
 class Table:
     """
-    Call `put` for what changed, then `transaction` for the text, then `applied` once the kernel has it.
+    Call `put` for each change, then `transaction` for the script, then `applied` once the kernel accepted it.
 
-    `base`: the fixed part, inside of `table ip <name> { … }`.
+    `base` is the static content of `table ip <name> { … }`.
     """
 
     def __init__(self, name: str, base: str, family: Family = IPV4) -> None:
@@ -54,21 +53,21 @@ class Table:
         self._base = base
         self._rules: dict[Key, Rules] = {}
         self._with_chains: dict[Key, Rules] = {}
-        """Those of them that have chains or sets: few, where each Pod of a cluster is an owner."""
+        """The few owners that have chains or sets, kept separately because every Pod can be an owner."""
         self._claims: dict[Element, dict[Key, str]] = {}
         self._touched: set[Element] = set()
         self._sent: dict[Element, str | None] = {}
-        """What the last transaction brings. Owners may change their minds while it is under way."""
+        """The element changes in the last transaction. Owners may change again while it is being applied."""
         self._chains: dict[str, tuple[str, ...]] = {}
         self._in_kernel: dict[Element, str] | None = None
-        """None: nothing is known of the kernel's table; the next transaction replaces all of it."""
+        """None if the kernel's state is unknown. The next transaction then replaces the entire table."""
         self._kernel_chains: dict[str, tuple[str, ...]] = {}
         self._kernel_sets: dict[str, str] = {}
         self._leaving: frozenset[str] = frozenset()
         self._next: tuple[dict[str, tuple[str, ...]], dict[str, str], frozenset[str]] = ({}, {}, frozenset())
 
     def put(self, key: Key, rules: Rules | None) -> None:
-        """What one owner contributes from now on; None: nothing."""
+        """Replace the rules of one owner. None removes them."""
         old = self._rules.pop(key, None)
         self._with_chains.pop(key, None)
         for element in _elements(old):
@@ -82,7 +81,7 @@ class Table:
             self.claim(key, element, value)
 
     def claim(self, key: Key, element: Element, value: str = "") -> None:
-        """One element for an owner, beside what it has by `put`."""
+        """Add one element for an owner, in addition to those from `put`."""
         self._claims.setdefault(element, {})[key] = value
         self._touched.add(element)
 
@@ -97,21 +96,21 @@ class Table:
         claims = self._claims.get(element)
         return None if claims is None else claims[min(claims)]
 
-    def forget_kernel(self) -> None:
-        """The kernel's table is not what was applied: replace all of it next time."""
+    def invalidate(self) -> None:
+        """Mark the kernel's state as unknown, so that the next transaction replaces the entire table."""
         self._in_kernel = None
 
     def transaction(self) -> str:
-        """The text for nft; empty when there is nothing to do. Nothing is remembered before `applied`."""
+        """Return the nft script, empty if nothing changed. The changes count as pending until `applied`."""
         text = self._transaction()
-        return text if self._family is IPV4 else _WORDS.sub(lambda found: _OF_IPV6[found[0]], text)
+        return text if self._family is IPV4 else _IPV4_KEYWORDS.sub(lambda found: _IPV6_KEYWORDS[found[0]], text)
 
     def _transaction(self) -> str:
         chains, sets = self._wanted_chains()
         if self._in_kernel is None:
             self._touched.clear()
             self._sent = {element: claims[min(claims)] for element, claims in self._claims.items()}
-            return self._whole(chains, sets)
+            return self._full_replacement(chains, sets)
         self._sent = {element: self.value(element) for element in (*self._sent, *self._touched)}
         self._touched.clear()
         added, removed = self._element_changes(self._in_kernel)
@@ -136,7 +135,7 @@ class Table:
         return "\n".join(out) + "\n" if out else ""
 
     def applied(self) -> None:
-        """The last transaction is in the kernel."""
+        """Record that the kernel accepted the last transaction."""
         if self._in_kernel is None:
             self._in_kernel = {}
         for element, value in self._sent.items():
@@ -148,12 +147,12 @@ class Table:
         self._kernel_chains, self._kernel_sets, self._leaving = self._next
 
     @property
-    def has_leavers(self) -> bool:
-        """Something waits for a second transaction."""
+    def has_pending_deletions(self) -> bool:
+        """Whether emptied chains or sets are waiting to be deleted by the next transaction."""
         return bool(self._leaving)
 
     def _wanted_chains(self) -> tuple[dict[str, tuple[str, ...]], dict[str, str]]:
-        # A shared chain stays once it exists: there are few, and the next Service is likely to want it again.
+        # Shared chains are kept: there are few, and another Service is likely to need them.
         for rules in self._with_chains.values():
             self._chains.update(rules.shared_chains)
         chains = dict(self._chains)
@@ -176,7 +175,7 @@ class Table:
                 added.append((element, wanted))
         return sorted(added), sorted(removed)
 
-    def _whole(self, chains: dict[str, tuple[str, ...]], sets: dict[str, str]) -> str:
+    def _full_replacement(self, chains: dict[str, tuple[str, ...]], sets: dict[str, str]) -> str:
         table = f"{self._family.word} {self.name}"
         self._next = (chains, sets, frozenset())
         parts = [

@@ -1,12 +1,12 @@
 """
-One address for all apiservers of a cluster, held by the master that has the Lease kube-system/api-virtual-address.
+The virtual IP of a cluster's apiservers, held by the master that owns the Lease kube-system/api-virtual-address.
 
-A master asks its own apiserver only: when that one is unhealthy the master cannot renew, and lets go of the address
-before another may take it. Together with the announcement (gratuitous ARP) clients are served again within
-LEASE + two retries, 7.4 s at most.
+A master talks only to its local apiserver. If that is unhealthy, the master cannot renew the Lease and releases the
+address before another can acquire it. With gratuitous ARP, failover takes the Lease duration plus two retries: at most
+7.4 s.
 
-A master that is stopped in order, or whose apiserver is, hands over without a gap: it gives the Lease back and serves
-on until another one has the address and neighbours know. Both have it for that second; either answer is right.
+When a master or its apiserver shuts down gracefully, there is no gap. The master releases the Lease and keeps serving
+until another has announced the address. Both hold it for about a second, and either can serve requests.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
 from cluster.kube_proxy.announced_address import (
     ANNOUNCEMENTS,
-    HEEDED,
+    PROPAGATION_DELAY,
     REFRESH,
     VirtualAddress,
     VirtualAddressError,
@@ -38,44 +38,45 @@ from cluster.settings import CONTROL_PLANE_LABEL
 log = logging.getLogger(__name__)
 
 LEASE_NAMESPACE, LEASE_NAME = "kube-system", "api-virtual-address"
-# Reads and deletes go on while etcd is full, and they need the address.
+# Reads and deletes still work while etcd is full, and they need the address.
 SETTINGS = ElectionSettings(lease_duration=5.0, renew_deadline=3.5, retry_period=1.0, keeps_when_full=True)  # seconds
 UNHEALTHY_PAUSE = 1.0  # seconds
-PROBE_TIMEOUT = 2.0  # seconds the local apiserver may take to say that it is ready
+PROBE_TIMEOUT = 2.0  # seconds for the local apiserver to respond to /readyz
 FAILED_PROBES = 2
 HANDOVER = 5.0
-"""Seconds that other masters have to take the address from one that stops in order. Its apiserver serves on nearly as
-long (--shutdown-delay-duration)."""
+"""
+Seconds that a master shutting down waits for another to take over. Its apiserver keeps serving for nearly as long
+(--shutdown-delay-duration).
+"""
 
-HELD = Gauge("hanse_api_virtual_address_held", "1 while this master has the apiservers' common address.")
+HELD = Gauge("hanse_api_virtual_address_held", "1 while this master holds the API virtual IP.")
 
 
 def take(wanted: VirtualAddress) -> None:
-    """Raises VirtualAddressError."""
+    """Add the address to the interface. Raises VirtualAddressError."""
     put(wanted)
     HELD.set(1)
 
 
 def let_go(wanted: VirtualAddress) -> bool:
-    """Tells whether it was there. Raises VirtualAddressError."""
+    """Remove the address and return whether it was present. Raises VirtualAddressError."""
     HELD.set(0)
     return remove(wanted)
 
 
 class _StoppingError(Exception):
-    """The local apiserver ends in order: it serves for some seconds more."""
+    """The local apiserver is shutting down gracefully and serves for a few more seconds."""
 
 
 async def _hold(wanted: VirtualAddress, client: ApiClient) -> None:
     """
-    Take the address; returns never. Who calls it lets go.
+    Acquire and announce the address. Never returns; the caller releases the address.
 
-    Raises:
-        LeadershipLost: our apiserver fails. The address is let go already.
-        _StoppingError: it ends in order.
+    Raises LeadershipLost, with the address already released, if the local apiserver fails, and _StoppingError if it
+    shuts down gracefully.
     """
     take(wanted)
-    log.info("taken: %s", wanted)
+    log.info("acquired %s", wanted)
     async with asyncio.TaskGroup() as tasks:
         announcing = tasks.create_task(_announce_for_ever(wanted))
         stopping = await _while_ready(client)
@@ -88,17 +89,17 @@ async def _hold(wanted: VirtualAddress, client: ApiClient) -> None:
 
 def _drop(wanted: VirtualAddress) -> None:
     if let_go(wanted):
-        log.info("let go: %s", wanted)
+        log.info("released %s", wanted)
 
 
 async def _compete(wanted: VirtualAddress, client: ApiClient, identity: str) -> None:
-    """Once for the Lease, and have the address as long as it is ours. Raises what ended that; LeadershipLost mostly."""
+    """Run one election and hold the address while holding the Lease. Usually ends with LeadershipLost."""
     elector = LeaderElector(client, namespace=LEASE_NAMESPACE, name=LEASE_NAME, identity=identity, settings=SETTINGS)
     try:
         await elector.run(lambda: _hold(wanted, client))
     except _StoppingError:
         await _hand_over(wanted, client, identity)
-        raise LeadershipLost("the local apiserver stops") from None
+        raise LeadershipLost("the local apiserver is shutting down") from None
     except asyncio.CancelledError:
         await _hand_over(wanted, client, identity)
         raise
@@ -107,17 +108,17 @@ async def _compete(wanted: VirtualAddress, client: ApiClient, identity: str) -> 
 
 
 async def _hand_over(wanted: VirtualAddress, client: ApiClient, identity: str) -> None:
-    """The Lease is free. Wait until another master has taken it, and the address is known to be there."""
+    """After releasing the Lease, wait until another master has acquired and announced the address."""
     if not is_held(wanted):
         return
-    with contextlib.suppress(ApiError, TimeoutError):  # there is nobody to hand it to
+    with contextlib.suppress(ApiError, TimeoutError):  # no other master took over
         async with asyncio.timeout(HANDOVER):
             masters = await client.list(resources.NODES, label_selector=CONTROL_PLANE_LABEL)
             if {each["metadata"]["name"] for each in masters["items"]} == {identity}:
                 return
-            while await _holder(client) in ("", identity):  # noqa: ASYNC110  (what is waited for happens elsewhere)
+            while await _holder(client) in ("", identity):  # noqa: ASYNC110  (polls another process)
                 await asyncio.sleep(0.1)
-            await asyncio.sleep(HEEDED)
+            await asyncio.sleep(PROPAGATION_DELAY)
 
 
 async def _holder(client: ApiClient) -> str:
@@ -140,18 +141,18 @@ def _try_to_announce(wanted: VirtualAddress) -> None:
     try:
         if not is_held(wanted):
             take(wanted)
-            log.warning("somebody removed %s; it is back", wanted)
+            log.warning("%s was removed externally; restored it", wanted)
         announce(wanted)
     except (OSError, VirtualAddressError) as error:
-        log.warning("%s cannot be announced, trying again later: %s", wanted, error)
+        log.warning("cannot announce %s, will retry: %s", wanted, error)
 
 
 async def _while_ready(client: ApiClient) -> bool:
-    """Returns when it stops in order (True), or after FAILED_PROBES in a row (False)."""
+    """Probe the local apiserver. Return True when it shuts down gracefully, False after FAILED_PROBES failures."""
     failed = 0
     while failed < FAILED_PROBES:
         await asyncio.sleep(SETTINGS.retry_period / 2)
-        said = await _hindrance(client)
+        said = await _readiness_error(client)
         if _is_stopping(said):
             return True
         failed = failed + 1 if said else 0
@@ -159,12 +160,12 @@ async def _while_ready(client: ApiClient) -> bool:
 
 
 def _is_stopping(said: str) -> bool:
-    """Whether an apiserver's answer to /readyz names nothing but that it is about to end."""
+    """Return whether a /readyz response reports shutdown as the only failed check."""
     return "[-]shutdown failed" in said and said.count("[-]") == 1
 
 
-async def _hindrance(client: ApiClient) -> str:
-    """Why the apiserver is not ready; empty when it is."""
+async def _readiness_error(client: ApiClient) -> str:
+    """Return why the apiserver is not ready, or an empty string if it is."""
     try:
         async with asyncio.timeout(PROBE_TIMEOUT):
             await client.request("GET", "/readyz")
@@ -184,18 +185,18 @@ async def keep_virtual_address(wanted: VirtualAddress, kubeconfig: str, server: 
     """
     if let_go(wanted):
         log.warning("%s was left from an earlier run; removed", wanted)
-    # The certificate names this node, and 127.0.0.1: kubeadm's apiserver certificate has both.
+    # The apiserver certificate is valid for both the node name and 127.0.0.1, as with kubeadm.
     config = replace(load_kubeconfig(kubeconfig), servers=(server,))
     async with ApiClient(config, user_agent="kube-proxy/api-virtual-address", connections=2) as client:
         while True:
             try:
-                while await _hindrance(client):  # noqa: ASYNC110  (another process's state)
+                while await _readiness_error(client):  # noqa: ASYNC110  (another process's state)
                     await asyncio.sleep(UNHEALTHY_PAUSE * (1 + random.random()))  # noqa: S311  (spreads load)
-                await remember_cancelling(_compete(wanted, client, identity))  # letting go may fail
+                await remember_cancelling(_compete(wanted, client, identity))  # releasing may fail
             except LeadershipLost as lost:
                 log.info("another master may have %s: %s", wanted, lost)
             except VirtualAddressError as error:
-                # The other masters may be luckier; Services have to be served here in any case.
+                # Another master may succeed, and this node must keep serving Services.
                 log.error("%s", error)
-            # A master that has just lost it lets the others go first.
+            # After losing the Lease, let the other masters try first.
             await asyncio.sleep(SETTINGS.retry_period)

@@ -1,6 +1,4 @@
-"""
-`python -m cluster.kubelet`: flags in, a running kubelet out. Flag names are upstream's.
-"""
+"""`python -m cluster.kubelet`: runs the kubelet. Flag names match upstream."""
 
 import argparse
 import asyncio
@@ -27,16 +25,16 @@ from cluster.process.flag_values import port
 
 log = logging.getLogger(__name__)
 
-_TEXT = {
+_IGNORED_FLAGS = {
     "--runtime-cgroups": "", "--kubelet-cgroups": "", "--cloud-provider": "", "--bootstrap-kubeconfig": "",
     "--volume-plugin-dir": "", "--cert-dir": "",
 }  # fmt: skip
-"""Upstream's flags that unit files carry and that change nothing here."""
+"""Upstream flags that appear in unit files and are accepted but ignored."""
 
 
 def _true(text: str) -> bool:
     if text.lower() not in ("true", "false"):
-        raise argparse.ArgumentTypeError(f"{text!r} is neither true nor false")
+        raise argparse.ArgumentTypeError(f"expected true or false, got {text!r}")
     return text.lower() == "true"
 
 
@@ -44,12 +42,12 @@ def parser() -> argparse.ArgumentParser:
     p = argparse.ArgumentParser(prog="kubelet", description="Run the pods that are bound to this node.")
     text = p.add_argument
     text("--kubeconfig", default="", help="apiserver and credentials; without it only static pods run")
-    text("--config", default="", help="KubeletConfiguration file; flags win over it")
-    text("--config-dir", default="", help="folder of *.conf files that say parts of it otherwise")
-    text("--hostname-override", dest="node_name", help="name of the Node; default the host's name")
-    text("--node-ip", dest="node_ips", help="address of the Node, or two with a comma between")
-    text("--node-labels", help="key=value,… put on the Node")
-    text("--register-with-taints", dest="taints", help="key=value:Effect,… put on a new Node")
+    text("--config", default="", help="KubeletConfiguration file; flags override it")
+    text("--config-dir", default="", help="directory of *.conf drop-in files that override --config")
+    text("--hostname-override", dest="node_name", help="name of the Node; defaults to the hostname")
+    text("--node-ip", dest="node_ips", help="IP of the Node, or two separated by a comma")
+    text("--node-labels", help="labels for the Node: key=value,…")
+    text("--register-with-taints", dest="taints", help="taints for a new Node: key=value:Effect,…")
     text("--register-node", dest="register_node", type=_true, nargs="?", const=True)
     text("--provider-id", dest="provider_id")
     text("--container-runtime-endpoint", dest="runtime_endpoint", help=f"default unix://{house.CONTAINERD_SOCKET}")
@@ -57,11 +55,11 @@ def parser() -> argparse.ArgumentParser:
     text(
         "--local-volumes-dir",
         dest="local_volumes_dir",
-        help=f"volumes of the class local, default {house.LOCAL_VOLUMES_DIR}",
+        help=f"volumes of the StorageClass local, default {house.LOCAL_VOLUMES_DIR}",
     )
     text("--pod-logs-dir", dest="log_dir", help=f"container logs, default {house.POD_LOG_DIR}")
     text("--pod-infra-container-image", dest="infra_image", help="sandbox image, never pruned")
-    text("--cluster-dns", dest="cluster_dns", help="addresses of the cluster's DNS, with commas between")
+    text("--cluster-dns", dest="cluster_dns", help="comma-separated cluster DNS addresses")
     text("--cluster-domain", dest="cluster_domain")
     text("--resolv-conf", dest="resolv_conf")
     text("--tls-cert-file", dest="tls_cert_file")
@@ -70,25 +68,25 @@ def parser() -> argparse.ArgumentParser:
     text("--rotate-certificates", dest="rotate_certificates", type=_true, nargs="?", const=True)
     text("--rotate-server-certificates", dest="rotate_server_certificate", type=_true, nargs="?", const=True)
     text("--address", dest="address")
-    text("--port", dest="port", type=port, help="HTTPS: logs, exec, metrics; 0 for none")
+    text("--port", dest="port", type=port, help="HTTPS: logs, exec, metrics; 0 disables it")
     text("--healthz-bind-address", dest="healthz_address")
-    text("--healthz-port", dest="healthz_port", type=port, help="HTTP on loopback; 0 for none")
+    text("--healthz-port", dest="healthz_port", type=port, help="HTTP on loopback; 0 disables it")
     text("--anonymous-auth", dest="anonymous_auth", type=_true, nargs="?", const=True)
     text("--authorization-mode", dest="authorization_mode", choices=("Webhook", "AlwaysAllow"))
     text("--max-pods", dest="max_pods", type=int)
-    text("--allowed-unsafe-sysctls", dest="allowed_unsafe_sysctls", help="names or patterns*, with commas between")
+    text("--allowed-unsafe-sysctls", dest="allowed_unsafe_sysctls", help="comma-separated names or patterns*")
     text("--pod-manifest-path", dest="pod_manifest_path", help="directory of static pods")
     text("--pod-cidr", dest="pod_cidr")
     text(
         "--pod-starts-socket",
         dest="pod_starts_socket",
         default=os.environ.get(house.POD_STARTS_VARIABLE),
-        help=f"kube-proxy's, which is told of new Pods' addresses; default ${house.POD_STARTS_VARIABLE}",
+        help=f"kube-proxy socket to notify of new Pod IPs; default ${house.POD_STARTS_VARIABLE}",
     )
     text("--cgroup-driver", dest="cgroup_driver", choices=("cgroupfs", "systemd"))
     text("--cgroup-root", dest="cgroup_root")
     text("--image-credential-provider-config", dest="credential_provider_config", help="CredentialProviderConfig file")
-    text("--image-credential-provider-bin-dir", dest="credential_provider_bin_dir", help="folder of its plugins")
+    text("--image-credential-provider-bin-dir", dest="credential_provider_bin_dir", help="plugin directory")
     text("--system-reserved", dest="system_reserved", help="cpu=200m,memory=150Mi")
     text("--kube-reserved", dest="kube_reserved")
     text("--eviction-memory", dest="eviction_memory", help="memory.available below this is MemoryPressure")
@@ -96,7 +94,7 @@ def parser() -> argparse.ArgumentParser:
     text("--node-status-update-frequency", dest="status_interval", type=_seconds)
     text("--sync-frequency", dest="volume_interval", type=_seconds, help="how often mounted files are refreshed")
     text("-v", "--v", dest="verbosity", type=int, default=0)
-    for ignored in _TEXT:
+    for ignored in _IGNORED_FLAGS:
         text(ignored, dest="ignored", help=argparse.SUPPRESS)
     return p
 
@@ -109,7 +107,7 @@ def _seconds(text: str) -> float:
 
 
 def build_settings(options: argparse.Namespace) -> KubeletSettings:
-    """Flags over the file over defaults. Raises SettingsError."""
+    """Merge flags, configuration file and defaults, in that order of precedence. Raises SettingsError."""
     given: dict[str, Any] = load_configuration(options.config, options.config_dir)
     skipped = ("config", "config_dir", "verbosity", "ignored", "node_labels")
     given |= {k: v for k, v in vars(options).items() if v is not None and k not in skipped}
@@ -128,7 +126,7 @@ def build_settings(options: argparse.Namespace) -> KubeletSettings:
     if not given["runtime_endpoint"].startswith("unix://") if "runtime_endpoint" in given else False:
         raise SettingsError(f"--container-runtime-endpoint {given['runtime_endpoint']!r} is not unix:///path")
     settings = KubeletSettings(**given)
-    load_providers(settings.credential_provider_config, settings.credential_provider_bin_dir)  # tells what is wrong
+    load_providers(settings.credential_provider_config, settings.credential_provider_bin_dir)  # validate early
     return settings
 
 

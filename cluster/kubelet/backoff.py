@@ -1,8 +1,7 @@
 """
-How long to wait before the next try: 10 s, doubled up to 300 s. Pure; the caller brings the clock.
+Exponential backoff for crashing containers and image pulls: 10 s, doubling up to 300 s.
 
-Used for crashing containers and for image pulls. Source: upstream pkg/kubelet, MaxCrashLoopBackOff and
-client-go's flowcontrol.Backoff.
+The caller supplies the time. Source: upstream pkg/kubelet, MaxCrashLoopBackOff and client-go's flowcontrol.Backoff.
 """
 
 from dataclasses import dataclass, field
@@ -10,30 +9,30 @@ from dataclasses import dataclass, field
 INITIAL_SECONDS = 10.0
 LONGEST_SECONDS = 300.0
 FORGET_AFTER_SECONDS = 2 * LONGEST_SECONDS
-"""A container that ran this long starts again without a wait."""
+"""A container that ran this long restarts without delay."""
 
 
 @dataclass
 class BackOff:
-    """One wait a key. `now` and `since` are seconds of one clock."""
+    """Tracks one backoff delay per key. `now` and `since` are seconds on the same clock."""
 
     initial: float = INITIAL_SECONDS
     longest: float = LONGEST_SECONDS
     _entries: dict[str, tuple[float, float]] = field(default_factory=dict)
 
     def wait_until(self, key: str, since: float) -> float | None:
-        """When the next try may be, after a failure at `since`; None for at once."""
+        """Return the earliest retry time after a failure at `since`, or None to retry immediately."""
         entry = self._entries.get(key)
         if entry is None or since - entry[1] > FORGET_AFTER_SECONDS:
             return None
         return since + entry[0]
 
     def delay(self, key: str) -> float:
-        """Seconds of the wait in force; 0 without one."""
+        """Return the current delay in seconds, or 0 if there is none."""
         return self._entries.get(key, (0.0, 0.0))[0]
 
     def grow(self, key: str, now: float) -> float:
-        """Note one more try at `now`; returns the wait that its failure will have."""
+        """Record an attempt at `now` and return the delay that applies if it fails."""
         entry = self._entries.get(key)
         if entry is None or now - entry[1] > FORGET_AFTER_SECONDS:
             delay = self.initial
@@ -46,7 +45,7 @@ class BackOff:
         self._entries.pop(key, None)
 
 
-def spell_seconds(seconds: float) -> str:
-    """`10s`, `1m20s`, `5m0s`: as Go prints a duration."""
-    whole = int(seconds)
-    return f"{whole // 60}m{whole % 60}s" if whole >= 60 else f"{whole}s"
+def format_seconds(seconds: float) -> str:
+    """Format a duration as Go does: `10s`, `1m20s`, `5m0s`."""
+    total = int(seconds)
+    return f"{total // 60}m{total % 60}s" if total >= 60 else f"{total}s"

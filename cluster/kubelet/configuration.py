@@ -1,7 +1,7 @@
 """
-How one kubelet is set up: flags over the KubeletConfiguration file over defaults.
+Kubelet settings. Flags override the KubeletConfiguration file, which overrides the defaults.
 
-Pure but for `load_configuration`, which reads the file. Flag names and file fields are upstream's.
+Flag names and file fields match upstream.
 """
 
 import re
@@ -21,11 +21,11 @@ from cluster.process.flag_values import HIGHEST_PORT
 
 MAX_CONFIGURATION_BYTES = 1024 * 1024
 SYSTEM_CRITICAL = 2_000_000_000
-"""Priorities from here on are the system's own."""
+"""The lowest system-critical priority."""
 
 
 class SettingsError(Exception):
-    """The flags or the configuration file are wrong. Remedy: correct the value that the message names."""
+    """A flag or a field of the configuration file is invalid. The message names it."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -44,7 +44,7 @@ class KubeletSettings:
     root_dir: str = str(house.KUBELET_DIR)
     log_dir: str = str(house.POD_LOG_DIR)
     local_volumes_dir: str = str(house.LOCAL_VOLUMES_DIR)
-    """Where the volumes of the class `local` are; may be a disk of its own."""
+    """Directory for volumes of the StorageClass `local`. It may be on a separate disk."""
     infra_image: str = house.PAUSE_IMAGE
     """Never pruned; the runtime's own configuration decides which image a sandbox uses."""
     cluster_dns: tuple[str, ...] = ()
@@ -54,9 +54,9 @@ class KubeletSettings:
     tls_key_file: str = ""
     client_ca_file: str = ""
     rotate_certificates: bool = False
-    """Renew the certificate of the kubeconfig, and those of the other services of this node beside it."""
+    """Renew the kubeconfig's client certificate and those of the node's other services."""
     rotate_server_certificate: bool = False
-    """Have the cluster sign the serving certificate, and renew it."""
+    """Request the serving certificate from the cluster and renew it."""
     address: str = "0.0.0.0"  # noqa: S104  # the apiserver dials the node's address; clients are authenticated
     port: int = house.KUBELET_PORT
     healthz_address: str = "127.0.0.1"
@@ -65,19 +65,19 @@ class KubeletSettings:
     anonymous_auth: bool = False
     authorization_mode: str = "Webhook"
     serves_node_logs: bool = True
-    """The files of /var/log, to whoever may read nodes/log."""
+    """Serve the files in /var/log to clients authorized for nodes/log."""
     serves_journal: bool = False
-    """What its services have said, as well."""
+    """Also serve the systemd journal."""
     max_pods: int = 110
     shutdown_periods: tuple[tuple[int, int], ...] = ()
-    """(priority, seconds) that pods have when the machine goes down; empty ends them with everything else."""
+    """(priority, grace period in seconds) pairs for graceful node shutdown. Empty disables it."""
     allowed_unsafe_sysctls: tuple[str, ...] = ()
     """Names, or patterns that end in *, that pods may set besides the safe ones."""
     pod_manifest_path: str = ""
     """Directory of static pods; empty for none."""
     pod_cidr: str = ""
     pod_starts_socket: str = ""
-    """Where kube-proxy hears of new Pods' addresses; empty for nowhere."""
+    """The kube-proxy socket to notify of new Pod IPs. Empty disables notification."""
     cgroup_root: str = ""
     cgroups_per_qos: bool = True
     cgroup_driver: str = "cgroupfs"
@@ -92,41 +92,41 @@ class KubeletSettings:
     """Thresholds of the other signals."""
     eviction_soft: Mapping[str, str] = field(default_factory=dict)
     eviction_soft_grace: Mapping[str, float] = field(default_factory=dict)
-    """Seconds for which a soft threshold has to be crossed."""
+    """Seconds for which a soft threshold must be exceeded."""
     eviction_minimum_reclaim: Mapping[str, str] = field(default_factory=dict)
     eviction_max_grace: int = 0
-    """Seconds that a pod has at most to end in when a soft threshold ends it."""
+    """Maximum grace period in seconds for a pod evicted by a soft threshold."""
     eviction_transition: float = 0.0
     """Seconds for which the node keeps a pressure condition after its cause is gone."""
     cpu_policy: str = "none"
-    """static gives containers of Guaranteed pods that ask for whole CPUs their own."""
+    """`static` gives exclusive CPUs to containers of Guaranteed pods with integer CPU requests."""
     cpu_options: frozenset[str] = frozenset()
     """full-pcpus-only, strict-cpu-reservation."""
     cpu_reconcile_interval: float = 10.0
     reserved_cpus: str = ""
-    """CPUs that no container has alone, like `0-1`; empty takes as many as are reserved."""
+    """CPUs that are never assigned exclusively, such as `0-1`. If empty, derived from the reserved CPU amount."""
     memory_policy: str = "None"
-    """Static takes the memory of Guaranteed pods near their CPUs."""
+    """`Static` allocates the memory of Guaranteed pods on the NUMA nodes of their CPUs."""
     reserved_memory: Mapping[int, int] = field(default_factory=dict)
-    """Bytes that no pod has, by NUMA node."""
+    """Bytes reserved for the system, by NUMA node."""
     topology_policy: str = "none"
     topology_scope: str = "container"
     credential_provider_config: str = ""
-    """File or folder that says which plugins log in to which registries."""
+    """File or directory that maps registries to credential provider plugins."""
     credential_provider_bin_dir: str = ""
     image_gc_high_percent: int = 85
     image_gc_low_percent: int = 80
     log_max_size: int = 10 * 1024 * 1024
     log_max_files: int = 5
     status_interval: float = 10.0
-    """How often the node's status is worked out; it is written when it differs, or after `report_interval`."""
+    """How often the node status is computed. It is written when it changes, or after `report_interval`."""
     report_interval: float = 300.0
     lease_seconds: int = 40
     lease_interval: float = 10.0
     relist_interval: float = 1.0
-    """How often the runtime is listed though its events said nothing: they may come before it knows, or be lost."""
+    """How often the runtime is relisted without an event, because events can be lost or arrive early."""
     volume_interval: float = 60.0
-    """How often ConfigMaps, Secrets and tokens in running pods are looked at though no watch said anything."""
+    """How often ConfigMap, Secret and token volumes are refreshed without a watch event."""
     max_restart_wait: float = 300.0
 
     @property
@@ -135,7 +135,7 @@ class KubeletSettings:
 
     @property
     def eviction_thresholds(self) -> tuple[Threshold, ...]:
-        """Raises ValueError."""
+        """The parsed eviction thresholds. Raises ValueError."""
         own: dict[str, str] = {Signal.MEMORY: self.eviction_memory, Signal.NODEFS: self.eviction_disk}
         return thresholds_of(
             {**own, **self.eviction_hard}, self.eviction_soft, self.eviction_soft_grace, self.eviction_minimum_reclaim
@@ -176,10 +176,10 @@ FILE_FIELDS: Mapping[str, str] = {
 
 def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
     """
-    The settings that a KubeletConfiguration gives, by our names.
+    Convert a KubeletConfiguration into KubeletSettings fields.
 
-    Fields that tune what this kubelet does not have are left alone: a file written for upstream works here.
-    Raises SettingsError for another kind or a value of a wrong type.
+    Unsupported fields are ignored, so that a file written for upstream works. Raises SettingsError for a wrong kind or
+    type.
     """
     if document.get("kind") not in (None, "KubeletConfiguration"):
         raise SettingsError(
@@ -187,9 +187,9 @@ def from_configuration(document: Mapping[str, Any]) -> dict[str, Any]:
             " give --config a file of that kind"
         )
     found: dict[str, Any] = {}
-    for theirs, ours in FILE_FIELDS.items():
-        if document.get(theirs) is not None:
-            found[ours] = document[theirs]
+    for file_field, setting in FILE_FIELDS.items():
+        if document.get(file_field) is not None:
+            found[setting] = document[file_field]
     if document.get("clusterDNS"):
         found["cluster_dns"] = tuple(document["clusterDNS"])
     if document.get("allowedUnsafeSysctls"):
@@ -221,18 +221,20 @@ CHOICES: Mapping[str, tuple[str, tuple[str, ...]]] = {
 
 
 def _managers(document: Mapping[str, Any]) -> dict[str, Any]:
-    """What containers have for themselves. Raises SettingsError."""
+    """Parse the CPU, memory and topology manager settings. Raises SettingsError."""
     found: dict[str, Any] = {}
-    for theirs, (ours, choices) in CHOICES.items():
-        if (value := document.get(theirs)) is not None:
+    for file_field, (setting, choices) in CHOICES.items():
+        if (value := document.get(file_field)) is not None:
             if value not in choices:
-                raise SettingsError(f"{theirs} {value!r} is not one of {', '.join(choices)}")
-            found[ours] = value
+                raise SettingsError(f"{file_field} {value!r} is not one of {', '.join(choices)}")
+            found[setting] = value
     options = {str(name) for name, on in (document.get("cpuManagerPolicyOptions") or {}).items() if str(on) == "true"}
     if unknown := options.difference(_CPU_OPTIONS):
-        raise SettingsError(f"cpuManagerPolicyOptions {', '.join(unknown)}: there are {', '.join(_CPU_OPTIONS)}")
+        raise SettingsError(
+            f"cpuManagerPolicyOptions {', '.join(unknown)}: supported options are {', '.join(_CPU_OPTIONS)}"
+        )
     if document.get("topologyManagerPolicyOptions"):
-        raise SettingsError("topologyManagerPolicyOptions: there are none here")
+        raise SettingsError("topologyManagerPolicyOptions is not supported")
     found |= {"cpu_options": frozenset(options)} if options else {}
     if document.get("cpuManagerReconcilePeriod"):
         found["cpu_reconcile_interval"] = seconds(str(document["cpuManagerReconcilePeriod"]))
@@ -249,15 +251,15 @@ def _managers(document: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _cpus(text: str) -> frozenset[int]:
-    """Raises SettingsError."""
+    """Parse reservedSystemCPUs. Raises SettingsError."""
     try:
         return parse_cpus(text)
     except ValueError as error:
-        raise SettingsError(f"reservedSystemCPUs {text!r} is no list of CPUs such as 0-1,4") from error
+        raise SettingsError(f"reservedSystemCPUs {text!r} is not a CPU list such as 0-1,4") from error
 
 
 def _eviction(document: Mapping[str, Any]) -> dict[str, Any]:
-    """Raises SettingsError."""
+    """Parse the eviction settings. Raises SettingsError."""
     hard = {name: str(amount) for name, amount in (document.get("evictionHard") or {}).items()}
     soft = {name: str(amount) for name, amount in (document.get("evictionSoft") or {}).items()}
     grace = {name: seconds(str(text)) for name, text in (document.get("evictionSoftGracePeriod") or {}).items()}
@@ -267,10 +269,10 @@ def _eviction(document: Mapping[str, Any]) -> dict[str, Any]:
     except ValueError as error:
         raise SettingsError(f"the kubelet's configuration: {error}") from error
     found: dict[str, Any] = {}
-    for signal, ours in ((Signal.MEMORY, "eviction_memory"), (Signal.NODEFS, "eviction_disk")):
+    for signal, setting in ((Signal.MEMORY, "eviction_memory"), (Signal.NODEFS, "eviction_disk")):
         if signal in hard:
             amount = hard.pop(signal)
-            found[ours] = "0" if amount in ("0%", "100%") else amount
+            found[setting] = "0" if amount in ("0%", "100%") else amount
     if hard:
         found["eviction_hard"] = {**DEFAULTS, **hard}
     found |= {"eviction_soft": soft, "eviction_soft_grace": grace, "eviction_minimum_reclaim": reclaim}
@@ -282,15 +284,15 @@ def _eviction(document: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _shutdown_periods(document: Mapping[str, Any]) -> tuple[tuple[int, int], ...]:
-    """Raises SettingsError."""
+    """Parse the shutdown grace periods. Raises SettingsError."""
     given = document.get("shutdownGracePeriodByPodPriority")
     if given:
         return tuple(sorted((int(p["priority"]), int(p["shutdownGracePeriodSeconds"])) for p in given))
-    whole = seconds(document.get("shutdownGracePeriod") or "0s")
+    total = seconds(document.get("shutdownGracePeriod") or "0s")
     critical = seconds(document.get("shutdownGracePeriodCriticalPods") or "0s")
-    if critical > whole:
+    if critical > total:
         raise SettingsError("shutdownGracePeriodCriticalPods is a part of shutdownGracePeriod and cannot be longer")
-    return ((0, int(whole - critical)), (SYSTEM_CRITICAL, int(critical))) if whole else ()
+    return ((0, int(total - critical)), (SYSTEM_CRITICAL, int(critical))) if total else ()
 
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(h|ms|m|s)")
@@ -298,10 +300,10 @@ _UNITS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
 
 
 def seconds(text: str) -> float:
-    """`1m30s`. Raises SettingsError."""
+    """Parse a duration such as `1m30s` into seconds. Raises SettingsError."""
     parts = _DURATION.findall(text)
     if text != "0" and (not parts or "".join(n + unit for n, unit in parts) != text):
-        raise SettingsError(f"{text!r} is no duration such as 10s or 1m30s")
+        raise SettingsError(f"{text!r} is not a duration such as 10s or 1m30s")
     return sum(float(number) * _UNITS[unit] for number, unit in parts)
 
 
@@ -312,34 +314,33 @@ def _check_types(found: Mapping[str, Any]) -> None:
         if wanted in (int, str, bool) and (not isinstance(value, wanted) or (wanted is int and value is True)):
             raise SettingsError(f"kubelet setting {name}: {value!r} is not of type {wanted.__name__}")
         if name.endswith("port") and not 0 <= value <= HIGHEST_PORT:
-            raise SettingsError(f"kubelet setting {name}: {value} is no port; give a number from 0 to {HIGHEST_PORT}")
+            raise SettingsError(f"kubelet setting {name}: {value} is not a valid port; use 0 to {HIGHEST_PORT}")
 
 
 def load_configuration(path: str, directory: str = "") -> dict[str, Any]:
     """
-    Read and translate a KubeletConfiguration file. Raises SettingsError.
+    Read a KubeletConfiguration file and convert it. Raises SettingsError.
 
-    Args:
-        directory: where files named *.conf say some things otherwise; those late in the alphabet win.
+    `directory` contains *.conf drop-in files, which override the file in alphabetical order.
     """
     document = _read(path, "--config") if path else {}
     if directory:
         if not Path(directory).is_dir():
-            raise SettingsError(f"--config-dir {directory} is no directory")
+            raise SettingsError(f"--config-dir {directory} is not a directory")
         for file in sorted(Path(directory).rglob("*.conf")):
             part = _read(str(file), "--config-dir")
             if part.get("kind") != "KubeletConfiguration":
-                raise SettingsError(f"{file} says no kind: KubeletConfiguration, and is in --config-dir")
+                raise SettingsError(f"{file} in --config-dir must have kind: KubeletConfiguration")
             document = merge_patch.apply(document, part)
     return from_configuration(document)
 
 
 def _read(path: str, flag: str) -> dict[str, Any]:
-    """Raises SettingsError."""
+    """Read one YAML configuration file. Raises SettingsError."""
     file = Path(path)
     try:
         if file.stat().st_size > MAX_CONFIGURATION_BYTES:
-            raise SettingsError(f"{path} is larger than {MAX_CONFIGURATION_BYTES} bytes: it is no KubeletConfiguration")
+            raise SettingsError(f"{path} is larger than {MAX_CONFIGURATION_BYTES} bytes, the limit for this file")
         document = yaml.load(text_file.read(file), Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))  # noqa: S506
     except OSError as error:
         raise SettingsError(f"cannot read {flag} {path}: {error.strerror}") from error
@@ -348,19 +349,19 @@ def _read(path: str, flag: str) -> dict[str, Any]:
     except ValueError as error:
         raise SettingsError(f"{flag} {error}") from error
     if not isinstance(document, dict):
-        raise SettingsError(f"{flag} {path} holds no mapping: write a KubeletConfiguration object there")
+        raise SettingsError(f"{flag} {path} is not a YAML mapping: expected a KubeletConfiguration object")
     return document
 
 
 def checked_sysctls(patterns: Sequence[str]) -> tuple[str, ...]:
-    """Raises SettingsError for what is not a pod's own."""
+    """Validate allowed unsafe sysctls. Raises SettingsError if one is not namespaced."""
     if wrong := unnamespaced(patterns):
-        raise SettingsError(f"the sysctls {', '.join(wrong)} are not known to be namespaced: pods cannot have them")
+        raise SettingsError(f"the sysctls {', '.join(wrong)} are not known to be namespaced: pods cannot set them")
     return tuple(patterns)
 
 
 def parse_labels(text: str) -> dict[str, str]:
-    """`a=b,c=d`. Raises SettingsError."""
+    """Parse `a=b,c=d`. Raises SettingsError."""
     labels = {}
     for part in filter(None, (p.strip() for p in text.split(","))):
         key, equals, value = part.partition("=")
@@ -371,7 +372,7 @@ def parse_labels(text: str) -> dict[str, str]:
 
 
 def parse_taints(text: str) -> tuple[Mapping[str, str], ...]:
-    """`key=value:Effect,key:Effect`. Raises SettingsError."""
+    """Parse `key=value:Effect,key:Effect`. Raises SettingsError."""
     taints = []
     for part in filter(None, (p.strip() for p in text.split(","))):
         body, colon, effect = part.rpartition(":")
@@ -383,5 +384,5 @@ def parse_taints(text: str) -> tuple[Mapping[str, str], ...]:
 
 
 def parse_quantities(text: str) -> dict[str, str]:
-    """`cpu=200m,memory=150Mi` of --system-reserved."""
+    """Parse a --system-reserved value such as `cpu=200m,memory=150Mi`."""
     return parse_labels(text)

@@ -1,1 +1,1 @@
-"""Gateway API: Gateways and their routes, translated into the model of cluster.ingress.routes, and their statuses."""
+"""Gateway API: translate Gateways and their routes into the model of cluster.ingress.routes, and write statuses."""

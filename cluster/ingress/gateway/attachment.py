@@ -1,4 +1,4 @@
-"""Which listeners a route attaches to, and why not to others. Source: Gateway API's reference, ParentReference."""
+"""Determine which listeners a route attaches to. Source: Gateway API reference, ParentReference."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from cluster.ingress.gateway.conditions import Condition
 from cluster.ingress.gateway.hosts import shared
 from cluster.ingress.gateway.listeners import GatewayListener
 from cluster.ingress.gateway.references import target_of
-from cluster.ingress.gateway.world import World
+from cluster.ingress.gateway.snapshot import Snapshot
 from cluster.ingress.routes import Host
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Key, Object
@@ -16,7 +16,7 @@ from cluster.machinery.objects import Key, Object
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """Of a route to one of its parents."""
+    """The attachment of a route to one of its parents."""
 
     parent: Object
     """The parentRef."""
@@ -25,18 +25,20 @@ class Attachment:
     """Listeners, each with the hosts that the route serves there."""
 
 
-def attachments(route: Object, gateways: Mapping[Key, Sequence[GatewayListener]], world: World) -> Iterable[Attachment]:
-    """One for each parent that is a Gateway of ours."""
+def attachments(
+    route: Object, gateways: Mapping[Key, Sequence[GatewayListener]], snapshot: Snapshot
+) -> Iterable[Attachment]:
+    """Yield an attachment for each parent that is a Gateway managed by this controller."""
     namespace = route["metadata"]["namespace"]
     for parent in route["spec"].get("parentRefs") or ():
         if (parent.get("group", GROUP), parent.get("kind") or "Gateway") != (GROUP, "Gateway"):
             continue
         listeners = gateways.get(target_of(parent, namespace))
         if listeners is not None:
-            yield _attach(route, parent, listeners, world)
+            yield _attach(route, parent, listeners, snapshot)
 
 
-def _attach(route: Object, parent: Object, listeners: Sequence[GatewayListener], world: World) -> Attachment:
+def _attach(route: Object, parent: Object, listeners: Sequence[GatewayListener], snapshot: Snapshot) -> Attachment:
     def refused(reason: str, message: str) -> Attachment:
         return Attachment(parent, Condition("Accepted", False, reason, message))
 
@@ -44,24 +46,24 @@ def _attach(route: Object, parent: Object, listeners: Sequence[GatewayListener],
     named = [one for one in listeners if section in (None, one.name) and port in (None, one.port)]
     if not named:
         return refused("NoMatchingParent", f"the Gateway {parent['name']} has no such listener")
-    open_ones = [one for one in named if route["kind"] in one.kinds and _is_let_in(route, one, world)]
+    open_ones = [one for one in named if route["kind"] in one.kinds and _is_namespace_allowed(route, one, snapshot)]
     if not open_ones:
-        return refused("NotAllowedByListeners", "no listener takes routes of this kind from this namespace")
+        return refused("NotAllowedByListeners", "no listener allows routes of this kind from this namespace")
     names = route["spec"].get("hostnames") or ()
     places = tuple((one, hosts) for one in open_ones if (hosts := shared(one.host, names)))
     if not places:
-        return refused("NoMatchingListenerHostname", "no host name of the route is one of the listeners'")
+        return refused("NoMatchingListenerHostname", "no hostname of the route matches a listener")
     return Attachment(parent, Condition("Accepted", True, "Accepted"), places)
 
 
-def _is_let_in(route: Object, listener: GatewayListener, world: World) -> bool:
+def _is_namespace_allowed(route: Object, listener: GatewayListener, snapshot: Snapshot) -> bool:
     namespace = route["metadata"]["namespace"]
     allowed = (listener.spec.get("allowedRoutes") or {}).get("namespaces") or {}
     match allowed.get("from") or "Same":
         case "All":
             return True
         case "Selector":
-            return selector_of(allowed.get("selector")).matches(world.labels(namespace))
+            return selector_of(allowed.get("selector")).matches(snapshot.labels(namespace))
         case "Same":
             return bool(namespace == listener.gateway["metadata"]["namespace"])
         case _:

@@ -1,40 +1,40 @@
-"""The Services that a rule sends to, as weighted shares; what cannot be reached answers 500 for its share."""
+"""Resolve a rule's backendRefs into weighted shares. An unresolvable backend returns 500 for its share."""
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from cluster.ingress.gateway.conditions import Condition
 from cluster.ingress.gateway.references import target_of
-from cluster.ingress.gateway.world import World
-from cluster.ingress.routes import Answer, Filter, Mirror, ServicePort, Share
+from cluster.ingress.gateway.snapshot import Snapshot
+from cluster.ingress.routes import Filter, FixedResponse, Mirror, ServicePort, Share
 from cluster.machinery.objects import Key, Object
 
 RESOLVED = Condition("ResolvedRefs", True, "ResolvedRefs")
-BROKEN = Answer(500)
+BROKEN = FixedResponse(500)
 _SERVER_PROTOCOLS = {"kubernetes.io/h2c": "GRPC", "kubernetes.io/ws": "HTTP", "kubernetes.io/wss": "HTTPS"}
-"""By appProtocol of a Service's port; others change nothing."""
+"""Backend protocol by the appProtocol of a Service port. Other values have no effect."""
 
 
 @dataclass(frozen=True, slots=True)
 class Backends:
     shares: tuple[Share, ...]
     resolved: Condition = RESOLVED
-    """Or the first fault."""
+    """The ResolvedRefs condition, which reports the first error if there is one."""
     server_protocol: str = "HTTP"
 
 
 def backends_of(
     route: Object,
     references: Sequence[Object],
-    world: World,
+    snapshot: Snapshot,
     filters_of: Callable[[Object], tuple[Filter, ...]] = lambda reference: (),
 ) -> Backends:
     shares: list[Share] = []
     resolved, protocol = RESOLVED, "HTTP"
     for reference in references:
-        fault, found = _port_of(route, reference, world)
+        fault, found = _port_of(route, reference, snapshot)
         if fault is not None:
-            resolved = resolved if not resolved.holds else fault
+            resolved = resolved if not resolved.is_true else fault
         weight = int(reference.get("weight", 1))
         if not weight:
             continue
@@ -48,14 +48,14 @@ def backends_of(
     return Backends(tuple(shares) or (Share(BROKEN),), resolved, protocol)
 
 
-def mirrors_of(route: Object, filters: Iterable[Object], world: World) -> tuple[tuple[Mirror, ...], Condition]:
-    """Copies that rules want, and the first fault: one for a Service that is not there is not made."""
+def mirrors_of(route: Object, filters: Iterable[Object], snapshot: Snapshot) -> tuple[tuple[Mirror, ...], Condition]:
+    """Return the request mirrors and the ResolvedRefs condition. Mirrors to missing Services are skipped."""
     found, resolved = [], RESOLVED
     for wanted in (one["requestMirror"] for one in filters if one["type"] == "RequestMirror"):
         reference = wanted["backendRef"]
-        fault, port = _port_of(route, reference, world)
+        fault, port = _port_of(route, reference, snapshot)
         if port is None:
-            resolved = resolved if not resolved.holds else fault or resolved
+            resolved = resolved if not resolved.is_true else fault or resolved
             continue
         target = target_of(reference, route["metadata"]["namespace"])
         fraction = wanted.get("fraction") or {"numerator": wanted.get("percent", 100)}
@@ -64,8 +64,8 @@ def mirrors_of(route: Object, filters: Iterable[Object], world: World) -> tuple[
     return tuple(found), resolved
 
 
-def _port_of(route: Object, reference: Object, world: World) -> tuple[Condition | None, Object | None]:
-    """What is wrong with a reference, or the port of the Service that it names."""
+def _port_of(route: Object, reference: Object, snapshot: Snapshot) -> tuple[Condition | None, Object | None]:
+    """Resolve a backendRef. Return (error condition, None) or (None, Service port)."""
 
     def fault(reason: str, message: str) -> tuple[Condition, None]:
         return Condition("ResolvedRefs", False, reason, message), None
@@ -73,26 +73,26 @@ def _port_of(route: Object, reference: Object, world: World) -> tuple[Condition 
     namespace, kind = route["metadata"]["namespace"], reference.get("kind") or "Service"
     target: Key = target_of(reference, namespace)
     if (reference.get("group") or "", kind) != ("", "Service"):
-        return fault("InvalidKind", f"{kind} {target} is no Service")
-    if not world.grants.permit(route["kind"], namespace, "Service", target):
+        return fault("InvalidKind", f"{kind} {target} is not a Service")
+    if not snapshot.grants.permit(route["kind"], namespace, "Service", target):
         why = f"no ReferenceGrant in {target.namespace} lets {route['kind']}s of {namespace} use the Service"
         return fault("RefNotPermitted", f"{why} {target.name}")
-    service = world.service(target)
+    service = snapshot.service(target)
     if service is None:
-        return fault("BackendNotFound", f"there is no Service {target}")
+        return fault("BackendNotFound", f"Service {target} not found")
     port = next((one for one in service["spec"].get("ports") or () if one["port"] == reference.get("port")), None)
     if port is None:
         return fault("BackendNotFound", f"the Service {target} has no port {reference.get('port')}")
-    policy = _tls_policy(target, port, world)
-    if policy and route["kind"] != "TLSRoute":  # whose connections are encrypted already
-        why = f"the BackendTLSPolicy {policy} asks for TLS to the Service {target.name}, which is not begun here"
-        return fault("UnsupportedProtocol", f"{why}: it gets nothing rather than plain text")
+    policy = _tls_policy(target, port, snapshot)
+    if policy and route["kind"] != "TLSRoute":  # TLSRoute traffic is already encrypted
+        why = f"the BackendTLSPolicy {policy} requires TLS to the Service {target.name}, which is not supported"
+        return fault("UnsupportedProtocol", f"{why}: no traffic is sent, to avoid plaintext")
     return None, port
 
 
-def _tls_policy(service: Key, port: Object, world: World) -> str:
-    """Name of one that holds for a Service's port; empty: there is none."""
-    for policy in world.tls_policies:
+def _tls_policy(service: Key, port: Object, snapshot: Snapshot) -> str:
+    """Return the name of the BackendTLSPolicy that applies to a Service port, or an empty string."""
+    for policy in snapshot.tls_policies:
         for target in policy["spec"]["targetRefs"]:
             meant = (target["group"], target["kind"], Key(policy["metadata"]["namespace"], target["name"]))
             if meant == ("", "Service", service) and target.get("sectionName") in (None, port.get("name") or ""):

@@ -1,4 +1,4 @@
-"""Conditions as Gateway API has them everywhere: with a reason, and the generation that was looked at."""
+"""Gateway API conditions, each with a reason and an observed generation."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -9,20 +9,22 @@ from cluster.machinery.objects import Object
 @dataclass(frozen=True, slots=True)
 class Condition:
     type: str
-    holds: bool
+    is_true: bool
     reason: str
     message: str = ""
 
 
 def as_status(conditions: Iterable[Condition], obj: Object, old: Sequence[Object], now: str) -> list[Object]:
-    """As they are written to the status of `obj`. One that says what it said in `old` keeps its time."""
+    """
+    Serialize conditions for the status of `obj`, keeping lastTransitionTime from `old` if the status is unchanged.
+    """
     before = {condition.get("type"): condition for condition in old}
-    made = []
+    result = []
     for condition in conditions:
-        status = "True" if condition.holds else "False"
+        status = "True" if condition.is_true else "False"
         last = before.get(condition.type) or {}
         since = last.get("lastTransitionTime") if last.get("status") == status else None
-        made.append(
+        result.append(
             {
                 "type": condition.type,
                 "status": status,
@@ -32,4 +34,4 @@ def as_status(conditions: Iterable[Condition], obj: Object, old: Sequence[Object
                 "lastTransitionTime": since or now,
             }
         )
-    return made
+    return result

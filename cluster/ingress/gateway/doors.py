@@ -1,8 +1,8 @@
 """
-The Service of type LoadBalancer that each Gateway gets, and by it an address of its own. Pure.
+Build the LoadBalancer Service that gives each Gateway its own address. No I/O.
 
-Its target ports are where HAProxy listens for this Gateway on the nodes. They are kept in the Service alone, so that
-all nodes agree. Names and labels are those of GEP-1762.
+Its target ports are the node ports on which HAProxy listens for the Gateway. They are stored only in the Service, so
+that all nodes agree. Names and labels follow GEP-1762.
 """
 
 import hashlib
@@ -10,20 +10,20 @@ from collections.abc import Collection, Iterable, Mapping
 
 from cluster.api.gateway_api.kinds import GATEWAYS, GROUP
 from cluster.api.ingress_names import GATEWAY_MANAGER, GATEWAY_SERVICE_LABEL, MANAGER_LABEL, SERVICE_LABEL
-from cluster.ingress.gateway.translation import JudgedGateway, refusal
-from cluster.ingress.gateway.world import Doorway
+from cluster.ingress.gateway.snapshot import ServiceBinding
+from cluster.ingress.gateway.translation import TranslatedGateway, refusal
 from cluster.ingress.presence import slice_name
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.families import family_of
 
 FIRST_PORT = 17000
-"""Below the ports of Services on nodes, and those that the kernel gives to clients."""
+"""Below the NodePort range and the kernel's ephemeral port range."""
 GATEWAY_LABEL = f"{GROUP}/gateway-name"
 _LONGEST_NAME = 63
 
 
 def service_name(gateway: Object) -> str:
-    """Services have stricter names than Gateways: shorter, without dots, and a letter comes first."""
+    """Derive a valid Service name from a Gateway: at most 63 characters, no dots, starting with a letter."""
     name = f"{gateway['metadata']['name']}-{gateway['spec']['gatewayClassName']}".replace(".", "-")
     if not name[0].isalpha():
         name = f"gateway-{name}"
@@ -32,8 +32,8 @@ def service_name(gateway: Object) -> str:
     return f"{name[: _LONGEST_NAME - 9]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
 
-def doorways(services: Iterable[Object]) -> dict[Key, Doorway]:
-    """By Gateway."""
+def doorways(services: Iterable[Object]) -> dict[Key, ServiceBinding]:
+    """Return the addresses and port mappings of Gateway Services, keyed by Gateway."""
     found = {}
     for service in services:
         owner = next(
@@ -42,24 +42,24 @@ def doorways(services: Iterable[Object]) -> dict[Key, Doorway]:
         if owner is None or GATEWAY_SERVICE_LABEL not in (service["metadata"].get("labels") or {}):
             continue
         ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-        found[Key(service["metadata"]["namespace"], owner["name"])] = Doorway(
+        found[Key(service["metadata"]["namespace"], owner["name"])] = ServiceBinding(
             tuple(one["ip"] for one in ingress if one.get("ip")),
             {port["port"]: port["targetPort"] for port in service["spec"].get("ports") or ()},
         )
     return found
 
 
-def wanted_services(gateways: Iterable[JudgedGateway], present: Mapping[Key, Doorway]) -> list[Object]:
-    """One for each Gateway with a listener that can be served. Ports stay where they are."""
-    taken = {port for doorway in present.values() for port in doorway.ports.values()}
+def desired_services(gateways: Iterable[TranslatedGateway], present: Mapping[Key, ServiceBinding]) -> list[Object]:
+    """Return a Service for each Gateway that has a usable listener. Existing target ports are kept."""
+    taken = {port for binding in present.values() for port in binding.ports.values()}
     found = []
-    for judged in sorted(gateways, key=lambda one: key_of(one.gateway)):
-        ports = sorted({listener.port for listener in judged.listeners if listener.is_served})
-        if not ports or refusal(judged.gateway) is not None:
+    for translated in sorted(gateways, key=lambda one: key_of(one.gateway)):
+        ports = sorted({listener.port for listener in translated.listeners if listener.is_served})
+        if not ports or refusal(translated.gateway) is not None:
             continue
-        doorway = present.get(key_of(judged.gateway)) or Doorway()
-        places = {port: doorway.ports.get(port) or _free_port(taken) for port in ports}
-        found.append(_service(judged.gateway, places))
+        binding = present.get(key_of(translated.gateway)) or ServiceBinding()
+        target_ports = {port: binding.ports.get(port) or _free_port(taken) for port in ports}
+        found.append(_service(translated.gateway, target_ports))
     return found
 
 
@@ -99,7 +99,7 @@ def _service(gateway: Object, places: Mapping[int, int]) -> Object:
             "type": "LoadBalancer",
             "ipFamilyPolicy": "PreferDualStack",
             "allocateLoadBalancerNodePorts": False,
-            # Clients keep their address, and nodes without HAProxy are never asked.
+            # Preserves client IPs and keeps traffic away from nodes without HAProxy.
             "externalTrafficPolicy": "Local",
             "ports": [
                 {"name": f"port-{port}", "port": port, "targetPort": place, "protocol": "TCP"}
@@ -111,12 +111,12 @@ def _service(gateway: Object, places: Mapping[int, int]) -> Object:
 
 
 def differs(have: Object, wanted: Object) -> bool:
-    """Whether something that is wanted of a Service is not there; what others added does not count."""
+    """Return whether the Service lacks part of the desired state. Fields added by others are ignored."""
     ports = [{key: port.get(key) for key in ("name", "port", "targetPort")} for port in have["spec"].get("ports") or ()]
-    asked = [{key: port[key] for key in ("name", "port", "targetPort")} for port in wanted["spec"]["ports"]]
+    desired = [{key: port[key] for key in ("name", "port", "targetPort")} for port in wanted["spec"]["ports"]]
     same_address = (have["spec"].get("loadBalancerIP") or "") == wanted["spec"].get("loadBalancerIP", "")
     return (
-        ports != asked
+        ports != desired
         or not same_address
         or any(
             not (wanted["metadata"][key].items() <= (have["metadata"].get(key) or {}).items())
@@ -125,21 +125,25 @@ def differs(have: Object, wanted: Object) -> bool:
     )
 
 
-def leftovers(services: Iterable[Object], gateways: Collection[Key]) -> list[Object]:
-    """Services of Gateways that are no longer ours. Those of deleted ones go with them."""
+def stale_services(services: Iterable[Object], gateways: Collection[Key]) -> list[Object]:
+    """
+    Return Services of Gateways that this controller no longer manages.
+
+    Services of deleted Gateways are garbage collected.
+    """
     found = []
     for service in services:
-        ours = doorways([service])
-        if ours and next(iter(ours)) not in gateways:
+        bindings = doorways([service])
+        if bindings and next(iter(bindings)) not in gateways:
             found.append(service)
     return found
 
 
-# --- what a node says of itself ----------------------------------------------------------------------------
+# --- per-node EndpointSlices ---
 
 
 def slice_of_node(service: Object, node: str, address: str, ready: bool) -> Object:
-    """The EndpointSlice by which a node offers its HAProxy to a Service."""
+    """Build the EndpointSlice that registers a node's HAProxy as an endpoint of the Service."""
     metadata = service["metadata"]
     return {
         "apiVersion": "discovery.k8s.io/v1",

@@ -1,4 +1,4 @@
-"""Filters of rules and of backends, and the reason why some cannot be honoured."""
+"""Translate the filters of route rules and backendRefs, rejecting unsupported ones."""
 
 from collections.abc import Iterable
 
@@ -6,16 +6,16 @@ from cluster.ingress.options import Cors
 from cluster.ingress.routes import Filter, Header, HeaderFilter, NewPath, PathChange, Redirect, Rewrite
 from cluster.machinery.objects import Object
 
-APART = ("CORS", "RequestMirror")
-"""Types of filters of whole rules that become something else than a filter of the model, or need a look at Services."""
+SEPARATE_FILTERS = ("CORS", "RequestMirror")
+"""Rule-level filter types that are translated separately, because they become options or refer to Services."""
 
 
 class Unsupported(ValueError):
-    """A value of a route that is not honoured here: the rule is not served without it."""
+    """A route uses an unsupported value. The rule is rejected instead of being served without it."""
 
 
 def filters_of(filters: Iterable[Object]) -> tuple[Filter, ...]:
-    """Raises Unsupported."""
+    """Translate Gateway API filters. Raises Unsupported."""
     return tuple(_filter(one) for one in filters)
 
 
@@ -38,21 +38,21 @@ def _filter(one: Object) -> Filter:
             wanted = one["urlRewrite"]
             return Rewrite(host=wanted.get("hostname", ""), path=_path(wanted.get("path")))
         case kind:
-            raise Unsupported(f"filters of type {kind} are not served here")
+            raise Unsupported(f"filters of type {kind} are not supported")
 
 
 def cors_of(filters: Iterable[Object]) -> Cors | None:
     wanted = next((one["cors"] for one in filters if one["type"] == "CORS"), None)
     if wanted is None:
         return None
-    shares_logins = bool(wanted.get("allowCredentials"))
-    exposed = [name for name in wanted.get("exposeHeaders") or () if name != "*" or not shares_logins]
+    allow_credentials = bool(wanted.get("allowCredentials"))
+    exposed = [name for name in wanted.get("exposeHeaders") or () if name != "*" or not allow_credentials]
     return Cors(
         origins=tuple(wanted.get("allowOrigins") or ()),
         methods=", ".join(wanted.get("allowMethods") or ()),
         headers=", ".join(wanted.get("allowHeaders") or ()),
         exposed=", ".join(exposed),
-        credentials=shares_logins,
+        credentials=allow_credentials,
         max_age=int(wanted.get("maxAge", 5)),
     )
 

@@ -1,4 +1,4 @@
-"""The rules of a GRPCRoute: a call is a POST to `/package.Service/Method`, by HTTP/2 all the way."""
+"""Translate GRPCRoute rules. A call is a POST to `/package.Service/Method` over end-to-end HTTP/2."""
 
 import re
 
@@ -6,7 +6,7 @@ from cluster.ingress.gateway.backends import BROKEN, backends_of
 from cluster.ingress.gateway.filters import Unsupported, filters_of
 from cluster.ingress.gateway.http_routes import values_of
 from cluster.ingress.gateway.rules import Rule
-from cluster.ingress.gateway.world import World
+from cluster.ingress.gateway.snapshot import Snapshot
 from cluster.ingress.options import Options
 from cluster.ingress.routes import Match, PathKind, Share
 from cluster.machinery.objects import Object
@@ -16,16 +16,16 @@ _OPTIONS = Options(server_protocol="GRPC")
 _EVERYTHING: Object = {}
 
 
-def grpc_rules(route: Object, world: World) -> list[Rule]:
-    return [_rule(route, rule, world) for rule in route["spec"].get("rules") or ()]
+def grpc_rules(route: Object, snapshot: Snapshot) -> list[Rule]:
+    return [_rule(route, rule, snapshot) for rule in route["spec"].get("rules") or ()]
 
 
-def _rule(route: Object, rule: Object, world: World) -> Rule:
+def _rule(route: Object, rule: Object, snapshot: Snapshot) -> Rule:
     matches = tuple(_match(match) for match in rule.get("matches") or [_EVERYTHING])
     try:
         filters = filters_of(rule.get("filters") or ())
         backends = backends_of(
-            route, rule.get("backendRefs") or (), world, lambda one: filters_of(one.get("filters") or ())
+            route, rule.get("backendRefs") or (), snapshot, lambda one: filters_of(one.get("filters") or ())
         )
     except Unsupported as error:
         return Rule(matches, (Share(BROKEN),), fault=str(error))

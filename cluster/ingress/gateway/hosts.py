@@ -1,4 +1,4 @@
-"""Host names of listeners and routes, and what they have in common. A wildcard stands for one label or more."""
+"""Intersect the hostnames of listeners and routes. A wildcard matches one or more labels."""
 
 from collections.abc import Sequence
 
@@ -13,7 +13,7 @@ def host_of(name: str | None) -> Host:
 
 
 def shared(listener: Host, names: Sequence[str]) -> tuple[Host, ...]:
-    """The hosts that a route with these names serves at a listener; none: they have nothing in common."""
+    """Return the hosts that a route with these hostnames serves on a listener. Empty if none match."""
     if not names:
         return (listener,)
     found = (_shared(listener, host_of(name)) for name in names)

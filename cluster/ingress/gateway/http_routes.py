@@ -1,12 +1,12 @@
-"""The rules of an HTTPRoute, in the model's words."""
+"""Translate HTTPRoute rules into the route model."""
 
 import re
 from collections.abc import Iterable
 
 from cluster.ingress.gateway.backends import BROKEN, RESOLVED, Backends, backends_of, mirrors_of
-from cluster.ingress.gateway.filters import APART, Unsupported, cors_of, filters_of
+from cluster.ingress.gateway.filters import SEPARATE_FILTERS, Unsupported, cors_of, filters_of
 from cluster.ingress.gateway.rules import Rule
-from cluster.ingress.gateway.world import World
+from cluster.ingress.gateway.snapshot import Snapshot
 from cluster.ingress.options import Options
 from cluster.ingress.routes import Match, PathKind, Redirect, Share, ValueMatch
 from cluster.machinery.objects import Object
@@ -17,28 +17,28 @@ _DURATION = re.compile(r"([0-9]+)(h|ms|m|s)")
 _SECONDS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
 
 
-def http_rules(route: Object, world: World) -> list[Rule]:
-    return [_rule(route, rule, world) for rule in route["spec"].get("rules") or ()]
+def http_rules(route: Object, snapshot: Snapshot) -> list[Rule]:
+    return [_rule(route, rule, snapshot) for rule in route["spec"].get("rules") or ()]
 
 
-def _rule(route: Object, rule: Object, world: World) -> Rule:
+def _rule(route: Object, rule: Object, snapshot: Snapshot) -> Rule:
     matches = tuple(_match(match) for match in rule.get("matches") or [_EVERYTHING])
     wanted = rule.get("filters") or ()
-    mirrors, copied = mirrors_of(route, wanted, world)
+    mirrors, copied = mirrors_of(route, wanted, snapshot)
     try:
-        filters = filters_of(one for one in wanted if one["type"] not in APART)
+        filters = filters_of(one for one in wanted if one["type"] not in SEPARATE_FILTERS)
         backends = backends_of(
             route,
             rule.get("backendRefs") or (),
-            world,
+            snapshot,
             lambda reference: filters_of(reference.get("filters") or ()),
         )
     except Unsupported as error:
         return Rule(matches, (Share(BROKEN),), fault=str(error))
     if any(isinstance(one, Redirect) for one in filters):
         backends = Backends((), RESOLVED)
-    options = Options(response_timeout=_patience(rule), server_protocol=backends.server_protocol, cors=cors_of(wanted))
-    resolved = backends.resolved if not backends.resolved.holds else copied
+    options = Options(response_timeout=_timeout(rule), server_protocol=backends.server_protocol, cors=cors_of(wanted))
+    resolved = backends.resolved if not backends.resolved.is_true else copied
     return Rule(matches, backends.shares, (*filters, *mirrors), options, resolved)
 
 
@@ -54,7 +54,7 @@ def _match(match: Object) -> Match:
 
 
 def values_of(matches: Iterable[Object], *, fold: bool) -> tuple[ValueMatch, ...]:
-    """Of several matches with one name the first counts."""
+    """Translate header or query matches. If a name is repeated, the first match is used."""
     found: dict[str, ValueMatch] = {}
     for match in matches:
         name = match["name"].lower() if fold else match["name"]
@@ -62,13 +62,13 @@ def values_of(matches: Iterable[Object], *, fold: bool) -> tuple[ValueMatch, ...
     return tuple(found.values())
 
 
-def _patience(rule: Object) -> float:
-    """The shorter of both time-outs, in seconds; 0: none is asked for."""
+def _timeout(rule: Object) -> float:
+    """Return the shorter of the request and backendRequest timeouts in seconds, or 0 if neither is set."""
     timeouts = rule.get("timeouts") or {}
     wanted = (seconds(timeouts.get(key) or "") for key in ("request", "backendRequest"))
     return min(filter(None, wanted), default=0.0)
 
 
 def seconds(duration: str) -> float:
-    """Of a duration as Gateway API has them: `1m30s`."""
+    """Convert a Gateway API duration such as `1m30s` to seconds."""
     return sum(int(number) * _SECONDS[unit] for number, unit in _DURATION.findall(duration))

@@ -1,7 +1,7 @@
 """
-The listeners of a Gateway: which of them can be served, for which kinds of routes, and why the others cannot.
+Validate the listeners of a Gateway and determine the route kinds that each one accepts.
 
-Source of the rules: Gateway API's reference, ListenerStatus; reasons have its words.
+Rules and reasons are from the Gateway API reference, ListenerStatus.
 """
 
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ from cluster.ingress.certificates import BadCertificate, read_certificate
 from cluster.ingress.gateway.conditions import Condition
 from cluster.ingress.gateway.hosts import host_of
 from cluster.ingress.gateway.references import target_of
-from cluster.ingress.gateway.world import World
+from cluster.ingress.gateway.snapshot import Snapshot
 from cluster.ingress.routes import Certificate, Host, Protocol
 from cluster.machinery.objects import Key, Object, key_of
 
@@ -22,7 +22,7 @@ KINDS = {
     Protocol.TLS: ("TLSRoute",),
     Protocol.TCP: ("TCPRoute",),
 }
-"""Which routes a protocol takes."""
+"""The route kinds that each protocol supports."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,10 +30,10 @@ class GatewayListener:
     gateway: Object
     spec: Object
     protocol: Protocol | None
-    """None: one that is not served."""
+    """None if the protocol is unsupported."""
     host: Host
     kinds: tuple[str, ...]
-    """Those that may attach."""
+    """Route kinds that may attach."""
     certificates: tuple[Certificate, ...]
     accepted: Condition
     resolved: Condition
@@ -49,33 +49,35 @@ class GatewayListener:
 
     @property
     def table(self) -> str:
-        """Its own in the model: what a listener does not route is not looked for at its neighbours."""
+        """The listener's own routing table, which isolates its routes from other listeners."""
         key = key_of(self.gateway)
         return f"{key.namespace}/{key.name}/{self.name}"
 
     @property
     def is_served(self) -> bool:
         return (
-            self.accepted.holds
+            self.accepted.is_true
             and bool(self.kinds)
             and (self.protocol is not Protocol.HTTPS or bool(self.certificates))
         )
 
 
-def listeners_of(gateway: Object, world: World) -> tuple[GatewayListener, ...]:
+def listeners_of(gateway: Object, snapshot: Snapshot) -> tuple[GatewayListener, ...]:
     specs = gateway["spec"].get("listeners") or ()
-    return tuple(_listener(gateway, spec, _conflict(spec, specs), world) for spec in specs)
+    return tuple(_listener(gateway, spec, _conflict(spec, specs), snapshot) for spec in specs)
 
 
-def _listener(gateway: Object, spec: Object, conflict: Condition, world: World) -> GatewayListener:
+def _listener(gateway: Object, spec: Object, conflict: Condition, snapshot: Snapshot) -> GatewayListener:
     protocol = next((known for known in KINDS if known == spec["protocol"]), None)
-    kinds, odd = _kinds(protocol, spec)
+    kinds, unsupported = _kinds(protocol, spec)
     certificates: tuple[Certificate, ...] = ()
     resolved = Condition("ResolvedRefs", True, "ResolvedRefs")
-    if odd:
-        resolved = Condition("ResolvedRefs", False, "InvalidRouteKinds", f"not served here: {', '.join(odd)}")
+    if unsupported:
+        resolved = Condition(
+            "ResolvedRefs", False, "InvalidRouteKinds", f"unsupported route kinds: {', '.join(unsupported)}"
+        )
     if protocol is Protocol.HTTPS:
-        certificates, fault = _certificates(gateway, spec, world)
+        certificates, fault = _certificates(gateway, spec, snapshot)
         resolved = fault or resolved
     return GatewayListener(
         gateway=gateway,
@@ -94,42 +96,42 @@ def _accepted(gateway: Object, spec: Object, protocol: Protocol | None, conflict
     if protocol is None:
         served = ", ".join(KINDS)
         return Condition(
-            "Accepted", False, "UnsupportedProtocol", f"{spec['protocol']} is not served here, only {served}"
+            "Accepted", False, "UnsupportedProtocol", f"{spec['protocol']} is not supported; use one of {served}"
         )
-    if conflict.holds:
+    if conflict.is_true:
         return Condition("Accepted", False, conflict.reason, conflict.message)
-    if protocol is Protocol.HTTPS and _wants_client_certificates(gateway, int(spec["port"])):
-        why = "certificates of clients are not checked here, so spec.tls.frontend cannot be honoured"
+    if protocol is Protocol.HTTPS and _requires_client_certificates(gateway, int(spec["port"])):
+        why = "client certificate validation (spec.tls.frontend) is not supported"
         return Condition("Accepted", False, "UnsupportedValue", why)
     if protocol is Protocol.TLS and (spec.get("tls") or {}).get("mode", "Terminate") != "Passthrough":
-        why = "TLS is passed on as it comes: tls.mode has to be Passthrough; HTTPS is for what ends here"
+        why = "tls.mode must be Passthrough on a TLS listener; use an HTTPS listener to terminate TLS"
         return Condition("Accepted", False, "UnsupportedValue", why)
     return Condition("Accepted", True, "Accepted")
 
 
-def _wants_client_certificates(gateway: Object, port: int) -> bool:
+def _requires_client_certificates(gateway: Object, port: int) -> bool:
     frontend = (gateway["spec"].get("tls") or {}).get("frontend") or {}
     own = next((entry.get("tls") for entry in frontend.get("perPort") or () if entry["port"] == port), None)
     return bool((own if own is not None else frontend.get("default") or {}).get("validation"))
 
 
 def _kinds(protocol: Protocol | None, spec: Object) -> tuple[tuple[str, ...], list[str]]:
-    """Kinds that may attach, and those asked for that cannot."""
+    """Return the route kinds that may attach, and the requested kinds that are unsupported."""
     served = KINDS[protocol] if protocol else ()
-    asked = (spec.get("allowedRoutes") or {}).get("kinds") or ()
-    if not asked:
+    requested = (spec.get("allowedRoutes") or {}).get("kinds") or ()
+    if not requested:
         return served, []
-    found = [one["kind"] for one in asked if one.get("group", GROUP) == GROUP and one["kind"] in served]
-    return tuple(found), [one["kind"] for one in asked if one["kind"] not in found]
+    found = [one["kind"] for one in requested if one.get("group", GROUP) == GROUP and one["kind"] in served]
+    return tuple(found), [one["kind"] for one in requested if one["kind"] not in found]
 
 
 def _conflict(spec: Object, all_specs: Sequence[Object]) -> Condition:
-    """With another listener: none of the two is served, since Gateway API wants no winner among them."""
+    """Return the Conflicted condition. Gateway API requires that neither of two conflicting listeners is served."""
     for other in all_specs:
         if other is spec or other["port"] != spec["port"]:
             continue
         if other["protocol"] != spec["protocol"]:
-            why = f"port {spec['port']} speaks {other['protocol']} for the listener {other['name']}"
+            why = f"port {spec['port']} is used for {other['protocol']} by the listener {other['name']}"
             return Condition("Conflicted", True, "ProtocolConflict", why)
         if host_of(other.get("hostname")) == host_of(spec.get("hostname")):
             why = f"the listener {other['name']} has the same port and host name"
@@ -140,8 +142,10 @@ def _conflict(spec: Object, all_specs: Sequence[Object]) -> Condition:
 # --- certificates ------------------------------------------------------------------------------------------
 
 
-def _certificates(gateway: Object, spec: Object, world: World) -> tuple[tuple[Certificate, ...], Condition | None]:
-    """Those that can be shown, and the first fault."""
+def _certificates(
+    gateway: Object, spec: Object, snapshot: Snapshot
+) -> tuple[tuple[Certificate, ...], Condition | None]:
+    """Return the usable certificates and the first error."""
     found: list[Certificate] = []
     fault: Condition | None = None
     namespace = gateway["metadata"]["namespace"]
@@ -149,23 +153,23 @@ def _certificates(gateway: Object, spec: Object, world: World) -> tuple[tuple[Ce
         key = target_of(reference, namespace)
         try:
             if (reference.get("group") or "", reference.get("kind") or "Secret") != ("", "Secret"):
-                raise BadCertificate(f"{reference.get('kind')} {key} is no Secret")
-            if not world.grants.permit("Gateway", namespace, "Secret", key):
+                raise BadCertificate(f"{reference.get('kind')} {key} is not a Secret")
+            if not snapshot.grants.permit("Gateway", namespace, "Secret", key):
                 why = f"no ReferenceGrant in {key.namespace} lets Gateways of {namespace} use the Secret {key.name}"
                 fault = fault or Condition("ResolvedRefs", False, "RefNotPermitted", why)
                 continue
-            found.append(_certificate(key, world.secret(key)))
+            found.append(_certificate(key, snapshot.secret(key)))
         except BadCertificate as error:
             fault = fault or Condition("ResolvedRefs", False, "InvalidCertificateRef", str(error))
     if not found and fault is None:
-        fault = Condition("ResolvedRefs", False, "InvalidCertificateRef", "tls.certificateRefs names no certificate")
+        fault = Condition("ResolvedRefs", False, "InvalidCertificateRef", "tls.certificateRefs is empty")
     return tuple(found), fault
 
 
 def _certificate(key: Key, secret: Object | None) -> Certificate:
-    """Raises BadCertificate."""
+    """Read the certificate from a Secret. Raises BadCertificate."""
     if secret is None:
-        raise BadCertificate(f"there is no Secret {key}")
+        raise BadCertificate(f"Secret {key} not found")
     try:
         return Certificate(str(key), read_certificate(secret.get("data") or {}))
     except BadCertificate as error:

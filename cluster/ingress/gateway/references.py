@@ -1,4 +1,4 @@
-"""References into other namespaces, which hold only where a ReferenceGrant there allows them."""
+"""Cross-namespace references, which require a ReferenceGrant in the target namespace."""
 
 from collections.abc import Iterable
 
@@ -26,7 +26,7 @@ class Grants:
             }
 
     def permit(self, kind: str, namespace: str, target_kind: str, target: Key) -> bool:
-        """Whether objects of a kind of Gateway API in a namespace may name a Service or a Secret."""
+        """Return whether objects of `kind` in `namespace` may refer to the target Service or Secret."""
         if namespace == target.namespace:
             return True
         way = (GROUP, kind, namespace, "", target_kind, target.namespace)

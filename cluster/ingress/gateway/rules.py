@@ -1,10 +1,10 @@
-"""What a rule of a route becomes before it is known where the route attaches."""
+"""A translated route rule, independent of the listeners that the route attaches to."""
 
 from dataclasses import dataclass
 
 from cluster.ingress.gateway.backends import RESOLVED
 from cluster.ingress.gateway.conditions import Condition
-from cluster.ingress.options import USUAL, Options
+from cluster.ingress.options import DEFAULT_OPTIONS, Options
 from cluster.ingress.routes import Filter, Match, Share
 
 
@@ -13,7 +13,7 @@ class Rule:
     matches: tuple[Match, ...]
     shares: tuple[Share, ...]
     filters: tuple[Filter, ...] = ()
-    options: Options = USUAL
+    options: Options = DEFAULT_OPTIONS
     resolved: Condition = RESOLVED
     fault: str = ""
-    """Why it is not served; its requests are answered with an error, and not by another rule."""
+    """Why the rule is invalid. Its requests get an error response and do not fall through to another rule."""

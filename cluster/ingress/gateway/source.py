@@ -1,8 +1,8 @@
 """
-The Gateways of a cluster as a source of routes for a node's HAProxy. Runs in the process that keeps it configured.
+Provide the cluster's Gateways as a source of routes for this node's HAProxy.
 
-Every node reads and translates; the one that leads writes statuses, and the Services by which Gateways get their
-addresses; each node offers itself to these Services. Nothing is done where Gateway API is not defined.
+Every node translates the Gateways and registers itself as an endpoint of their Services. The leader writes those
+Services and the statuses. Nothing happens unless the Gateway API CRDs are installed.
 """
 
 import asyncio
@@ -19,21 +19,21 @@ from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
-from cluster.ingress.attempts import Attempts
 from cluster.ingress.gateway.doors import (
+    desired_services,
     differs,
     doorways,
-    leftovers,
     slice_of_node,
-    wanted_services,
+    stale_services,
 )
 from cluster.ingress.gateway.references import Grants
+from cluster.ingress.gateway.snapshot import Snapshot
 from cluster.ingress.gateway.statuses import class_status, gateway_status, others, route_status
-from cluster.ingress.gateway.translation import Judged, judge
-from cluster.ingress.gateway.world import World
+from cluster.ingress.gateway.translation import Translation, translate
 from cluster.ingress.haproxy.configuration import Refusal
-from cluster.ingress.presence import offer, served_there
+from cluster.ingress.presence import addresses_for_service, offer
 from cluster.ingress.routes import Traffic
+from cluster.ingress.sync_trigger import SyncTrigger
 from cluster.ingress.writes import Write, write_all
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Conflict, NotFound
@@ -41,123 +41,125 @@ from cluster.machinery.timestamps import format_time
 
 log = logging.getLogger(__name__)
 
-GATHER = 0.05  # seconds in which changes that come together are gathered
-HOLDS_UP = 30.0
-"""Seconds that all of HAProxy's traffic waits for Gateways after a start: longer, and Ingresses go on without them."""
+DEBOUNCE = 0.05  # seconds to batch changes
+INITIAL_SYNC_TIMEOUT = 30.0
+"""Seconds to wait at startup for Gateways to sync. After that, Ingresses are served without them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Node:
     name: str
     addresses: tuple[str, ...]
-    """One, or one of each family."""
+    """One address, or one per IP family."""
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
-    """What the process has already, and shares."""
+class SharedState:
+    """Informers and callbacks shared with the rest of the ingress process."""
 
     services: Informer
     slices: Informer
     """EndpointSlices."""
     secret: Callable[[Key], Object | None]
-    """None as well until it has been read; `GatewaySource.look_again` is called when one that was asked for changes."""
+    """Returns a Secret, or None if it is missing or not yet read. A change calls `GatewaySource.trigger_sync`."""
     secrets_known: Callable[[], bool] = lambda: True
-    """Whether all that were asked for have been read."""
+    """Whether all requested Secrets have been read."""
     leads: Callable[[], bool] = lambda: True
     """Whether this process writes statuses."""
     changed: Callable[[], None] = field(default=lambda: None)
-    """Called when `traffic` is another one."""
+    """Called when `traffic` changes."""
 
 
 class GatewaySource:
-    def __init__(self, client: ApiClient, node: Node, around: Surroundings) -> None:
-        self._client, self._node, self._around = client, node, around
-        self._attempts = Attempts(GATHER)
-        self._kinds = ServedKinds(client, kinds.ALL, lambda _: self.look_again())
+    def __init__(self, client: ApiClient, node: Node, shared_state: SharedState) -> None:
+        self._client, self._node, self._shared = client, node, shared_state
+        self._trigger = SyncTrigger(DEBOUNCE)
+        self._kinds = ServedKinds(client, kinds.ALL, lambda _: self.trigger_sync())
         self._namespaces = Informer(client, resources.NAMESPACES)
-        for informer in (around.services, self._namespaces):
+        for informer in (shared_state.services, self._namespaces):
             informer.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_change)
-        self._judged = Judged(Traffic(), (), ())
+        self._translation = Translation(Traffic(), (), ())
         self._is_known = False
         self._refused: dict[tuple[str, Key], str] = {}
-        """Kind and name of routes that HAProxy does not take -> why."""
+        """(kind, key) of each route that HAProxy rejected -> reason."""
 
-    def look_again(self) -> None:
-        """Also when the process begins to lead."""
-        self._attempts.look_again()
+    def trigger_sync(self) -> None:
+        """Schedule a sync. Also called when this process becomes the leader."""
+        self._trigger.trigger_sync()
 
     def refused(self, refusals: Iterable[Refusal]) -> None:
-        """What HAProxy does not take; routes among it say so in their status."""
+        """Record the routes that HAProxy rejected, so that their status reports it."""
         found = {(one.owner.kind, Key(one.owner.namespace, one.owner.name)): one.why for one in refusals}
         if found != self._refused:
             self._refused = found
-            self.look_again()
+            self.trigger_sync()
 
     def _on_change(self, _: Object) -> None:
-        if self._judged.gateways:
-            self.look_again()
+        if self._translation.gateways:
+            self.trigger_sync()
 
     def traffic(self) -> Traffic | None:
-        """Listeners and routes, without the endpoints of their Services; None until all of them are known."""
-        return self._judged.traffic if self._is_known else None
+        """Return listeners and routes without endpoints, or None until everything has synced."""
+        return self._translation.traffic if self._is_known else None
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._kinds.run(), name="kinds of Gateway API")
             tasks.create_task(self._namespaces.run(), name="watch namespaces")
-            tasks.create_task(self._let_others_go(), name="patience with Gateways")
-            await self._around.services.wait_synced()
+            tasks.create_task(self._time_out_initial_sync(), name="Gateway sync timeout")
+            await self._shared.services.wait_synced()
             await self._namespaces.wait_synced()
             await self._kinds.wait_known()
-            self.look_again()
+            self.trigger_sync()
             while True:
-                await self._attempts.next()
+                await self._trigger.next()
                 if not self._kinds.has_synced:
-                    continue  # the first list of each kind tells
+                    continue  # the initial list of each kind triggers a sync
                 try:
-                    if self._judge():
+                    if self._translate():
                         await self._write()
                 except ApiError as error:
                     level = logging.DEBUG if isinstance(error, (AlreadyExists, Conflict, NotFound)) else logging.WARNING
-                    log.log(level, "statuses of Gateways are written later: %s", error)
-                except Exception:  # Ingresses shall not end with it
-                    log.exception("Gateways stay as they were, trying again")
+                    log.log(level, "cannot write Gateway statuses, retrying: %s", error)
+                except Exception:  # must not stop Ingresses from being served
+                    log.exception("cannot sync Gateways, retrying")
                 else:
-                    self._attempts.succeeded()
+                    self._trigger.succeeded()
                     continue
-                self._attempts.failed()
+                self._trigger.failed()
 
-    async def _let_others_go(self) -> None:
-        await asyncio.sleep(HOLDS_UP)
+    async def _time_out_initial_sync(self) -> None:
+        await asyncio.sleep(INITIAL_SYNC_TIMEOUT)
         if not self._is_known:
-            log.warning("Gateways are not known after %g s: HAProxy serves Ingresses alone until they are", HOLDS_UP)
+            log.warning(
+                "Gateways have not synced after %g s; serving only Ingresses until they do", INITIAL_SYNC_TIMEOUT
+            )
             self._is_known = True
-            self._around.changed()
+            self._shared.changed()
 
-    def _judge(self) -> bool:
-        """Whether everything is known that it takes."""
-        around = self._around
-        judged = judge(
-            World(
+    def _translate(self) -> bool:
+        """Translate the Gateways. Return False if a required Secret has not been read yet."""
+        shared_state = self._shared
+        translated = translate(
+            Snapshot(
                 classes=list(self._kinds.list(kinds.GATEWAY_CLASSES)),
                 gateways=list(self._kinds.list(kinds.GATEWAYS)),
                 routes=list(self._kinds.list(*kinds.ROUTES)),
                 grants=Grants(self._kinds.list(kinds.REFERENCE_GRANTS)),
                 tls_policies=list(self._kinds.list(kinds.BACKEND_TLS_POLICIES)),
-                service=around.services.get,
-                secret=around.secret,
+                service=shared_state.services.get,
+                secret=shared_state.secret,
                 labels=self._labels,
-                doorways=doorways(around.services.list()),
+                doorways=doorways(shared_state.services.list()),
             )
         )
-        if not around.secrets_known():
-            return False  # whoever reads them tells
-        before, self._judged = self._judged, judged
-        if judged.traffic != before.traffic or not self._is_known:
+        if not shared_state.secrets_known():
+            return False  # reading a Secret triggers another sync
+        before, self._translation = self._translation, translated
+        if translated.traffic != before.traffic or not self._is_known:
             self._is_known = True
-            around.changed()
+            shared_state.changed()
         return True
 
     def _labels(self, namespace: str) -> dict[str, str]:
@@ -167,12 +169,12 @@ class GatewaySource:
     # --- writing -------------------------------------------------------------------------------------------
 
     async def _write(self) -> None:
-        """Raises ApiError, after all that can be written was."""
-        if self._around.leads():
+        """On the leader, attempt all writes, then raise the first ApiError."""
+        if self._shared.leads():
             await write_all([*self._class(), *self._services(), *self._status_writes()])
 
     def _class(self) -> Iterator[Write]:
-        """The one that everybody may name, wherever Gateway API is defined."""
+        """Create the default GatewayClass if Gateway API is installed."""
         present = {one["metadata"]["name"] for one in self._kinds.list(kinds.GATEWAY_CLASSES)}
         if self._kinds.serves(kinds.GATEWAY_CLASSES) and kinds.CLASS not in present:
             wanted = {
@@ -184,21 +186,21 @@ class GatewaySource:
             yield partial(self._client.create, kinds.GATEWAY_CLASSES, wanted)
 
     def _services(self) -> Iterator[Write]:
-        services = self._around.services
+        services = self._shared.services
         present = services.list()
-        for wanted in wanted_services(self._judged.gateways, doorways(present)):
+        for wanted in desired_services(self._translation.gateways, doorways(present)):
             key = key_of(wanted)
             have = services.get(key)
             if have is None:
                 yield partial(self._client.create, resources.SERVICES, wanted)
             elif GATEWAY_SERVICE_LABEL not in (have["metadata"].get("labels") or {}):
-                log.warning("the Gateway's Service %s cannot be made: there is another one", key)
+                log.warning("cannot create Gateway Service %s: an unrelated Service has that name", key)
             elif differs(have, wanted):
                 change = {"metadata": wanted["metadata"], "spec": wanted["spec"]}
                 yield partial(self._client.patch, resources.SERVICES, key.name, change, namespace=key.namespace)
         gateways = {key_of(one) for one in self._kinds.list(kinds.GATEWAYS)}
-        for service in leftovers(present, {key_of(one.gateway) for one in self._judged.gateways}):
-            if next(iter(doorways([service]))) in gateways:  # of another class by now
+        for service in stale_services(present, {key_of(one.gateway) for one in self._translation.gateways}):
+            if next(iter(doorways([service]))) in gateways:  # the Gateway now has another class
                 key = key_of(service)
                 yield partial(self._client.delete, resources.SERVICES, key.name, namespace=key.namespace)
 
@@ -210,31 +212,31 @@ class GatewaySource:
 
     def _statuses(self, now: str) -> Iterable[tuple[Object, Object]]:
         classes = list(self._kinds.list(kinds.GATEWAY_CLASSES))
-        ours = kinds.our_classes(classes)
+        managed = kinds.our_classes(classes)
         for one in classes:
-            if one["metadata"]["name"] in ours:
+            if one["metadata"]["name"] in managed:
                 yield one, class_status(one, now)
-        for gateway in self._judged.gateways:
+        for gateway in self._translation.gateways:
             yield gateway.gateway, gateway_status(gateway, now)
-        judged = set()
-        for route in self._judged.routes:
+        translated = set()
+        for route in self._translation.routes:
             name = (route.route["kind"], key_of(route.route))
-            judged.add(name)
+            translated.add(name)
             yield route.route, route_status(route, now, self._refused.get(name, ""))
         for left in self._kinds.list(*kinds.ROUTES):
             parents = (left.get("status") or {}).get("parents") or []
-            if (left["kind"], key_of(left)) not in judged and others(parents) != parents:
+            if (left["kind"], key_of(left)) not in translated and others(parents) != parents:
                 yield left, {"parents": others(parents)}
 
     async def offer(self, ready: bool) -> None:
-        """This node's HAProxy to the Services of all Gateways. Raises ApiError."""
+        """Register this node's HAProxy as an endpoint of every Gateway's Service. Raises ApiError."""
         wanted = (
             slice_of_node(service, self._node.name, address, ready)
-            for service in self._around.services.list()
+            for service in self._shared.services.list()
             if doorways([service])
-            for address in served_there(service, self._node.addresses)
+            for address in addresses_for_service(service, self._node.addresses)
         )
-        await write_all(partial(offer, self._client, self._around.slices, one) for one in wanted)
+        await write_all(partial(offer, self._client, self._shared.slices, one) for one in wanted)
 
 
 def _resource_of(obj: Object) -> Resource:

@@ -1,11 +1,11 @@
-"""The statuses of GatewayClasses, Gateways and routes, as they are written. Pure."""
+"""Build the statuses of GatewayClasses, Gateways and routes. No I/O."""
 
 from collections.abc import Iterable
 
 from cluster.api.gateway_api.kinds import CONTROLLER, GROUP
 from cluster.ingress.gateway.conditions import Condition, as_status
 from cluster.ingress.gateway.listeners import GatewayListener
-from cluster.ingress.gateway.translation import JudgedGateway, JudgedRoute, refusal
+from cluster.ingress.gateway.translation import TranslatedGateway, TranslatedRoute, refusal
 from cluster.machinery.objects import Object
 
 FEATURES = (
@@ -41,13 +41,13 @@ FEATURES = (
     "TCPRoute",
     "TLSRoute",
 )
-"""Upstream's names, in the alphabet's order as it wants them."""
+"""Upstream feature names, sorted alphabetically as the API requires."""
 
 
 def class_status(gateway_class: Object, now: str) -> Object:
     accepted = Condition("Accepted", True, "Accepted", "Gateways of this class are served by HAProxy on the nodes")
     if gateway_class["spec"].get("parametersRef"):
-        accepted = Condition("Accepted", False, "InvalidParameters", "there are no parameters for classes here")
+        accepted = Condition("Accepted", False, "InvalidParameters", "parametersRef is not supported")
     old = gateway_class.get("status") or {}
     return {
         **old,
@@ -59,12 +59,12 @@ def class_status(gateway_class: Object, now: str) -> Object:
 # --- Gateways ----------------------------------------------------------------------------------------------
 
 
-def gateway_status(judged: JudgedGateway, now: str) -> Object:
-    gateway, refused = judged.gateway, refusal(judged.gateway)
+def gateway_status(translated: TranslatedGateway, now: str) -> Object:
+    gateway, refused = translated.gateway, refusal(translated.gateway)
     old = gateway.get("status") or {}
-    listeners = [_listener_status(judged, one, refused is None, now) for one in judged.listeners]
-    addresses = judged.doorway.addresses if judged.doorway else ()
-    conditions = [refused or _accepted(judged), _programmed(judged, refused)]
+    listeners = [_listener_status(translated, one, refused is None, now) for one in translated.listeners]
+    addresses = translated.binding.addresses if translated.binding else ()
+    conditions = [refused or _accepted(translated), _programmed(translated, refused)]
     return {
         **{key: value for key, value in old.items() if key != "addresses"},
         **({"addresses": [{"type": "IPAddress", "value": one} for one in addresses]} if addresses else {}),
@@ -73,69 +73,73 @@ def gateway_status(judged: JudgedGateway, now: str) -> Object:
     }
 
 
-def _accepted(judged: JudgedGateway) -> Condition:
-    bad = [listener.name for listener in judged.listeners if not listener.accepted.holds]
+def _accepted(translated: TranslatedGateway) -> Condition:
+    bad = [listener.name for listener in translated.listeners if not listener.accepted.is_true]
     if not bad:
         return Condition("Accepted", True, "Accepted")
-    holds = len(bad) < len(judged.listeners)
-    return Condition("Accepted", holds, "ListenersNotValid", f"not accepted: {', '.join(bad)}")
+    is_true = len(bad) < len(translated.listeners)
+    return Condition("Accepted", is_true, "ListenersNotValid", f"not accepted: {', '.join(bad)}")
 
 
-def _programmed(judged: JudgedGateway, refused: Condition | None) -> Condition:
-    if refused is not None or not any(listener.is_served for listener in judged.listeners):
+def _programmed(translated: TranslatedGateway, refused: Condition | None) -> Condition:
+    if refused is not None or not any(listener.is_served for listener in translated.listeners):
         return Condition("Programmed", False, "Invalid", "no listener can be served")
-    if not judged.doorway or not judged.doorway.addresses:
-        why = "its Service of type LoadBalancer has no address yet; `load_balancer_addresses` gives a cluster some"
+    if not translated.binding or not translated.binding.addresses:
+        why = "the LoadBalancer Service has no address yet; set `load_balancer_addresses` in the inventory"
         return Condition("Programmed", False, "AddressNotAssigned", why)
     return Condition("Programmed", True, "Programmed")
 
 
-def _listener_status(judged: JudgedGateway, listener: GatewayListener, gateway_holds: bool, now: str) -> Object:
-    gateway = judged.gateway
+def _listener_status(
+    translated: TranslatedGateway, listener: GatewayListener, gateway_accepted: bool, now: str
+) -> Object:
+    gateway = translated.gateway
     before = _first(one for one in (gateway.get("status") or {}).get("listeners") or () if one["name"] == listener.name)
     conditions = [
         listener.accepted,
-        _listener_programmed(judged, listener, gateway_holds),
+        _listener_programmed(translated, listener, gateway_accepted),
         listener.resolved,
         listener.conflicted,
     ]
     return {
         "name": listener.name,
         "supportedKinds": [{"group": GROUP, "kind": kind} for kind in listener.kinds],
-        "attachedRoutes": judged.attached.get(listener.name, 0),
+        "attachedRoutes": translated.attached.get(listener.name, 0),
         "conditions": as_status(conditions, gateway, before.get("conditions") or (), now),
     }
 
 
-def _listener_programmed(judged: JudgedGateway, listener: GatewayListener, gateway_holds: bool) -> Condition:
-    if not gateway_holds or not listener.is_served:
+def _listener_programmed(translated: TranslatedGateway, listener: GatewayListener, gateway_accepted: bool) -> Condition:
+    if not gateway_accepted or not listener.is_served:
         return Condition("Programmed", False, "Invalid", "the listener cannot be served")
-    if judged.doorway is None or listener.port not in judged.doorway.ports:
-        return Condition("Programmed", False, "Pending", "HAProxy gets a port for it")
+    if translated.binding is None or listener.port not in translated.binding.ports:
+        return Condition("Programmed", False, "Pending", "waiting for an HAProxy port to be assigned")
     return Condition("Programmed", True, "Programmed")
 
 
 # --- routes ------------------------------------------------------------------------------------------------
 
 
-def route_status(judged: JudgedRoute, now: str, refusal: str = "") -> Object:
-    """`refusal`: why HAProxy does not take it."""
-    old = (judged.route.get("status") or {}).get("parents") or []
-    ours = []
-    for attachment in judged.attached:
+def route_status(translated: TranslatedRoute, now: str, refusal: str = "") -> Object:
+    """Build a route's status. `refusal` is the reason if HAProxy rejected the route."""
+    old = (translated.route.get("status") or {}).get("parents") or []
+    entries = []
+    for attachment in translated.attached:
         before = _first(
             one for one in old if one["controllerName"] == CONTROLLER and one["parentRef"] == attachment.parent
         )
-        said = judged.conditions(attachment)
-        if refusal and attachment.accepted.holds:
-            said[0] = Condition("Accepted", False, "UnsupportedValue", f"HAProxy does not take it: {refusal}")
-        conditions = as_status(said, judged.route, before.get("conditions") or (), now)
-        ours.append({"parentRef": attachment.parent, "controllerName": CONTROLLER, "conditions": conditions})
-    return {"parents": [*others(old), *ours]}
+        route_conditions = translated.conditions(attachment)
+        if refusal and attachment.accepted.is_true:
+            route_conditions[0] = Condition(
+                "Accepted", False, "UnsupportedValue", f"HAProxy rejected the route: {refusal}"
+            )
+        conditions = as_status(route_conditions, translated.route, before.get("conditions") or (), now)
+        entries.append({"parentRef": attachment.parent, "controllerName": CONTROLLER, "conditions": conditions})
+    return {"parents": [*others(old), *entries]}
 
 
 def others(parents: Iterable[Object]) -> list[Object]:
-    """Entries of other controllers."""
+    """Return the status entries of other controllers."""
     return [one for one in parents if one["controllerName"] != CONTROLLER]
 
 

@@ -1,7 +1,7 @@
 """
-Gateways and their routes: what HAProxy is to do for them, and what their statuses say. Pure.
+Translate Gateways and their routes into HAProxy traffic and status information. No I/O.
 
-A route's status has an entry for each of its parents that is ours, and keeps those of other controllers.
+A route's status has one entry per parent managed by this controller and keeps other controllers' entries.
 """
 
 from collections import Counter
@@ -16,8 +16,8 @@ from cluster.ingress.gateway.grpc_routes import grpc_rules
 from cluster.ingress.gateway.http_routes import http_rules
 from cluster.ingress.gateway.listeners import GatewayListener, listeners_of
 from cluster.ingress.gateway.rules import Rule
+from cluster.ingress.gateway.snapshot import ServiceBinding, Snapshot
 from cluster.ingress.gateway.stream_routes import stream_rules
-from cluster.ingress.gateway.world import Doorway, World
 from cluster.ingress.routes import (
     Filter,
     Host,
@@ -31,7 +31,7 @@ from cluster.ingress.routes import (
 )
 from cluster.machinery.objects import Key, Object, key_of
 
-RULES: Mapping[str, Callable[[Object, World], list[Rule]]] = {
+RULES: Mapping[str, Callable[[Object, Snapshot], list[Rule]]] = {
     "HTTPRoute": http_rules,
     "GRPCRoute": grpc_rules,
     "TLSRoute": stream_rules,
@@ -40,88 +40,90 @@ RULES: Mapping[str, Callable[[Object, World], list[Rule]]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class JudgedRoute:
+class TranslatedRoute:
     route: Object
     attached: tuple[Attachment, ...]
     rules: tuple[Rule, ...]
 
     def conditions(self, attachment: Attachment) -> list[Condition]:
-        """What its status says about one of its parents."""
-        resolved = next((rule.resolved for rule in self.rules if not rule.resolved.holds), RESOLVED)
+        """Return the status conditions for one of the route's parents."""
+        resolved = next((rule.resolved for rule in self.rules if not rule.resolved.is_true), RESOLVED)
         faults = [f"rule {number}: {rule.fault}" for number, rule in enumerate(self.rules, 1) if rule.fault]
         accepted = attachment.accepted
-        if not faults or not accepted.holds:
+        if not faults or not accepted.is_true:
             return [accepted, resolved]
-        if self.is_void:
+        if self.has_no_valid_rules:
             return [Condition("Accepted", False, "UnsupportedValue", "; ".join(faults)), resolved]
         why = f"Dropped Rule: {'; '.join(faults)}. Its requests are answered with 500"
         return [accepted, resolved, Condition("PartiallyInvalid", True, "UnsupportedValue", why)]
 
     @property
-    def is_void(self) -> bool:
-        """None of its rules can be served."""
+    def has_no_valid_rules(self) -> bool:
+        """Whether every rule of the route is invalid."""
         return bool(self.rules) and all(rule.fault for rule in self.rules)
 
 
 @dataclass(frozen=True, slots=True)
-class JudgedGateway:
+class TranslatedGateway:
     gateway: Object
     listeners: tuple[GatewayListener, ...]
-    doorway: Doorway | None = None
+    binding: ServiceBinding | None = None
     attached: Mapping[str, int] = field(default_factory=dict)
-    """Routes by listener."""
+    """Number of attached routes per listener."""
 
 
 @dataclass(frozen=True, slots=True)
-class Judged:
+class Translation:
     traffic: Traffic
-    gateways: tuple[JudgedGateway, ...]
-    routes: tuple[JudgedRoute, ...]
+    gateways: tuple[TranslatedGateway, ...]
+    routes: tuple[TranslatedRoute, ...]
 
 
-def judge(world: World) -> Judged:
-    ours = our_classes(world.classes)
-    gateways = {key_of(one): one for one in world.gateways if one["spec"]["gatewayClassName"] in ours}
-    listeners = {key: listeners_of(gateway, world) for key, gateway in gateways.items()}
-    routes = tuple(_judged_routes(world, listeners))
+def translate(snapshot: Snapshot) -> Translation:
+    managed_classes = our_classes(snapshot.classes)
+    gateways = {key_of(one): one for one in snapshot.gateways if one["spec"]["gatewayClassName"] in managed_classes}
+    listeners = {key: listeners_of(gateway, snapshot) for key, gateway in gateways.items()}
+    routes = tuple(_translated_routes(snapshot, listeners))
     counted = Counter(
         listener.table
         for one in routes
-        if not one.is_void
+        if not one.has_no_valid_rules
         for listener in {place.table: place for each in one.attached for place, _ in each.places}.values()
     )
-    judged = tuple(
-        JudgedGateway(
+    translated = tuple(
+        TranslatedGateway(
             gateway,
             listeners[key],
-            world.doorways.get(key),
+            snapshot.doorways.get(key),
             {listener.name: counted[listener.table] for listener in listeners[key]},
         )
         for key, gateway in gateways.items()
     )
-    return Judged(
+    return Translation(
         Traffic(
-            listeners=tuple(_open_listeners(judged)),
-            routes=in_order(route for one in routes if not one.is_void for route in _routes(one)),
+            listeners=tuple(_open_listeners(translated)),
+            routes=in_order(route for one in routes if not one.has_no_valid_rules for route in _routes(one)),
         ),
-        judged,
+        translated,
         routes,
     )
 
 
-def _judged_routes(world: World, listeners: Mapping[Key, Sequence[GatewayListener]]) -> Iterable[JudgedRoute]:
-    for route in world.routes:
-        attached = tuple(attachments(route, listeners, world))
+def _translated_routes(
+    snapshot: Snapshot, listeners: Mapping[Key, Sequence[GatewayListener]]
+) -> Iterable[TranslatedRoute]:
+    for route in snapshot.routes:
+        attached = tuple(attachments(route, listeners, snapshot))
         if attached:
-            yield JudgedRoute(route, attached, tuple(RULES[route["kind"]](route, world)))
+            yield TranslatedRoute(route, attached, tuple(RULES[route["kind"]](route, snapshot)))
 
 
-def _open_listeners(gateways: Iterable[JudgedGateway]) -> Iterable[Listener]:
+def _open_listeners(gateways: Iterable[TranslatedGateway]) -> Iterable[Listener]:
     for one in gateways:
-        if one.doorway is None or refusal(one.gateway) is not None:
+        if one.binding is None or refusal(one.gateway) is not None:
             continue
         for listener in one.listeners:
-            port = one.doorway.ports.get(listener.port)
+            port = one.binding.ports.get(listener.port)
             if port and listener.is_served and listener.protocol is not None:
                 yield Listener(
                     name=listener.table,
@@ -135,32 +137,34 @@ def _open_listeners(gateways: Iterable[JudgedGateway]) -> Iterable[Listener]:
 
 
 def refusal(gateway: Object) -> Condition | None:
-    """Why a whole Gateway is not served."""
+    """Return the condition that rejects the entire Gateway, or None if the Gateway is valid."""
     if (gateway["spec"].get("infrastructure") or {}).get("parametersRef"):
-        why = "spec.infrastructure.parametersRef names parameters, and there are none here"
+        why = "spec.infrastructure.parametersRef is not supported"
         return Condition("Accepted", False, "InvalidParameters", why)
     addresses = gateway["spec"].get("addresses") or ()
     if len(addresses) > 1 or any(one.get("type", "IPAddress") != "IPAddress" for one in addresses):
-        return Condition("Accepted", False, "UnsupportedAddress", "a Gateway has one address, of type IPAddress")
+        return Condition("Accepted", False, "UnsupportedAddress", "only one address, of type IPAddress, is supported")
     return None
 
 
-def _routes(judged: JudgedRoute) -> Iterable[Route]:
-    metadata = judged.route["metadata"]
-    owner = Owner(metadata["creationTimestamp"], metadata["namespace"], metadata["name"], judged.route["kind"])
+def _routes(translated: TranslatedRoute) -> Iterable[Route]:
+    metadata = translated.route["metadata"]
+    owner = Owner(metadata["creationTimestamp"], metadata["namespace"], metadata["name"], translated.route["kind"])
     places: dict[tuple[str, Host], GatewayListener] = {}  # two parentRefs may name one listener
-    for attachment in judged.attached:
+    for attachment in translated.attached:
         for listener, hosts in attachment.places:
             if listener.is_served:
                 places.update(dict.fromkeys(((listener.table, host) for host in hosts), listener))
     for (table, host), place in places.items():
-        for rule in judged.rules:
+        for rule in translated.rules:
             for match in rule.matches:
-                yield Route(table, owner, host, match, rule.shares, _at(place, rule.filters), rule.options)
+                yield Route(
+                    table, owner, host, match, rule.shares, _with_listener_port(place, rule.filters), rule.options
+                )
 
 
-def _at(listener: GatewayListener, filters: tuple[Filter, ...]) -> tuple[Filter, ...]:
-    """Redirects that name neither scheme nor port stay at the listener's port, which HAProxy does not see."""
+def _with_listener_port(listener: GatewayListener, filters: tuple[Filter, ...]) -> tuple[Filter, ...]:
+    """Add the listener's port to redirects that specify neither scheme nor port. HAProxy only sees the node port."""
     usual = 443 if listener.protocol is Protocol.HTTPS else 80
     if listener.port == usual:
         return filters

@@ -1,4 +1,4 @@
-"""What every configuration begins with, up to the first port, and where HAProxy finds things. Pure."""
+"""HAProxy process settings and the sections that start every configuration. No I/O."""
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -6,56 +6,56 @@ from pathlib import Path
 
 NOWHERE = "nowhere"
 BY_SERVICE = "service"
-"""The server of a backend that is no Pod, but the Service's own address."""
+"""Name of the backend server that is the Service's cluster IP instead of a Pod."""
 AUTHORIZE, MIRROR = "authorize.lua", "mirror.lua"
 HERE = "@here@"
-"""Stands for the folder of a generation's files until they are written."""
+"""Placeholder for the generation's directory, replaced when the files are written."""
 
 
 @dataclass(frozen=True, slots=True)
 class Places:
-    """Where HAProxy finds its files, and how it is talked to."""
+    """Process-wide HAProxy settings: runtime socket, bind addresses, resolver and user."""
 
     socket: Path
     bind_addresses: tuple[str, ...] = ("",)
-    """Empty: every IPv4 address of the host; `::`: every IPv6 one."""
+    """An empty string means all IPv4 addresses; `::` means all IPv6 addresses."""
     metrics_port: int = 0
-    """On loopback; 0: none."""
+    """Metrics port on loopback; 0 disables it."""
     name_server: str = ""
-    """Address of the cluster's DNS, for servers that are asked about requests; empty: the host's own is asked."""
+    """Cluster DNS address for resolving external authentication servers. If empty, the host's resolver is used."""
     user: str = ""
-    """As whom the workers run; empty: as who starts them."""
+    """User that the workers run as. If empty, the user that starts HAProxy."""
 
     def listening(self, port: int) -> str:
-        """What follows `bind`."""
+        """Return the arguments of the `bind` directive for a port."""
         where = ",".join(f"{address}:{port}" for address in self.bind_addresses)
         return f"{where} v6only" if any(":" in address for address in self.bind_addresses) else where
 
     @property
     def mirror_socket(self) -> str:
-        """Where HAProxy takes copies of requests from itself."""
+        """The socket on which HAProxy receives its own mirrored requests."""
         return f"unix@{self.socket.with_name('mirror.sock')}"
 
 
-def global_lines(places: Places, programs: Collection[str], callers: bool) -> Iterator[str]:
+def global_lines(haproxy_settings: Places, programs: Collection[str], client_auth: bool) -> Iterator[str]:
     yield "global"
-    yield f"  stats socket {places.socket} mode 600 level admin"
+    yield f"  stats socket {haproxy_settings.socket} mode 600 level admin"
     yield "  hard-stop-after 1h"
     yield "  tune.bufsize 32768"
     yield "  tune.ssl.default-dh-param 2048"
-    if callers:
-        yield "  tune.ssl.cachesize 0"  # as no-tls-tickets
+    if client_auth:
+        yield "  tune.ssl.cachesize 0"  # same reason as no-tls-tickets
     yield "  ssl-default-bind-options ssl-min-ver TLSv1.2"
-    if AUTHORIZE not in programs:  # nobody asks by HTTPS; reading the host's CAs is three quarters of a reload
+    if AUTHORIZE not in programs:  # no HTTPS client is needed; loading the host's CAs takes 75% of a reload
         yield "  httpclient.ssl.verify none"
-    if places.user:
-        yield f"  user {places.user}"
+    if haproxy_settings.user:
+        yield f"  user {haproxy_settings.user}"
     yield from (f"  lua-load {HERE}/{name}" for name in programs)
     if MIRROR in programs:
-        yield f"  set-var proc.mirror str({places.mirror_socket})"
-    if AUTHORIZE in programs and places.name_server:
+        yield f"  set-var proc.mirror str({haproxy_settings.mirror_socket})"
+    if AUTHORIZE in programs and haproxy_settings.name_server:
         yield "resolvers default"
-        yield f"  nameserver cluster {places.name_server}:53"
+        yield f"  nameserver cluster {haproxy_settings.name_server}:53"
     yield from (
         "defaults",
         "  mode http",
@@ -65,23 +65,23 @@ def global_lines(places: Places, programs: Collection[str], callers: bool) -> It
         "  timeout http-request 30s",
         "  timeout http-keep-alive 75s",
         "  timeout tunnel 1h",
-        # Without it a reload cuts requests on connections that clients keep.
+        # Without this option, a reload drops requests on keep-alive connections.
         "  option idle-close-on-response",
-        # Each retry goes to another Pod: the one that refused is ending.
+        # Retry on a different Pod, because the one that refused is probably terminating.
         "  option redispatch 1",
         "  retries 3",
         "  retry-on conn-failure empty-response",
     )
-    if places.metrics_port:
+    if haproxy_settings.metrics_port:
         yield "frontend metrics"
-        yield f"  bind 127.0.0.1:{places.metrics_port}"
+        yield f"  bind 127.0.0.1:{haproxy_settings.metrics_port}"
         yield "  http-request use-service prometheus-exporter if { path /metrics }"
         yield "  http-request return status 200 content-type text/plain string ok if { path /healthz }"
     if MIRROR in programs:
         yield "frontend mirror"
-        yield f"  bind {places.mirror_socket} mode 600{f' user {places.user}' if places.user else ''}"
+        yield f"  bind {haproxy_settings.mirror_socket} mode 600{f' user {places.user}' if haproxy_settings.user else ''}"
         yield "  http-request set-var(txn.to) req.hdr(x-hanse-mirror)"
         yield "  http-request del-header x-hanse-mirror"
         yield "  use_backend %[var(txn.to)]"
     yield f"backend {NOWHERE}"
-    yield "  http-request return status 404 content-type text/plain string 'No route leads here.'"
+    yield "  http-request return status 404 content-type text/plain string 'No route matches this request.'"

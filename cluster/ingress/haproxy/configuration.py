@@ -1,14 +1,13 @@
 """
-Traffic -> what HAProxy reads: a configuration, the maps that routes are looked up in, and certificates. Pure.
+Render Traffic as an HAProxy configuration, lookup maps and certificates. No I/O.
 
-A request's host and its listener's table give the site, site and path the backend, each by one look into a map. Both
-can change while HAProxy runs, and so can the servers of a backend and what is in a certificate. All else is the
-structure, and a change of it needs a reload.
+One map lookup turns a request's host and listener table into a site, and another turns site and path into a backend.
+Maps, backend servers and certificate contents can change at runtime. Everything else is the "structure", and changing
+it requires a reload. Sites that match on regular expressions or on more than the path get one rule per route instead of
+map entries.
 
-Sites that look at more than paths, or at expressions, have a line for each of their routes instead.
-
-A worker that leaves after a reload answers one more request on each connection that a client has kept, up to a minute
-later, and cannot be told of Pods any more. It sends those to the Service's own address.
+After a reload, the old worker serves one more request on each keep-alive connection, up to a minute later. It no longer
+receives endpoint updates, so it sends those requests to the Service's cluster IP.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -18,11 +17,11 @@ from pathlib import Path
 
 from cluster.ingress.haproxy.beginning import AUTHORIZE, BY_SERVICE, HERE, MIRROR, NOWHERE, Places, global_lines
 from cluster.ingress.haproxy.filters import lines_of, mirror_pool, users_of
+from cluster.ingress.haproxy.quoting import InvalidConfigValue, argument, digest, map_key, quoted, token
 from cluster.ingress.haproxy.streams import POOL_LINES, PROTOCOLS, stream_port
-from cluster.ingress.haproxy.words import Unspeakable, argument, digest, map_key, quoted, token
 from cluster.ingress.routes import (
-    Answer,
     Endpoint,
+    FixedResponse,
     Host,
     Labels,
     Listener,
@@ -49,16 +48,16 @@ SERVER_PROTOCOLS = {
 
 @dataclass(frozen=True, slots=True)
 class Pool:
-    """A HAProxy backend: a Service's port, with what one or several routes do on the way there."""
+    """An HAProxy backend: a Service port with the filters and options of one or more routes."""
 
     name: str
-    target: ServicePort | Answer
+    target: ServicePort | FixedResponse
     owner: Owner
-    """Who wanted it first."""
+    """The owner of the first route that uses the backend."""
     lines: tuple[str, ...] = ()
     server_options: str = ""
-    keeps_clients: bool = False
-    """Each with its Pod, which the Service's address would not."""
+    has_affinity: bool = False
+    """Whether session affinity is on, which the Service's cluster IP would not preserve."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +68,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """What an owner asked for and does not get."""
+    """A rejected route: its owner and the reason."""
 
     owner: Owner
     why: str
@@ -78,22 +77,22 @@ class Refusal:
 @dataclass(slots=True)
 class Configuration:
     head: list[Line]
-    """Up to the backends."""
+    """All lines before the backends."""
     pools: dict[str, Pool]
     maps: dict[str, dict[str, str]]
     certificates: dict[str, str]
-    """File below the folder -> content."""
+    """Path relative to the generation's directory -> content."""
     lists: dict[str, str]
-    """Files that HAProxy reads when it starts: which certificate is for which name, a file a port; programs."""
-    draws: dict[str, list[Line]] = field(default_factory=dict)
-    """How requests are spread over several backends."""
+    """Files that HAProxy reads only at startup: one crt-list per port, and Lua programs."""
+    splits: dict[str, list[Line]] = field(default_factory=dict)
+    """Rules for weighted traffic splitting between backends."""
     users: dict[str, tuple[Owner, tuple[tuple[str, str], ...]]] = field(default_factory=dict)
-    """Who may log in, by the name of their list."""
+    """Basic authentication users, by userlist name."""
     refusals: list[Refusal] = field(default_factory=list)
 
     @property
     def structure(self) -> str:
-        """The same as long as no reload is needed."""
+        """A digest that changes only when a reload is required."""
         return digest(
             [line.text for line in self.head],
             [(pool.name, pool.lines, pool.server_options) for pool in self.pools.values()],
@@ -102,9 +101,9 @@ class Configuration:
         )
 
 
-def configure(traffic: Traffic, places: Places) -> Configuration:
-    """What cannot be said is told, and its requests are answered with 503."""
-    made = Configuration([], {}, {name: {} for name in MAPS}, {}, {})
+def configure(traffic: Traffic, haproxy_settings: Places) -> Configuration:
+    """Build the configuration. Routes that cannot be expressed are reported in `refusals` and return 503."""
+    config = Configuration([], {}, {name: {} for name in MAPS}, {}, {})
     choices: list[Line] = []
     streams = {listener.table for listener in traffic.listeners if listener.protocol in PROTOCOLS}
     for (_, host), group in groupby(
@@ -114,38 +113,40 @@ def configure(traffic: Traffic, places: Places) -> Configuration:
         ),
         lambda route: (route.table, route.host),
     ):
-        choices += _site(made, host, list(group))
+        choices += _site(config, host, list(group))
     for table, route in sorted(traffic.defaults.items()):
         unset = "!{ var(txn.to) -m found }"
-        rule = f"http-request set-var(txn.to) str({_destination(made, route)}) if {unset}"
+        rule = f"http-request set-var(txn.to) str({_destination(config, route)}) if {unset}"
         choices.append(Line(f"{rule} {{ var(txn.table) -m str -- {quoted(table)} }}", route.owner))
-    made.pools = {name: _by_service_at_last(pool, traffic.addresses) for name, pool in made.pools.items()}
+    config.pools = {name: _with_cluster_ip_fallback(pool, traffic.addresses) for name, pool in config.pools.items()}
     everything = (*traffic.routes, *traffic.defaults.values())
-    programs = [AUTHORIZE] if any(route.options.leave for route in everything) else []
+    programs = [AUTHORIZE] if any(route.options.external_auth for route in everything) else []
     if any(route.mirrors for route in everything):
         programs.append(MIRROR)
-    made.lists |= {name: Path(__file__).with_name(name).read_text() for name in programs}
-    made.head += [Line(text) for text in global_lines(places, programs, any(r.options.callers for r in everything))]
-    for name, (owner, users) in sorted(made.users.items()):
-        made.head.append(Line(f"userlist {name}"))
-        made.head += [Line(f"  user {token(user)} password {quoted(password)}", owner) for user, password in users]
+    config.lists |= {name: Path(__file__).with_name(name).read_text() for name in programs}
+    config.head += [
+        Line(text) for text in global_lines(haproxy_settings, programs, any(r.options.client_auth for r in everything))
+    ]
+    for name, (owner, users) in sorted(config.users.items()):
+        config.head.append(Line(f"userlist {name}"))
+        config.head += [Line(f"  user {token(user)} password {quoted(password)}", owner) for user, password in users]
     usable = [each for each in traffic.listeners if each.certificates or each.protocol is not Protocol.HTTPS]
     for port in sorted({each.port for each in usable}):
         listeners = [each for each in usable if each.port == port]
         if listeners[0].protocol in PROTOCOLS:
-            stream = stream_port(places.listening(port), port, listeners, traffic.routes)
-            made.head += [Line(text, owner) for text, owner in stream.lines]
-            made.pools |= {name: Pool(name, *target, POOL_LINES) for name, target in stream.pools.items()}
+            stream = stream_port(haproxy_settings.listening(port), port, listeners, traffic.routes)
+            config.head += [Line(text, owner) for text, owner in stream.lines]
+            config.pools |= {name: Pool(name, *target, POOL_LINES) for name, target in stream.pools.items()}
         else:
-            made.head += _frontend(made, places, port, listeners, choices)
-    return made
+            config.head += _frontend(config, haproxy_settings, port, listeners, choices)
+    return config
 
 
 # --- routes -------------------------------------------------------------------------------------------------------
 
 
-def _site(made: Configuration, host: Host, routes: list[Route]) -> list[Line]:
-    """All routes of one host in one table."""
+def _site(config: Configuration, host: Host, routes: list[Route]) -> list[Line]:
+    """Configure all routes of one host in one table."""
     table = routes[0].table
     site = f"{host.name}|{table}" if host.wildcard is Labels.NONE else f"*.{host.name}|{table}"
     rules: list[Line] = []
@@ -153,7 +154,7 @@ def _site(made: Configuration, host: Host, routes: list[Route]) -> list[Line]:
     plain = all(route.match.is_plain for route in routes)
     for route in routes:
         try:
-            to = _destination(made, route)
+            to = _destination(config, route)
             if plain:
                 kind = EXACT if route.match.kind is PathKind.EXACT else PREFIXES
                 path = route.match.path if kind == EXACT else f"{route.match.path.rstrip('/')}/"
@@ -167,14 +168,14 @@ def _site(made: Configuration, host: Host, routes: list[Route]) -> list[Line]:
                         route.owner,
                     )
                 )
-        except Unspeakable as why:
-            made.refusals.append(Refusal(route.owner, str(why)))
+        except InvalidConfigValue as why:
+            config.refusals.append(Refusal(route.owner, str(why)))
     if host.wildcard is Labels.MANY:
-        made.maps[WILDCARDS][f".{host.name}|{table}" if host.name else f"|{table}"] = site
+        config.maps[WILDCARDS][f".{host.name}|{table}" if host.name else f"|{table}"] = site
     else:
-        made.maps[SITES][map_key(site)] = site
+        config.maps[SITES][map_key(site)] = site
     for name, key, to in entries:
-        made.maps[name].setdefault(key, to)  # routes are in order: the first one wins
+        config.maps[name].setdefault(key, to)  # routes are in priority order: the first wins
     return rules
 
 
@@ -199,28 +200,28 @@ def _value(sample: str, match: ValueMatch) -> str:
     return f"{{ {sample} -m str -- {quoted(match.value)} }}"
 
 
-def _destination(made: Configuration, route: Route) -> str:
-    """The name that maps lead to: a backend's, or that of a draw between several."""
+def _destination(config: Configuration, route: Route) -> str:
+    """Return the map value for a route: the name of a backend or of a weighted split."""
     try:
-        return _asked_destination(made, route)
-    except Unspeakable as why:
-        made.refusals.append(Refusal(route.owner, str(why)))
-        return _asked_destination(made, route.closed())
+        return _requested_destination(config, route)
+    except InvalidConfigValue as why:
+        config.refusals.append(Refusal(route.owner, str(why)))
+        return _requested_destination(config, route.closed())
 
 
-def _asked_destination(made: Configuration, route: Route) -> str:
-    """Raises Unspeakable."""
+def _requested_destination(config: Configuration, route: Route) -> str:
+    """Add the route's backends and return its destination. Raises InvalidConfigValue."""
     shares = [share for share in route.shares if share.weight > 0]
     if not shares:
-        shares = [Share(Answer(500))]
+        shares = [Share(FixedResponse(500))]
     pools = [_pool(route, share) for share in shares]
     if route.options.login:
         for user, password in route.options.login.users:
             token(user), quoted(password)
-        made.users.setdefault(users_of(route.options), (route.owner, route.options.login.users))
+        config.users.setdefault(users_of(route.options), (route.owner, route.options.login.users))
     pools_of_copies = [Pool(mirror_pool(one.target), one.target, route.owner) for one in route.mirrors]
     for pool in (*pools, *pools_of_copies):
-        made.pools.setdefault(pool.name, pool)
+        config.pools.setdefault(pool.name, pool)
     if len(pools) == 1:
         return pools[0].name
     name = f"split-{digest([(pool.name, share.weight) for pool, share in zip(pools, shares, strict=True)])}"
@@ -231,7 +232,7 @@ def _asked_destination(made: Configuration, route: Route) -> str:
         drawn += share.weight
         condition = f"{is_it} {{ var(txn.draw) -m int lt {drawn} }}"
         lines.append(Line(f"http-request set-var(txn.to) str({pool.name}) if {condition}", route.owner))
-    made.draws[name] = lines
+    config.splits[name] = lines
     return name
 
 
@@ -239,9 +240,9 @@ def _pool(route: Route, share: Share) -> Pool:
     filters = (*route.filters, *share.filters)
     lines = tuple(lines_of(filters, route.options, route.match))
     options = SERVER_PROTOCOLS[route.options.server_protocol]
-    if isinstance(share.target, Answer):
+    if isinstance(share.target, FixedResponse):
         name = f"answer_{share.target.status}"
-        text = "content-type text/plain string 'No Service answers here.'"
+        text = "content-type text/plain string 'The backend Service is not available.'"
         lines = (*lines, f"http-request return status {share.target.status} {text}")
     else:
         name = f"{share.target.namespace}_{share.target.service}_{share.target.port}"
@@ -250,9 +251,9 @@ def _pool(route: Route, share: Share) -> Pool:
     return Pool(name, share.target, route.owner, lines, options, bool(route.options.cookie))
 
 
-def _by_service_at_last(pool: Pool, addresses: Mapping[ServicePort, Endpoint]) -> Pool:
+def _with_cluster_ip_fallback(pool: Pool, addresses: Mapping[ServicePort, Endpoint]) -> Pool:
     address = addresses.get(pool.target) if isinstance(pool.target, ServicePort) else None
-    if address is None or pool.keeps_clients:
+    if address is None or pool.has_affinity:
         return pool
     server = f"server {BY_SERVICE} {server_name(address)} weight 0{pool.server_options}"
     return replace(pool, lines=(*pool.lines, f"use-server {BY_SERVICE} if {{ stopping }}", server))
@@ -262,19 +263,19 @@ def _by_service_at_last(pool: Pool, addresses: Mapping[ServicePort, Endpoint]) -
 
 
 def _frontend(
-    made: Configuration,
-    places: Places,
+    config: Configuration,
+    haproxy_settings: Places,
     port: int,
     listeners: list[Listener],
     choices: Iterable[Line],
 ) -> Iterator[Line]:
-    """One port, whosever listeners are there."""
+    """Yield the frontend of one port, for all listeners on it."""
     secure = listeners[0].protocol is Protocol.HTTPS
-    bind = f"  bind {places.listening(port)}"
+    bind = f"  bind {haproxy_settings.listening(port)}"
     if secure:
-        bind += f" ssl crt-list {HERE}/{_certificates(made, port, listeners)} alpn h2,http/1.1"
-        if any(certificate.callers for listener in listeners for certificate in listener.certificates):
-            bind += " no-tls-tickets"  # who showed a certificate at one host shall not go on at another
+        bind += f" ssl crt-list {HERE}/{_certificates(config, port, listeners)} alpn h2,http/1.1"
+        if any(certificate.client_auth for listener in listeners for certificate in listener.certificates):
+            bind += " no-tls-tickets"  # a session authenticated for one host must not resume on another
     yield Line(f"frontend port-{port}")
     yield Line(bind)
     found = "{{ var(txn.{}) -m found }}".format
@@ -294,17 +295,17 @@ def _frontend(
         f"set-header X-Forwarded-Port {listeners[0].outer_port or '%[dst_port]'}",
         "set-header X-Forwarded-For %[src]",
         "set-header X-Real-IP %[src]",
-        # What may have been done is not done again.
+        # Do not retry non-idempotent requests.
         "disable-l7-retry unless { method GET HEAD OPTIONS PUT DELETE }",
     ]
     yield from (Line(f"  http-request {text}") for text in texts)
-    yield from (Line(f"  {line.text}", line.owner) for line in (*choices, *chain.from_iterable(made.draws.values())))
+    yield from (Line(f"  {line.text}", line.owner) for line in (*choices, *chain.from_iterable(config.splits.values())))
     yield Line(f"  use_backend %[var(txn.to)] if {found('to')}")
     yield Line(f"  default_backend {NOWHERE}")
 
 
 def _tables(listeners: list[Listener]) -> Iterator[str]:
-    """Of the listeners of a port the one with the most specific host says where routes are looked for."""
+    """Yield rules that select the routing table of the listener with the most specific host."""
     for listener in sorted(listeners, key=lambda each: each.host.precedence):
         host = listener.host
         if host.wildcard is Labels.NONE:
@@ -316,37 +317,37 @@ def _tables(listeners: list[Listener]) -> Iterator[str]:
         yield f"set-var(txn.table) str({argument(listener.table)}) if !{{ var(txn.table) -m found }}{condition}"
 
 
-def _certificates(made: Configuration, port: int, listeners: list[Listener]) -> str:
-    """Name of the port's list; the first certificate is for all that no other fits."""
+def _certificates(config: Configuration, port: int, listeners: list[Listener]) -> str:
+    """Add the port's crt-list and return its file name. The first certificate is the default."""
     name, lines = f"port-{port}.list", []
     for listener in listeners:
         for certificate in listener.certificates:
             file = f"certificates/{certificate.name.replace('/', '_')}.pem"
-            made.certificates[file] = certificate.pem
+            config.certificates[file] = certificate.pem
             hosts = [f"*.{host.name}" if host.wildcard is not Labels.NONE else host.name for host in certificate.hosts]
-            callers = []
-            if certificate.callers:
-                authorities = f"authorities-{digest(certificate.callers)}.pem"
-                made.lists[authorities] = certificate.callers
-                callers = [f"[ca-file {HERE}/{authorities} verify optional]"]
-            lines.append(" ".join([f"{HERE}/{file}", *callers, *map(map_key, hosts)]))
-    made.lists[name] = "".join(f"{line}\n" for line in dict.fromkeys(lines))
+            client_auth = []
+            if certificate.client_auth:
+                authorities = f"authorities-{digest(certificate.client_auth)}.pem"
+                config.lists[authorities] = certificate.client_auth
+                client_auth = [f"[ca-file {HERE}/{authorities} verify optional]"]
+            lines.append(" ".join([f"{HERE}/{file}", *client_auth, *map(map_key, hosts)]))
+    config.lists[name] = "".join(f"{line}\n" for line in dict.fromkeys(lines))
     return name
 
 
-# --- text ---------------------------------------------------------------------------------------------------------
+# --- rendering ---
 
 
 def server_name(endpoint: Endpoint) -> str:
     return f"{endpoint.address}:{endpoint.port}"
 
 
-def whole_text(
-    made: Configuration, endpoints: Mapping[ServicePort, tuple[Endpoint, ...]], generation: str
+def render_lines(
+    config: Configuration, endpoints: Mapping[ServicePort, tuple[Endpoint, ...]], generation: str
 ) -> list[Line]:
-    """A line each, with all servers. `generation` is what `show info` will say."""
-    lines = [made.head[0], Line(f"  description {generation}"), *made.head[1:]]
-    for pool in made.pools.values():
+    """Render all configuration lines, including servers. `show info` reports `generation` as the description."""
+    lines = [config.head[0], Line(f"  description {generation}"), *config.head[1:]]
+    for pool in config.pools.values():
         lines.append(Line(f"backend {pool.name}", pool.owner))
         if isinstance(pool.target, ServicePort):
             lines.append(Line("  balance random(2)"))

@@ -1,11 +1,11 @@
-"""What a route does to its requests and responses, as lines of a HAProxy backend. Pure."""
+"""Render a route's filters and options as HAProxy backend directives. No I/O."""
 
 import re
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv6Network, ip_network
 
-from cluster.ingress.haproxy.words import digest, literal, quoted, token
-from cluster.ingress.options import Callers, Cors, Leave, Options
+from cluster.ingress.haproxy.quoting import digest, literal, quoted, token
+from cluster.ingress.options import ClientAuth, Cors, ExternalAuth, Options
 from cluster.ingress.routes import (
     Filter,
     HeaderFilter,
@@ -20,17 +20,17 @@ from cluster.ingress.routes import (
 from cluster.net.families import Network
 
 _PORTS = {"http": 80, "https": 443}
-_LONGEST = 2_147_483
-"""Seconds: HAProxy refuses longer times."""
-_IPV4_WITHIN = IPv6Network("::ffff:0:0/96")
-"""Where HAProxy looks for clients by IPv4 that no network of theirs has: `::/0` would be everybody."""
-_MOST_WORDS = 40
-"""HAProxy takes 64 a line."""
+_MAX_TIMEOUT = 2_147_483
+"""The longest timeout in seconds that HAProxy accepts."""
+_IPV4_MAPPED = IPv6Network("::ffff:0:0/96")
+"""HAProxy matches IPv4 clients against IPv6 ACLs in this range, so `::/0` would match them all."""
+_MAX_ARGUMENTS = 40
+"""HAProxy allows at most 64 arguments per line."""
 
 
 def lines_of(filters: Iterable[Filter], options: Options, match: Match) -> Iterator[str]:
-    """In their order; a redirect answers at once. Raises Unspeakable."""
-    yield from _guards(options)
+    """Yield the directives in filter order. A redirect ends processing. Raises InvalidConfigValue."""
+    yield from _access_controls(options)
     if options.response_timeout:
         yield f"timeout server {milliseconds(options.response_timeout)}"
     if options.connect_timeout:
@@ -41,15 +41,15 @@ def lines_of(filters: Iterable[Filter], options: Options, match: Match) -> Itera
         elif isinstance(each, Redirect):
             yield from _redirect(each, match)
         elif isinstance(each, Mirror):
-            part = f" if {{ rand({int(each.whole)}) lt {int(each.part)} }}" if each.part < each.whole else ""
+            part = f" if {{ rand({int(each.total)}) lt {int(each.part)} }}" if each.part < each.total else ""
             yield "http-request wait-for-body time 5s if { method POST PUT DELETE }"
             yield f"http-request lua.mirror {mirror_pool(each.target)}{part}"
         else:
             yield from _rewrite(each, match)
 
 
-def _guards(options: Options) -> Iterator[str]:
-    """Who may come in, in the order of what costs least."""
+def _access_controls(options: Options) -> Iterator[str]:
+    """Yield the access control directives, cheapest first."""
     if options.denied:
         yield from _clients("denied", options.denied)
         yield "http-request deny if denied"
@@ -58,48 +58,48 @@ def _guards(options: Options) -> Iterator[str]:
         yield "http-request deny unless allowed"
     if options.redirect_to_https:
         yield "http-request redirect scheme https code 308 unless { ssl_fc }"
-    if options.callers:
-        yield from _callers(options.callers)
-    if options.requests_a_second or options.connections:
+    if options.client_auth:
+        yield from _client_auth(options.client_auth)
+    if options.requests_per_second or options.connections:
         yield "stick-table type ipv6 size 100k expire 10s store http_req_rate(1s),conn_cur"
         yield "http-request track-sc0 src"
-    if options.requests_a_second:
-        # As many more at once as people know it from ingress-nginx.
-        yield f"http-request deny deny_status 503 if {{ sc_http_req_rate(0) gt {5 * options.requests_a_second} }}"
+    if options.requests_per_second:
+        # Allow the same burst multiplier as ingress-nginx.
+        yield f"http-request deny deny_status 503 if {{ sc_http_req_rate(0) gt {5 * options.requests_per_second} }}"
     if options.connections:
         yield f"http-request deny deny_status 503 if {{ sc_conn_cur(0) gt {options.connections} }}"
-    if options.most_bytes:
-        yield f"http-request deny deny_status 413 if {{ req.hdr_val(content-length) gt {options.most_bytes} }}"
+    if options.max_body_bytes:
+        yield f"http-request deny deny_status 413 if {{ req.hdr_val(content-length) gt {options.max_body_bytes} }}"
     if options.cors:
         yield from _cors(options.cors)
     if options.login:
         yield f"http-request auth realm {literal(options.login.realm)} unless {{ http_auth({users_of(options)}) }}"
-    if options.leave:
-        yield from _leave(options.leave)
+    if options.external_auth:
+        yield from _external_auth(options.external_auth)
     if options.cookie:
         yield f"cookie {token(options.cookie)} insert indirect nocache httponly dynamic"
-        # Every node gives a Pod the same value.
+        # A fixed key makes every node compute the same cookie value for a Pod.
         yield f"dynamic-cookie-key {digest(options.cookie)}"
 
 
 def _clients(name: str, networks: Iterable[str]) -> Iterator[str]:
-    """A condition that holds for clients of any of these networks."""
+    """Yield an ACL that matches clients in any of the networks."""
     apart: list[Network] = []
     for network in map(ip_network, networks):
-        if isinstance(network, IPv6Network) and _IPV4_WITHIN.subnet_of(network):
-            apart += network.address_exclude(_IPV4_WITHIN)
+        if isinstance(network, IPv6Network) and _IPV4_MAPPED.subnet_of(network):
+            apart += network.address_exclude(_IPV4_MAPPED)
         else:
             apart.append(network)
-    for start in range(0, len(apart), _MOST_WORDS):
-        yield f"acl {name} src {' '.join(map(str, apart[start : start + _MOST_WORDS]))}"
+    for start in range(0, len(apart), _MAX_ARGUMENTS):
+        yield f"acl {name} src {' '.join(map(str, apart[start : start + _MAX_ARGUMENTS]))}"
 
 
-def _callers(asked: Callers) -> Iterator[str]:
-    """Certificates are asked for by the name in the handshake, so requests for another host need another connection."""
+def _client_auth(requested: ClientAuth) -> Iterator[str]:
+    """Yield client certificate checks. Certificates are requested by SNI, so the Host header must match the SNI."""
     yield "http-request set-var(txn.sni) ssl_fc_sni,lower"
     yield "http-request deny deny_status 421 unless { var(txn.host),strcmp(txn.sni) eq 0 }"
     known = "{ ssl_c_used } { ssl_c_verify 0 }"
-    if not asked.optional:
+    if not requested.optional:
         yield f"http-request deny deny_status 400 unless {known}"
     headers = {"Verify": "SUCCESS", "Subject-DN": "%[ssl_c_s_dn(,0,rfc2253)]", "Issuer-DN": "%[ssl_c_i_dn(,0,rfc2253)]"}
     for name, value in headers.items():
@@ -111,40 +111,40 @@ _VARIABLES = {"$host": "%[var(txn.host)]", "$scheme": "%[ssl_fc,iif(https,http)]
 _ESCAPED = "%[pathq,url_enc]"
 
 
-def _filled(text: str) -> str:
-    """A URL with what it names of the request."""
+def _expand_variables(text: str) -> str:
+    """Replace the nginx variables in a URL with HAProxy sample expressions."""
     text = text.replace("%", "%%").replace("$escaped_request_uri", _ESCAPED)
     for name, value in _VARIABLES.items():
         text = text.replace(name, value)
     return quoted(text)
 
 
-def _leave(asked: Leave) -> Iterator[str]:
-    """The question is put by authorize.lua, which leaves the answer in variables."""
-    for name in asked.headers:
-        yield f"http-request del-header {token(name)}"  # nobody brings them along
-    yield f"http-request set-var-fmt(txn.leave_url) {_filled(asked.url)}"
-    yield "http-request lua.ask-for-leave"
-    refused = "{ var(txn.leave_status) -m int 401 }"
-    if asked.login:
-        url = asked.login
+def _external_auth(requested: ExternalAuth) -> Iterator[str]:
+    """Yield external authentication rules. authorize.lua sends the request and stores the response in variables."""
+    for name in requested.headers:
+        yield f"http-request del-header {token(name)}"  # clients must not supply these
+    yield f"http-request set-var-fmt(txn.auth_url) {_expand_variables(requested.url)}"
+    yield "http-request lua.external-auth"
+    refused = "{ var(txn.auth_status) -m int 401 }"
+    if requested.login:
+        url = requested.login
         if "rd=" not in url:
             url += f"{'&' if '?' in url else '?'}rd=$scheme://$host$escaped_request_uri"
-        yield f"http-request redirect location {_filled(url)} code 302 if {refused}"
+        yield f"http-request redirect location {_expand_variables(url)} code 302 if {refused}"
     yield f"http-request deny deny_status 401 if {refused}"
-    yield "http-request deny deny_status 403 unless { var(txn.leave_status) -m int 200:299 }"
-    for name in asked.headers:
-        variable = f"txn.leave_{header_variable(name)}"
+    yield "http-request deny deny_status 403 unless { var(txn.auth_status) -m int 200:299 }"
+    for name in requested.headers:
+        variable = f"txn.auth_{header_variable(name)}"
         yield f"http-request set-header {name} %[var({variable})] if {{ var({variable}) -m found }}"
 
 
 def header_variable(name: str) -> str:
-    """As authorize.lua makes it."""
+    """Return the variable suffix for a header. Must match authorize.lua."""
     return re.sub(r"[^a-z0-9]", "_", name.lower())
 
 
 def users_of(options: Options) -> str:
-    """Name of the list that holds who may log in."""
+    """Return the name of the basic authentication userlist."""
     return f"users-{digest(options.login and options.login.users)}"
 
 
@@ -159,19 +159,19 @@ def _cors(allowed: Cors) -> Iterator[str]:
         yield "http-request set-var(txn.origin) req.hdr(origin)"
     else:
         for one in allowed.origins:
-            one = one.removesuffix(":443" if one.startswith("https") else ":80")  # browsers leave it out
+            one = one.removesuffix(":443" if one.startswith("https") else ":80")  # browsers omit default ports
             pattern = re.escape(one).replace(re.escape("*"), "[^/:]+")
             how = f"reg -- {quoted(f'^{pattern}$')}" if "*" in one else f"str -- {quoted(one)}"
             yield f"http-request set-var(txn.origin) req.hdr(origin) if {{ req.hdr(origin) -m {how} }}"
     headers = {"Access-Control-Allow-Origin": origin, "Vary": "Origin"}
     if allowed.credentials:
         headers["Access-Control-Allow-Credentials"] = "true"
-    asked = {
-        "Access-Control-Allow-Methods": _or_asked(allowed.methods, "method"),
-        "Access-Control-Allow-Headers": _or_asked(allowed.headers, "headers"),
+    requested = {
+        "Access-Control-Allow-Methods": _allowed_or_requested(allowed.methods, "method"),
+        "Access-Control-Allow-Headers": _allowed_or_requested(allowed.headers, "headers"),
         "Access-Control-Max-Age": str(allowed.max_age),
     }
-    preflight = " ".join(f"hdr {name} {value}" for name, value in {**headers, **asked}.items())
+    preflight = " ".join(f"hdr {name} {value}" for name, value in {**headers, **requested}.items())
     yield f"http-request return status 204 {preflight} if {{ method OPTIONS }} {known}"
     yield "http-request return status 204 if { method OPTIONS } { req.hdr(access-control-request-method) -m found }"
     if allowed.exposed:
@@ -180,12 +180,12 @@ def _cors(allowed: Cors) -> Iterator[str]:
         yield f"http-response set-header {name} {value} if {known}"
 
 
-def _or_asked(allowed: str, what: str) -> str:
+def _allowed_or_requested(allowed: str, what: str) -> str:
     return f"%[req.fhdr(access-control-request-{what})]" if allowed == "*" else literal(allowed)
 
 
 def milliseconds(seconds: float) -> str:
-    return f"{max(1, round(min(seconds, _LONGEST) * 1000))}ms"
+    return f"{max(1, round(min(seconds, _MAX_TIMEOUT) * 1000))}ms"
 
 
 def _headers(change: HeaderFilter) -> Iterator[str]:
@@ -207,7 +207,7 @@ def _rewrite(change: Rewrite, match: Match) -> Iterator[str]:
 
 
 def _replacement(path: NewPath, match: Match) -> tuple[str, str]:
-    """The expression that finds, and what it is replaced with."""
+    """Return the regular expression and the replacement for a path change."""
     if path.change is PathChange.FULL:
         return quoted("^.*$"), literal(path.value)
     if path.change is PathChange.REGEX:
@@ -219,11 +219,11 @@ def _replacement(path: NewPath, match: Match) -> tuple[str, str]:
 
 
 def _redirect(to: Redirect, match: Match) -> Iterator[str]:
-    """Scheme, host, port, path and query: what is not said stays."""
+    """Yield a redirect. Scheme, host, port, path and query are kept unless specified."""
     if to.url:
         yield f"http-request redirect location {literal(to.url)} code {int(to.status)}"
         return
-    if to.path is not None:  # in the request first: a converter cannot hold every expression
+    if to.path is not None:  # rewrite the request: not every regex fits in a converter
         pattern, value = _replacement(to.path, match)
         yield f"http-request replace-path {pattern} {value}"
     if to.host or to.scheme or to.port:

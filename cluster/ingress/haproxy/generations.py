@@ -1,6 +1,8 @@
 """
-Files of HAProxy's configurations: each generation has a folder of its own, and only one that HAProxy finds valid is
-put in force. So a refused one changes nothing, for a HAProxy that starts anew neither.
+Store HAProxy configurations, each generation in its own directory.
+
+Only a generation that HAProxy validates is activated, so a rejected one affects neither a running nor a restarting
+HAProxy.
 """
 
 import asyncio
@@ -11,12 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.ingress.haproxy.beginning import HERE
-from cluster.ingress.haproxy.configuration import Configuration, Line, whole_text
+from cluster.ingress.haproxy.configuration import Configuration, Line, render_lines
 from cluster.ingress.routes import Endpoint, Owner, ServicePort
 from cluster.process.atomic_file import write_atomically
 
 MAIN = "haproxy.cfg"
-"""The configuration in force, beside the folders."""
+"""The active configuration file, next to the generation directories."""
 _PARSING = re.compile(r"\[\S+?:(\d+)\]")
 _CERTIFICATE = re.compile(r"certificates/([\w.-]+)\.pem")
 
@@ -25,13 +27,13 @@ Endpoints = Mapping[ServicePort, tuple[Endpoint, ...]]
 
 @dataclass(frozen=True, slots=True)
 class Invalid:
-    """What HAProxy says against a configuration."""
+    """The result of a failed HAProxy configuration check."""
 
     said: str
     owners: Mapping[Owner, str]
-    """Whose lines they are."""
+    """Owners of the rejected lines, with the error for each."""
     certificates: frozenset[str]
-    """Names of files without `.pem`."""
+    """Rejected certificates, as file names without `.pem`."""
 
 
 class Generations:
@@ -44,19 +46,19 @@ class Generations:
     def main(self) -> Path:
         return self._folder / MAIN
 
-    def make(self, made: Configuration, endpoints: Endpoints) -> "Generation":
-        """All files, in a new folder."""
+    def make(self, config: Configuration, endpoints: Endpoints) -> "Generation":
+        """Write all files of a configuration to a new directory."""
         self._last += 1
         generation = Generation(self._folder / str(self._last))
         generation.folder.joinpath("certificates").mkdir(parents=True, mode=0o700)
-        generation.write(made, endpoints)
+        generation.write(config, endpoints)
         return generation
 
     async def check(self, generation: "Generation") -> Invalid | None:
-        """None when HAProxy takes it; else its files go."""
+        """Return None if HAProxy accepts the generation. Otherwise delete its files and return the errors."""
         output = "not checked"
         try:
-            output = await self._faults(generation.main)
+            output = await self._errors(generation.main)
         finally:
             if output:
                 shutil.rmtree(generation.folder)
@@ -70,23 +72,23 @@ class Generations:
                     owners[owner] = alert.rpartition("] : ")[2]
         return Invalid("\n".join(alerts) or output, owners, frozenset(_CERTIFICATE.findall("\n".join(alerts))))
 
-    async def has_good(self) -> bool:
-        """Whether HAProxy can start with what is in force."""
-        return self.main.exists() and not await self._faults(self.main)
+    async def has_valid(self) -> bool:
+        """Return whether the active configuration exists and is valid."""
+        return self.main.exists() and not await self._errors(self.main)
 
-    async def _faults(self, configuration: Path) -> str:
+    async def _errors(self, configuration: Path) -> str:
         process = await asyncio.create_subprocess_exec(
             self._binary, "-c", "-f", str(configuration),
             stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
         )  # fmt: skip
         output = (await process.communicate())[0].decode(errors="replace")
-        return output or "HAProxy says nothing" if process.returncode else ""
+        return output or "HAProxy failed without output" if process.returncode else ""
 
-    def put_in_force(self, generation: "Generation") -> None:
+    def activate(self, generation: "Generation") -> None:
         write_atomically(self.main, generation.main.read_bytes(), mode=0o600)
 
-    def forget_others(self, generation: "Generation") -> None:
-        """Workers that leave have read theirs."""
+    def delete_others(self, generation: "Generation") -> None:
+        """Delete all other generations. Old workers have already read their files."""
         for folder in self._folder.glob("*"):
             if folder.name.isdigit() and folder != generation.folder:
                 shutil.rmtree(folder)
@@ -100,26 +102,26 @@ class Generation:
 
     @property
     def name(self) -> str:
-        """As HAProxy tells it."""
+        """The name that `show info` reports."""
         return f"generation-{self.folder.name}"
 
     @property
     def main(self) -> Path:
         return self.folder / MAIN
 
-    def write(self, made: Configuration, endpoints: Endpoints) -> None:
+    def write(self, config: Configuration, endpoints: Endpoints) -> None:
         here = str(self.folder)
-        for name, entries in made.maps.items():
+        for name, entries in config.maps.items():
             self._write(name, "".join(f"{key} {value}\n" for key, value in entries.items()))
-        for name, text in made.lists.items():
+        for name, text in config.lists.items():
             self._write(name, text.replace(HERE, here))
-        for name, pem in made.certificates.items():
+        for name, pem in config.certificates.items():
             self._write(name, pem)
-        self.lines = whole_text(made, endpoints, self.name)
+        self.lines = render_lines(config, endpoints, self.name)
         self._write(MAIN, "".join(f"{line.text}\n" for line in self.lines).replace(HERE, here))
 
     def _write(self, name: str, text: str) -> None:
-        """Whole or not at all for who reads. Not forced to disk: who starts and finds nothing good makes it anew."""
+        """Write a file atomically. No fsync is needed, because an invalid configuration is regenerated at startup."""
         if self._written.get(name) != (found := hash(text)):
             new = self.folder / f"{name}.new"
             new.touch(mode=0o600)

@@ -1,5 +1,5 @@
--- Sends a copy of a request to another Service, through the socket at which HAProxy itself leads there. Nobody waits for
--- its answer. Bodies are copied as far as they fit into HAProxy's buffer.
+-- Mirrors a request to another Service through HAProxy's own mirror socket. The response is ignored.
+-- The body is copied only as far as it fits in HAProxy's buffer.
 
 local not_copied = { ["content-length"] = true, ["transfer-encoding"] = true, ["connection"] = true, ["host"] = true }
 

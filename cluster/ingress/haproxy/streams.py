@@ -1,83 +1,83 @@
 """
-Ports whose connections are passed on unread: TLS by the name that the client asks for, TCP whatever it says. Pure.
+Frontends for TLS passthrough, which is routed by SNI, and for plain TCP. No I/O.
 
-Routes of such a port have no paths: the first one of the most specific host gets a connection.
+These routes have no paths. A connection goes to the first route of the most specific host.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from cluster.ingress.haproxy.words import digest, quoted
-from cluster.ingress.routes import Answer, Host, Labels, Listener, Owner, Protocol, Route, ServicePort, Share
+from cluster.ingress.haproxy.quoting import digest, quoted
+from cluster.ingress.routes import FixedResponse, Host, Labels, Listener, Owner, Protocol, Route, ServicePort, Share
 
 PROTOCOLS = frozenset({Protocol.TLS, Protocol.TCP})
-PATIENCE = "1h"
-"""For which both sides may say nothing: databases and message queues keep connections for long."""
-POOL_LINES = ("mode tcp", f"timeout server {PATIENCE}", "option srvtcpka")
-NOBODY = "nobody"
-"""A backend without servers: a connection cannot be told why it is closed."""
+IDLE_TIMEOUT = "1h"
+"""Idle timeout. It is long because databases and message queues keep idle connections open."""
+POOL_LINES = ("mode tcp", f"timeout server {IDLE_TIMEOUT}", "option srvtcpka")
+NO_BACKEND = "no_backend"
+"""A backend without servers, used to close connections that match no route."""
 _DRAWS = 1_000_000
-_NOBODYS = Owner("", "", "")
+_NO_OWNER = Owner("", "", "")
 
 Text = tuple[str, Owner | None]
-"""A line, and who wanted it."""
+"""A configuration line and its owner."""
 
 
 @dataclass(slots=True)
 class StreamPort:
     lines: list[Text]
-    """Of its frontend."""
-    pools: dict[str, tuple[ServicePort | Answer, Owner]] = field(default_factory=dict)
-    """By the name of the HAProxy backend."""
+    """The lines of the frontend."""
+    pools: dict[str, tuple[ServicePort | FixedResponse, Owner]] = field(default_factory=dict)
+    """Keyed by HAProxy backend name."""
 
 
 def stream_port(listening: str, port: int, listeners: Sequence[Listener], routes: Iterable[Route]) -> StreamPort:
     """
-    Args:
-        listening: What follows `bind`.
-        routes: In the order of their priority; those of other tables are passed over.
+    Build the frontend and backends of one port.
+
+    `listening` is the argument of `bind`. `routes` are in priority order; those of other tables are skipped.
     """
     is_tls, known = listeners[0].protocol is Protocol.TLS, list(routes)
-    made = StreamPort([])
+    config = StreamPort([])
     rules: list[Text] = []
     for listener in sorted(listeners, key=lambda each: each.host.precedence):
         here = [route for route in known if route.table == listener.table]
-        # A stable sort: of one host the first route wins.
+        # The sort is stable, so the first route of a host wins.
         for route in sorted(here, key=lambda each: each.host.precedence):
-            rules += _rules(made, route, is_tls)
-        if is_tls and listener.host.name:  # its names are not looked for at the port's other listeners
-            made.pools[NOBODY] = (Answer(404), _NOBODYS)
-            rules.append((f"use_backend {NOBODY} if {_condition(listener.host)}", None))
-    # The default for HTTP would be warned about at each reload.
+            rules += _rules(config, route, is_tls)
+        if is_tls and listener.host.name:  # do not fall through to the port's other listeners
+            config.pools[NO_BACKEND] = (FixedResponse(404), _NO_OWNER)
+            rules.append((f"use_backend {NO_BACKEND} if {_condition(listener.host)}", None))
+    # The HTTP-only default option would cause a warning on every reload.
     options = ["option clitcpka", "no option idle-close-on-response"]
-    head = ["mode tcp", f"bind {listening}", f"timeout client {PATIENCE}", *options]
+    head = ["mode tcp", f"bind {listening}", f"timeout client {IDLE_TIMEOUT}", *options]
     if is_tls:
         name = "tcp-request content set-var(txn.host) req.ssl_sni,lower if { req.ssl_hello_type 1 }"
         head += ["tcp-request inspect-delay 5s", name]
     if any("txn.draw" in text for text, _ in rules):
         head.append(f"tcp-request content set-var(txn.draw) rand({_DRAWS})")
-    made.lines = [(f"frontend port-{port}", None), *((f"  {text}", None) for text in head)]
-    made.lines += [(f"  {text}", owner) for text, owner in rules]
-    return made
+    config.lines = [(f"frontend port-{port}", None), *((f"  {text}", None) for text in head)]
+    config.lines += [(f"  {text}", owner) for text, owner in rules]
+    return config
 
 
-def _rules(made: StreamPort, route: Route, is_tls: bool) -> Iterator[Text]:
-    """Which connections go where; each share has its part of the draws."""
+def _rules(config: StreamPort, route: Route, is_tls: bool) -> Iterator[Text]:
+    """Yield the `use_backend` rules of a route, splitting connections by weight."""
     host = [_condition(route.host)] if is_tls and route.host.name else []
     shares = [share for share in route.shares if share.weight > 0]
     total, drawn = sum(share.weight for share in shares), 0
     for share in shares:
         drawn += share.weight
         name = _pool_name(share)
-        made.pools.setdefault(name, (share.target, route.owner))
+        config.pools.setdefault(name, (share.target, route.owner))
         part = [f"{{ var(txn.draw) -m int lt {drawn * _DRAWS // total} }}"] if drawn < total else []
         condition = " ".join([*host, *part])
         yield f"use_backend {name}{f' if {condition}' if condition else ''}", route.owner
 
 
 def _pool_name(share: Share) -> str:
-    if isinstance(share.target, Answer):
-        return NOBODY
+    if isinstance(share.target, FixedResponse):
+        return NO_BACKEND
     return f"tcp_{share.target.namespace}_{share.target.service}_{share.target.port}_{digest(share.target)}"
 
 

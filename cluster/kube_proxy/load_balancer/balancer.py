@@ -1,8 +1,8 @@
 """
-Brings the addresses of Services of type LoadBalancer to the hosts' network: one holder an address. Inside kube-proxy.
+Layer 2 load balancer: one node holds and announces each LoadBalancer IP. Runs inside kube-proxy.
 
-Nothing runs while no Service has such an address. A holder that loses the API goes on, since the whole control plane
-may be down, and lets go as soon as another one announces the address.
+It is idle while no Service has such an IP. A holder that cannot reach the API keeps its addresses, because the entire
+control plane may be down, and releases one as soon as another node announces it.
 """
 
 import asyncio
@@ -26,15 +26,15 @@ from cluster.kube_proxy.announced_address import (
     put,
     remove,
 )
-from cluster.kube_proxy.load_balancer.neighbours import claims_of_others, ipv6_claims_of_others
+from cluster.kube_proxy.load_balancer.address_claims import claims_of_others, ipv6_claims_of_others
 from cluster.kube_proxy.load_balancer.ownership import (
-    LIFE,
+    LEASE_DURATION,
     TURN,
     Heartbeats,
     address_in,
+    eligible_nodes,
     lease_of,
     turn,
-    willing_nodes,
 )
 from cluster.kube_proxy.load_balancer.wanted_addresses import WantedAddresses
 from cluster.kube_proxy.pod_network.links import PodNetworkError, parent_of
@@ -47,27 +47,27 @@ log = logging.getLogger(__name__)
 
 NAMESPACE = "kube-system"
 LABEL = "hanse.io/balancer"
-TICK = 0.2  # seconds between looks while there are addresses
-BEAT = 1.0  # seconds between renewals of a holder's Lease
+POLL_INTERVAL = 0.2  # seconds between checks while there are addresses
+HEARTBEAT_INTERVAL = 1.0  # seconds between renewals of a holder's Lease
 RETRY = 2.0  # seconds
 LINGER = 2.0
-"""Seconds that the old holder serves on after a planned move, until all neighbours know the new one."""
+"""Seconds that the old holder keeps serving after a planned move, until all neighbours have updated."""
 
-HELD = Gauge("hanse_load_balancer_addresses_held", "Addresses of Services that this node has.")
+HELD = Gauge("hanse_load_balancer_addresses_held", "LoadBalancer IPs held by this node.")
 
 
 @dataclass(slots=True)
 class _Held:
     since: float
-    told: int = 0
-    """Announcements made."""
+    announced: int = 0
+    """Number of announcements sent."""
     until: float = 0.0
-    """When it goes, after another node took it; 0: it stays."""
+    """When to release the address after another node took over; 0 to keep it."""
 
     def is_due(self, now: float) -> bool:
-        if self.told < len(ANNOUNCEMENTS):
-            return now - self.since >= ANNOUNCEMENTS[self.told]
-        return now - self.since >= ANNOUNCEMENTS[-1] + REFRESH * (self.told - len(ANNOUNCEMENTS) + 1)
+        if self.announced < len(ANNOUNCEMENTS):
+            return now - self.since >= ANNOUNCEMENTS[self.announced]
+        return now - self.since >= ANNOUNCEMENTS[-1] + REFRESH * (self.announced - len(ANNOUNCEMENTS) + 1)
 
 
 class Balancer:
@@ -88,44 +88,44 @@ class Balancer:
         self._held: dict[str, _Held] = {}
         self._free_since: dict[str, float] = {}
         self._heartbeats = Heartbeats()
-        self._beaten = 0.0
-        """When our own Lease was renewed last."""
+        self._renewed_at = 0.0
+        """When this node's Lease was last renewed."""
         self._yielded: set[str] = set()
-        """Addresses that another host claimed while the API was away."""
+        """Addresses that another host claimed while the API was unreachable."""
         self._disputed: set[str] = set()
-        """Addresses of which a host that is none of ours was told of."""
+        """Addresses for which a conflict with a host outside the cluster has been logged."""
 
     async def run(self) -> None:
-        """Until cancelled. Addresses stay: a restart is no reason to move them, and a host that ends loses them."""
+        """Run until cancelled. Addresses stay on the interface, so that a restart does not move them."""
         await self._nodes.wait_synced()
         await self._wanted.wait_first()
         while not self._interface:
             try:
                 self._interface = (await asyncio.to_thread(parent_of, self._node_address))[0]
             except PodNetworkError as error:
-                log.error("Services get no address on this node: %s", error)
+                log.error("cannot serve LoadBalancer IPs on this node: %s", error)
                 await asyncio.sleep(REFRESH)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._leases.run(), name="watch balancers")
             tasks.create_task(self._listen(claims_of_others), name="claims of addresses")
             if self._has_ipv6:
                 tasks.create_task(self._listen(ipv6_claims_of_others), name="claims of IPv6 addresses")
-            tasks.create_task(self._beat_for_ever(), name="balancer's heartbeat")
+            tasks.create_task(self._heartbeat_loop(), name="balancer's heartbeat")
             tasks.create_task(self._serve(), name="announcements of addresses")
             await self._leases.wait_synced()
             await self._drop_leftovers()
             while True:
                 try:
-                    async with asyncio.timeout(LIFE):
-                        await self._decide()
+                    async with asyncio.timeout(LEASE_DURATION):
+                        await self._reconcile()
                 except (ApiError, TimeoutError) as error:
-                    log.warning("who has which address of a Service cannot be settled, trying again: %r", error)
+                    log.warning("cannot determine the holders of LoadBalancer IPs, retrying: %r", error)
                 except VirtualAddressError as error:
                     log.error("%s", error)
                     await asyncio.sleep(RETRY)
-                await asyncio.sleep(TICK if self._wanted or self._held else BEAT)
+                await asyncio.sleep(POLL_INTERVAL if self._wanted or self._held else HEARTBEAT_INTERVAL)
 
-    # --- who has what --------------------------------------------------------------------------------------
+    # --- address ownership ---
 
     def _lease_for(self, address: str) -> Object | None:
         return self._leases.get(Key(NAMESPACE, lease_of(address)))
@@ -133,24 +133,24 @@ class Balancer:
     def _holder(self, address: str) -> str:
         return _holder_of(self._lease_for(address))
 
-    def _lives(self, node: str, now: float) -> bool:
+    def _is_alive(self, node: str, now: float) -> bool:
         lease = self._leases.get(Key(NAMESPACE, _heartbeat_of(node)))
-        return self._heartbeats.lives(node, str(((lease or {}).get("spec") or {}).get("renewTime")), now)
+        return self._heartbeats.is_alive(node, str(((lease or {}).get("spec") or {}).get("renewTime")), now)
 
-    async def _decide(self) -> None:
+    async def _reconcile(self) -> None:
         now = time.monotonic()
-        willing = willing_nodes(self._nodes.list())
+        eligible = eligible_nodes(self._nodes.list())
         owners = self._wanted.by_address()
         for address in self._held.keys() - owners.keys():
             await self._drop(address)
             if self._holder(address) == self._node:
-                await self._forget(address)
+                await self._delete_lease(address)
         for address, keys in owners.items():
-            await self._settle(address, lambda keys=keys: self._wanted.candidates(keys, willing), now)  # type: ignore[misc]
+            await self._reconcile_address(address, lambda keys=keys: self._wanted.candidates(keys, eligible), now)  # type: ignore[misc]
 
-    async def _settle(self, address: str, find_able: Callable[[], frozenset[str]], now: float) -> None:
-        """Take, keep or give away one address."""
-        lease = self._lease_for(address)  # a write counts only on top of what was judged here
+    async def _reconcile_address(self, address: str, find_candidates: Callable[[], frozenset[str]], now: float) -> None:
+        """Acquire, keep or release one address."""
+        lease = self._lease_for(address)  # writes are conditional on this version
         holder = _holder_of(lease)
         if holder == self._node:
             self._free_since.pop(address, None)
@@ -159,27 +159,27 @@ class Balancer:
             if address not in self._held:
                 await self._take(address)
             self._held[address].until = 0.0
-            able = find_able()
+            able = find_candidates()
             if able and self._node not in able:
-                log.info("%s is given to another node", address)
+                log.info("releasing %s to another node", address)
                 await self._write(address, lease, "")
             return
         self._yielded.discard(address)
-        if holder and self._lives(holder, now):
+        if holder and self._is_alive(holder, now):
             self._free_since.pop(address, None)
             if address in self._held and not self._held[address].until:
                 self._held[address].until = now + LINGER
             return
-        waited, able = now - self._free_since.setdefault(address, now), find_able()
+        waited, able = now - self._free_since.setdefault(address, now), find_candidates()
         if self._node in able and waited >= TURN * turn(address, self._node, able):
-            await self._beat()
+            await self._renew_lease()
             if await self._write(address, lease, self._node):
                 await self._take(address)
 
     # --- Leases --------------------------------------------------------------------------------------------
 
     async def _write(self, address: str, known: Object | None, holder: str) -> bool:
-        """Compare with the Lease that is known, and swap; tells whether nobody was before us."""
+        """Set the Lease's holder with compare-and-swap. Return False if another node wrote first."""
         name = lease_of(address)
         try:
             if known is None:
@@ -193,32 +193,32 @@ class Balancer:
             return False
         return True
 
-    async def _forget(self, address: str) -> None:
+    async def _delete_lease(self, address: str) -> None:
         try:
             await self._client.delete(resources.LEASES, lease_of(address), namespace=NAMESPACE)
         except NotFound:
             return
 
-    async def _beat_for_ever(self) -> None:
+    async def _heartbeat_loop(self) -> None:
         while True:
             if self._held or self._yielded:
                 try:
-                    async with asyncio.timeout(LIFE / 2):
-                        await self._beat()
+                    async with asyncio.timeout(LEASE_DURATION / 2):
+                        await self._renew_lease()
                         await self._reclaim()
                 except (ApiError, TimeoutError) as error:
-                    log.warning("this node's Lease for addresses of Services cannot be renewed: %r", error)
-            await asyncio.sleep(BEAT)
+                    log.warning("cannot renew this node's load balancer Lease: %r", error)
+            await asyncio.sleep(HEARTBEAT_INTERVAL)
 
     async def _reclaim(self) -> None:
-        """The API is back. What it still says to be ours was no other node's claim."""
+        """Once the API is reachable again, reclaim yielded addresses whose Lease still names this node."""
         for address in list(self._yielded):
             lease = await self._client.get(resources.LEASES, lease_of(address), namespace=NAMESPACE)
             if lease["spec"].get("holderIdentity") == self._node:
                 self._yielded.discard(address)
 
-    async def _beat(self) -> None:
-        if time.monotonic() - self._beaten < BEAT / 2:
+    async def _renew_lease(self) -> None:
+        if time.monotonic() - self._renewed_at < HEARTBEAT_INTERVAL / 2:
             return
         name = _heartbeat_of(self._node)
         try:
@@ -226,29 +226,29 @@ class Balancer:
             await self._client.patch(resources.LEASES, name, body, namespace=NAMESPACE)
         except NotFound:
             await self._client.create(resources.LEASES, _lease(name, self._node))
-        self._beaten = time.monotonic()
+        self._renewed_at = time.monotonic()
 
     # --- the network ---------------------------------------------------------------------------------------
 
     async def _serve(self) -> None:
-        """Tell the neighbours again and again; drop what another node has taken over."""
+        """Repeat announcements, and release addresses that another node has taken over."""
         while True:
             now = time.monotonic()
             for address, held in list(self._held.items()):
                 if held.until and now >= held.until:
                     await self._drop(address)
                 elif held.is_due(now):
-                    held.told += 1
+                    held.announced += 1
                     await asyncio.to_thread(self._announce, address)
             HELD.set(len(self._held))
-            await asyncio.sleep(TICK)
+            await asyncio.sleep(POLL_INTERVAL)
 
     async def _listen(self, claims: Callable[[str, Callable[[str, str], None]], Awaitable[None]]) -> None:
         while True:
             try:
                 await claims(self._interface, self._claimed)
             except OSError as error:
-                log.warning("%s cannot be listened to for other hosts' addresses: %s", self._interface, error)
+                log.warning("cannot listen for address announcements on %s: %s", self._interface, error)
             await asyncio.sleep(RETRY)
 
     def _on_link(self, address: str) -> VirtualAddress:
@@ -257,18 +257,18 @@ class Balancer:
     async def _take(self, address: str) -> None:
         await asyncio.to_thread(put, self._on_link(address))
         self._held[address] = _Held(time.monotonic())
-        log.info("taken: %s", self._on_link(address))
+        log.info("acquired %s", self._on_link(address))
 
     async def _drop(self, address: str) -> None:
         self._held.pop(address, None)
         try:
             if await asyncio.to_thread(remove, self._on_link(address)):
-                log.info("let go: %s", self._on_link(address))
+                log.info("released %s", self._on_link(address))
         except VirtualAddressError as error:
             log.error("%s", error)
 
     async def _drop_leftovers(self) -> None:
-        """What was ours before a restart, and is another's since, or nobody's."""
+        """Remove addresses left from before a restart that this node no longer holds."""
         for lease in self._leases.list():
             address = address_in(lease["metadata"]["name"])
             if address and self._holder(address) != self._node:
@@ -278,18 +278,18 @@ class Balancer:
         try:
             announce(self._on_link(address))
         except OSError as error:
-            log.warning("%s cannot be announced, trying again later: %s", address, error)
+            log.warning("cannot announce %s, will retry: %s", address, error)
 
     def _claimed(self, address: str, mac: str) -> None:
-        """Another host says that it has the address."""
+        """Handle another host's announcement of an address."""
         held = self._held.get(address)
         if held is None or held.until or time.monotonic() - held.since < 2 * LINGER:
-            return  # who had it before serves on for a moment
-        if time.monotonic() - self._beaten < LIFE - BEAT:
-            # Another node may have got it a moment ago.
+            return  # the previous holder keeps serving briefly
+        if time.monotonic() - self._renewed_at < LEASE_DURATION - HEARTBEAT_INTERVAL:
+            # Another node may have just acquired it.
             asyncio.get_running_loop().call_later(LINGER, self._dispute, address, mac)
             return
-        log.info("%s is served by %s since this node lost the API", address, mac)
+        log.info("%s was taken over by %s while the API was unreachable", address, mac)
         self._yielded.add(address)
         held.until = time.monotonic()
 
@@ -297,7 +297,7 @@ class Balancer:
         held = self._held.get(address)
         if held is not None and not held.until and address not in self._disputed:
             self._disputed.add(address)
-            log.error("%s is also in use by %s, no node of this cluster. Take it out of the pool.", address, mac)
+            log.error("%s is also in use by %s, which is not a cluster node. Remove it from the pool.", address, mac)
 
 
 def _holder_of(lease: Object | None) -> str:
@@ -314,5 +314,5 @@ def _lease(name: str, holder: str) -> Object:
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",
         "metadata": {"name": name, "namespace": NAMESPACE, "labels": {LABEL: ""}},
-        "spec": {"holderIdentity": holder, "leaseDurationSeconds": int(LIFE), "renewTime": now},
+        "spec": {"holderIdentity": holder, "leaseDurationSeconds": int(LEASE_DURATION), "renewTime": now},
     }

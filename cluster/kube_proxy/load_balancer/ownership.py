@@ -1,9 +1,9 @@
 """
-Which node has a Service's address on the hosts' network, seen from one of them. Pure.
+Decide which node holds each LoadBalancer IP. No I/O.
 
-Each address has a Lease that names its holder; it is written only when the address moves. A holder renews one Lease of
-its own for all its addresses, and has them as long as that lives. A free address is taken by whoever writes its Lease
-first: the candidates come one after another, in an order that differs from address to address.
+Each address has a Lease that names its holder and is written only when the address moves. A holder renews one heartbeat
+Lease for all its addresses and keeps them until that expires. A free address goes to the first node that writes its
+Lease. Candidates try in turn, in an order that differs per address.
 """
 
 import hashlib
@@ -14,34 +14,34 @@ from ipaddress import ip_address
 from cluster.machinery.objects import Object
 
 BALANCED = "hanse.io/Balanced"
-"""Condition of a Service whose address the controller manager gave."""
-LIFE = 5.0
-"""Seconds without a renewal until a holder counts as gone."""
+"""Condition of a Service whose address was assigned by the controller manager."""
+LEASE_DURATION = 5.0
+"""Seconds without a renewal after which a holder is considered failed."""
 TURN = 0.2
-"""Seconds that each candidate leaves to the one before it."""
+"""Seconds that each candidate waits for the previous one."""
 
 
 def balanced_addresses(service: Object) -> tuple[str, ...]:
-    """What nodes have to hold for it."""
+    """Return the Service's addresses that nodes must hold."""
     status = service.get("status") or {}
-    ours = any(c.get("type") == BALANCED and c.get("status") == "True" for c in status.get("conditions") or ())
+    assigned = any(c.get("type") == BALANCED and c.get("status") == "True" for c in status.get("conditions") or ())
     ingress = (status.get("loadBalancer") or {}).get("ingress") or ()
-    return tuple(str(each["ip"]) for each in ingress if each.get("ip")) if ours else ()
+    return tuple(str(each["ip"]) for each in ingress if each.get("ip")) if assigned else ()
 
 
 def lease_of(address: str) -> str:
-    """Name of the Lease that says who has it. Names have no colons, and none at their end: `fd00::` is `fd00::0`."""
+    """Return the name of an address's Lease. Colons become dashes, and `fd00::` is written as `fd00::0`."""
     return f"address-{address.replace(':', '-')}{'0' if address.endswith(':') else ''}"
 
 
 def address_in(lease: str) -> str:
-    """Empty when it is none of an address."""
+    """Return the address in a Lease name, or an empty string if it is not an address Lease."""
     prefix, _, address = lease.partition("-")
     return str(ip_address(address if "." in address else address.replace("-", ":"))) if prefix == "address" else ""
 
 
-def willing_nodes(nodes: Iterable[Object]) -> frozenset[str]:
-    """Where work may go. A node that is drained gives its addresses away while it still serves."""
+def eligible_nodes(nodes: Iterable[Object]) -> frozenset[str]:
+    """Return the schedulable nodes. A node being drained releases its addresses while it can still serve."""
     return frozenset(
         node["metadata"]["name"]
         for node in nodes
@@ -49,17 +49,17 @@ def willing_nodes(nodes: Iterable[Object]) -> frozenset[str]:
     )
 
 
-def candidates(service: Object, slices: Iterable[Object], willing: frozenset[str]) -> frozenset[str]:
-    """Nodes that may hold the address: under a Local policy those with a ready endpoint, else all that are willing."""
+def candidates(service: Object, slices: Iterable[Object], eligible: frozenset[str]) -> frozenset[str]:
+    """Return the nodes that may hold the address: all eligible ones, or under a Local policy those with endpoints."""
     if (service.get("spec") or {}).get("externalTrafficPolicy") != "Local":
-        return willing
+        return eligible
     serving = frozenset(
         endpoint.get("nodeName") or ""
         for each in slices
         for endpoint in each.get("endpoints") or ()
         if (endpoint.get("conditions") or {}).get("ready") is not False
     )
-    return serving & willing or serving
+    return serving & eligible or serving
 
 
 def turn(address: str, node: str, others: Collection[str]) -> int:
@@ -69,14 +69,14 @@ def turn(address: str, node: str, others: Collection[str]) -> int:
 
 @dataclass(slots=True)
 class Heartbeats:
-    """Which holders live, by this host's own clock: those of others may be wrong."""
+    """Tracks which holders are alive, using the local clock because other nodes' clocks may be wrong."""
 
     _seen: dict[str, tuple[str, float]] = field(default_factory=dict)
 
-    def lives(self, node: str, renewed: str, now: float) -> bool:
-        """`renewed`: what its Lease says at the moment. One that is seen first counts as renewed just now."""
+    def is_alive(self, node: str, renewed: str, now: float) -> bool:
+        """Return whether a node is alive, given its Lease's renewTime. A newly seen Lease counts as just renewed."""
         text, at = self._seen.get(node, (None, 0.0))
         if text != renewed:
             self._seen[node] = (renewed, now)
             return True
-        return now - at < LIFE
+        return now - at < LEASE_DURATION

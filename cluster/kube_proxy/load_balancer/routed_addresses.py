@@ -1,8 +1,8 @@
 """
-Addresses of Services where routers lead to them: every node that may have one has it, on a device of which the BGP
-daemon beside us tells the routers, and these spread connections over the nodes. Inside kube-proxy.
+BGP load balancer: every eligible node adds the LoadBalancer IPs to a dedicated device. Runs inside kube-proxy.
 
-The daemon's configuration never changes for that: it follows the device.
+The node's BGP daemon advertises the device's addresses, so its configuration never changes. The routers spread
+connections across the nodes.
 """
 
 import asyncio
@@ -15,15 +15,15 @@ from pathlib import Path
 
 from cluster.client.informer import Informer
 from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError, held_on, put, remove, remove_all
-from cluster.kube_proxy.load_balancer.ownership import willing_nodes
+from cluster.kube_proxy.load_balancer.ownership import eligible_nodes
 from cluster.kube_proxy.load_balancer.wanted_addresses import WantedAddresses
 from cluster.net.families import family_of
 
 log = logging.getLogger(__name__)
 
 DEVICE = "hanse-bgp"
-TICK = 0.2  # seconds between looks
-REFRESH = 30.0  # seconds after which the device itself is looked at again: somebody may have changed it
+POLL_INTERVAL = 0.2  # seconds between checks
+REFRESH = 30.0  # seconds between reads of the device, to detect external changes
 RETRY = 2.0
 
 
@@ -32,49 +32,49 @@ class RoutedAddresses:
         self._node, self._nodes, self._wanted = node_name, nodes, wanted
 
     async def run(self) -> None:
-        """Until cancelled. Addresses stay: a restart is no reason to tell routers anything."""
+        """Run until cancelled. Addresses stay on the device, so that a restart does not withdraw routes."""
         await self._nodes.wait_synced()
         await self._wanted.wait_first()
         held: set[str] = set()
-        looked = 0.0
+        checked_at = 0.0
         while True:
             try:
-                if not looked or time.monotonic() - looked > REFRESH:
+                if not checked_at or time.monotonic() - checked_at > REFRESH:
                     await asyncio.to_thread(_make_device)
                     held = await asyncio.to_thread(held_on, DEVICE)
-                    if not looked:  # from when this node told its own network
+                    if not checked_at:  # remove addresses left from layer 2 mode
                         await asyncio.to_thread(remove_all, [*self._wanted.by_address()], but_on=DEVICE)
-                    looked = time.monotonic()
-                ours = self._ours()
-                if ours != held:
-                    await asyncio.to_thread(_change, held, ours)
-                    held = ours
+                    checked_at = time.monotonic()
+                desired = self._desired()
+                if desired != held:
+                    await asyncio.to_thread(_change, held, desired)
+                    held = desired
             except VirtualAddressError as error:
                 log.error("%s", error)
-                looked = 0.0
+                checked_at = 0.0
                 await asyncio.sleep(RETRY)
-            await asyncio.sleep(TICK)
+            await asyncio.sleep(POLL_INTERVAL)
 
-    def _ours(self) -> set[str]:
-        willing = willing_nodes(self._nodes.list())
-        # Where no node takes work, all go on with what there is.
-        willing = willing or frozenset(node["metadata"]["name"] for node in self._nodes.list())
+    def _desired(self) -> set[str]:
+        eligible = eligible_nodes(self._nodes.list())
+        # If no node is schedulable, all nodes keep serving.
+        eligible = eligible or frozenset(node["metadata"]["name"] for node in self._nodes.list())
         return {
             address
             for address, keys in self._wanted.by_address().items()
-            if self._node in self._wanted.candidates(keys, willing)
+            if self._node in self._wanted.candidates(keys, eligible)
         }
 
 
-def forget_device() -> None:
-    """And with it the addresses. Raises VirtualAddressError."""
+def delete_device() -> None:
+    """Delete the device and its addresses. Raises VirtualAddressError."""
     if Path("/sys/class/net", DEVICE).exists():
         _link("delete", DEVICE)
 
 
 def _make_device() -> None:
     if not Path("/sys/class/net", DEVICE).exists():
-        # Without ports; some kernels have no dummy devices, and all that run containers have these.
+        # A bridge without ports: some kernels lack dummy devices, but all that run containers have bridges.
         _link("add", DEVICE, "type", "bridge")
     _link("set", DEVICE, "up")
 
@@ -84,7 +84,7 @@ def _link(*arguments: str) -> None:
     if done.returncode:
         raise VirtualAddressError(
             f"`ip link {' '.join(arguments)}` failed: {done.stderr.strip()}. "
-            "The addresses of Services need a device of their own, and this process CAP_NET_ADMIN."
+            "Creating the device for LoadBalancer IPs requires CAP_NET_ADMIN."
         )
 
 
@@ -93,7 +93,7 @@ def _change(held: Iterable[str], ours: Iterable[str]) -> None:
         there = VirtualAddress(ip_interface(f"{address}/{family_of(address).bits}"), DEVICE)
         if address in set(ours):
             put(there)
-            log.info("told to routers: %s", address)
+            log.info("advertising %s over BGP", address)
         else:
             remove(there)
-            log.info("taken back from routers: %s", address)
+            log.info("withdrew %s from BGP", address)

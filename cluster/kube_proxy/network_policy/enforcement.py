@@ -1,8 +1,8 @@
 """
-Keeps the tables `hanse-policy` of this node as NetworkPolicies, Pods and namespaces say. Runs inside kube-proxy.
+Enforce NetworkPolicies through this node's `hanse-policy` nftables tables. Runs inside kube-proxy.
 
-Policies are always watched. Everything else, the Pods of the whole cluster above all, is known only while there is a
-policy; with the last one the tables go too.
+Policies are always watched. All Pods and namespaces are watched only while a policy exists, and the tables are removed
+with the last policy.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.metrics import Counter, Histogram
 from cluster.client.rest import ApiClient
-from cluster.kube_proxy.conntrack import Flow, forget, tracked_flows
+from cluster.kube_proxy.conntrack import Flow, delete_flows, tracked_flows
 from cluster.kube_proxy.network_policy.pod_starts import StartedPods, listening
 from cluster.kube_proxy.network_policy.pods import labels_of, trimmed
 from cluster.kube_proxy.network_policy.rules import TABLE, PolicyRules
@@ -29,22 +29,22 @@ from cluster.net.families import Family
 
 log = logging.getLogger(__name__)
 
-GATHER = 0.02  # seconds a change waits for others
-LEAVERS_WAIT = 1.0  # seconds until emptied chains are removed
+DEBOUNCE = 0.02  # seconds to batch changes
+CLEANUP_DELAY = 1.0  # seconds until emptied chains are removed
 RETRY, MAX_RETRY = 1.0, 30.0  # seconds after a refused transaction; doubles
-CHECK_PERIOD = 30.0  # seconds between looks whether the table is still there
+CHECK_PERIOD = 30.0  # seconds between checks that the table still exists
 
-SYNC_SECONDS = Histogram("hanse_network_policy_sync_seconds", "From a change's arrival to its being in force.")
-SYNC_FAILURES = Counter("hanse_network_policy_sync_failures_total", "Transactions that nft refused.")
-CUT = Counter("hanse_network_policy_cut_connections_total", "Open connections that a changed policy ended.")
+SYNC_SECONDS = Histogram("hanse_network_policy_sync_seconds", "Time from receiving a change to applying it.")
+SYNC_FAILURES = Counter("hanse_network_policy_sync_failures_total", "Transactions that nft rejected.")
+TERMINATED = Counter("hanse_network_policy_cut_connections_total", "Connections terminated by a policy change.")
 
 
 class PolicyEnforcer:
     """
     Args:
-        pods: an informer of this node's Pods, which runs anyway.
-        families: of the cluster's Pods.
-        pod_cidr: this node's Pod addresses in a family; empty while nobody knows.
+        pods: the shared informer of this node's Pods.
+        families: the IP families of the pod network.
+        pod_cidr: returns this node's pod CIDR for an IP family; empty until assigned.
     """
 
     def __init__(
@@ -64,29 +64,29 @@ class PolicyEnforcer:
         self._local_pods = pods
         self.policies = Informer(client, resources.named("networkpolicies.networking.k8s.io"))
         self._rules: tuple[PolicyRules, ...] = ()
-        """One a family; none while there is no policy."""
+        """One per IP family. Empty while there is no policy."""
         self._wake = asyncio.Event()
         self._changed_at = 0.0
         self._started = StartedPods()
         self._waiting: list[asyncio.Future[None]] = []
-        """Of Pods that may start once the rules are in force."""
+        """Futures of Pods that are waiting for their rules to be applied."""
         self._all_pods: Informer | None = None
         _follow(self.policies, self._policy_changed)
         pods.add_handler(None, None, self._started.gone)
         _follow(pods, self._pod_changed)
 
     async def run(self, pod_starts_socket: Path | None) -> None:
-        """Until cancelled. The table of the last run stays in force until everything is known."""
+        """Run until cancelled. The previous run's table stays in effect until the informers have synced."""
         async with contextlib.AsyncExitStack() as stack:
             if pod_starts_socket is not None:
                 await stack.enter_async_context(listening(pod_starts_socket, self.pod_starts))
             await self._run()
 
     async def pod_starts(self, pod: Object) -> None:
-        """Returns once the Pod's rules are in force."""
+        """Wait until the Pod's rules are applied."""
         told = trimmed(pod)
-        told["spec"]["nodeName"] = self._node  # a static Pod does not say it
-        self._started.tell(told)
+        told["spec"]["nodeName"] = self._node  # not set in a static Pod
+        self._started.add(told)
         if not self.policies.has_synced or len(self.policies):
             done = asyncio.get_running_loop().create_future()
             self._waiting.append(done)
@@ -100,7 +100,7 @@ class PolicyEnforcer:
                 await self._enforce()
             await self._remove()
             if not len(self.policies):
-                self._let_start(self._waiting)
+                self._release_waiting(self._waiting)
             while not len(self.policies):
                 self._wake.clear()
                 await self._wake.wait()
@@ -116,17 +116,17 @@ class PolicyEnforcer:
             for rules in self._rules:
                 rules.put_policy(key, self.policies.get(key))
         except ValueError as error:
-            log.error("NetworkPolicy %s cannot be read and is left as it was: %s", key, error)
+            log.error("NetworkPolicy %s is invalid, keeping its previous version: %s", key, error)
         self._touch()
 
-    def _let_start(self, waiting: list[asyncio.Future[None]]) -> None:
+    def _release_waiting(self, waiting: list[asyncio.Future[None]]) -> None:
         for each in waiting:
-            if not each.done():  # its kubelet may have lost patience
+            if not each.done():  # the kubelet may have timed out
                 each.set_result(None)
         self._waiting = [each for each in self._waiting if not each.done()]
 
     def _pod_changed(self, key: Key) -> None:
-        """Of this node's own Pods the kubelet tells first, then their own informer, then that of all Pods."""
+        """Update a Pod's rules. For local Pods, prefer the kubelet's report, then the local informer."""
         if self._all_pods is None:
             return
         pod = self._started.current(key, self._local_pods.get(key))
@@ -146,7 +146,7 @@ class PolicyEnforcer:
     # --- while there are policies --------------------------------------------------------------------------
 
     async def _enforce(self) -> None:
-        """Returns once there is no policy."""
+        """Enforce the policies until none is left."""
         pods = Informer(self._client, resources.PODS, keep=trimmed)
         namespaces = Informer(self._client, resources.NAMESPACES, metadata_only=True)
         watching = [asyncio.create_task(informer.run()) for informer in (pods, namespaces)]
@@ -164,39 +164,39 @@ class PolicyEnforcer:
                 self._pod_changed(key)
             for policy in self.policies.list():
                 self._policy_changed(key_of(policy))
-            await self._keep(self._rules)
+            await self._sync_loop(self._rules)
         finally:
             self._rules, self._all_pods = (), None
             for task in watching:
                 task.cancel()
             await asyncio.gather(*watching, return_exceptions=True)
 
-    async def _keep(self, every: Sequence[PolicyRules]) -> None:
+    async def _sync_loop(self, every: Sequence[PolicyRules]) -> None:
         pause = RETRY
         while len(self.policies):
             self._wake.clear()
             try:
                 await self._sync(every)
                 pause = RETRY
-                timeout = LEAVERS_WAIT if any(rules.table.has_leavers for rules in every) else CHECK_PERIOD
+                timeout = CLEANUP_DELAY if any(rules.table.has_pending_deletions for rules in every) else CHECK_PERIOD
             except NftablesError as error:
                 SYNC_FAILURES.inc()
-                log.error("%s. The whole table is replaced in %.0f s.", error, pause)
+                log.error("%s. Replacing the entire table in %.0f s.", error, pause)
                 for rules in every:
-                    rules.table.forget_kernel()
+                    rules.table.invalidate()
                 timeout, pause = pause, min(pause * 2, MAX_RETRY)
             try:
                 async with asyncio.timeout(timeout):
                     await self._wake.wait()
-                await asyncio.sleep(GATHER)
+                await asyncio.sleep(DEBOUNCE)
             except TimeoutError:
                 for rules in every if timeout == CHECK_PERIOD else ():
                     if not await asyncio.to_thread(table_exists, self._nftables, TABLE, rules.family):
-                        log.warning("somebody removed the table of NetworkPolicies; it is made again")
-                        rules.table.forget_kernel()
+                        log.warning("the NetworkPolicy table was removed externally; recreating it")
+                        rules.table.invalidate()
 
     async def _sync(self, every: Sequence[PolicyRules]) -> None:
-        """Raises NftablesError."""
+        """Compile and apply the pending changes. Raises NftablesError."""
         changed_at, self._changed_at = self._changed_at, 0.0
         waiting = list(self._waiting)
         for rules in every:
@@ -205,30 +205,30 @@ class PolicyEnforcer:
             if text:
                 await asyncio.to_thread(self._nftables.run, text)
             rules.table.applied()
-        self._let_start(waiting)
+        self._release_waiting(waiting)
         if changed_at:
             SYNC_SECONDS.observe(time.monotonic() - changed_at)
         for rules in every:
             if rules.tightened:
                 rules.tightened = False
-                await self._cut(rules)
+                await self._terminate_forbidden(rules)
 
-    async def _cut(self, rules: PolicyRules) -> None:
-        """End the connections that might not be begun any more; the kernel lets all packets of open ones pass."""
+    async def _terminate_forbidden(self, rules: PolicyRules) -> None:
+        """Terminate connections that are no longer allowed, because the rules accept all established traffic."""
         isolated = rules.isolated()
         if not isolated:
             return
         try:
             flows = await asyncio.to_thread(_flows_of, isolated, rules.family)
             forbidden = [
-                f for f in flows if not rules.permits(f.source, f.answered_by.address, f.protocol, f.answered_by.port)
+                f for f in flows if not rules.permits(f.source, f.reply_source.address, f.protocol, f.reply_source.port)
             ]
             if forbidden:
-                await asyncio.to_thread(forget, forbidden)
-                CUT.inc(by=len(forbidden))
-                log.info("ended %s connections that no NetworkPolicy allows any more", len(forbidden))
+                await asyncio.to_thread(delete_flows, forbidden)
+                TERMINATED.inc(by=len(forbidden))
+                log.info("terminated %s connections that NetworkPolicies no longer allow", len(forbidden))
         except OSError as error:
-            log.warning("open connections that a policy forbids go on, since they cannot be forgotten: %s", error)
+            log.warning("cannot terminate open connections that a policy forbids: %s", error)
 
     async def _remove(self) -> None:
         while True:
@@ -236,10 +236,12 @@ class PolicyEnforcer:
                 for family in self._families:
                     if await asyncio.to_thread(table_exists, self._nftables, TABLE, family):
                         await asyncio.to_thread(remove_table, self._nftables, TABLE, family)
-                        log.info("there is no NetworkPolicy: all traffic by %s is allowed", family.name)
+                        log.info("no NetworkPolicy exists: all %s traffic is allowed", family.name)
                 return
             except NftablesError as error:
-                log.error("the rules of removed NetworkPolicies stay, trying again in %.0f s: %s", MAX_RETRY, error)
+                log.error(
+                    "cannot remove the rules of deleted NetworkPolicies, retrying in %.0f s: %s", MAX_RETRY, error
+                )
                 await asyncio.sleep(MAX_RETRY)
 
 
@@ -251,12 +253,12 @@ def _follow(informer: Informer, changed: Callable[[Key], None]) -> None:
 
 
 def _flows_of(pods: set[str], family: Family) -> list[Flow]:
-    """Tracked connections between one of these Pods and anybody but this node itself, whose packets nobody judges."""
+    """Return the flows of these Pods, except those to or from the node, which policies do not filter."""
     here = {address.address for addresses in psutil.net_if_addrs().values() for address in addresses}
     return [
         flow
         for flow in tracked_flows(family)
-        if (flow.source in pods or flow.answered_by.address in pods)
+        if (flow.source in pods or flow.reply_source.address in pods)
         and flow.source not in here
-        and flow.answered_by.address not in here
+        and flow.reply_source.address not in here
     ]

@@ -1,8 +1,8 @@
 """
-Pods that are about to start, as this node's kubelet tells of them, so that their rules are there before they are.
+Receive starting Pods from the kubelet, so that their policy rules exist before their containers run.
 
-Pods known from the API alone would begin closed, and lose their first packets until their address came back from there.
-The kubelet writes the Pod with its address to a socket, and waits for an answer before it starts a container.
+A Pod known only from the API would be blocked until its IP appeared in its status. The kubelet therefore writes the Pod
+and its IP to a socket and waits for a response before it starts a container.
 """
 
 import asyncio
@@ -22,44 +22,44 @@ MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 
 
 class StartedPods:
-    """What the kubelet said, put together with what the API says later."""
+    """Pods reported by the kubelet, merged with later updates from the API."""
 
     def __init__(self) -> None:
-        self._told: dict[Key, Object] = {}
+        self._reported: dict[Key, Object] = {}
 
-    def tell(self, pod: Object) -> None:
+    def add(self, pod: Object) -> None:
         address = pod["status"]["podIP"]
-        # Whoever had this address has it no longer.
-        self._told = {key: other for key, other in self._told.items() if other["status"]["podIP"] != address}
-        self._told[key_of(pod)] = pod
+        # Drop any earlier Pod with the same IP.
+        self._reported = {key: other for key, other in self._reported.items() if other["status"]["podIP"] != address}
+        self._reported[key_of(pod)] = pod
 
     def current(self, key: Key, pod: Object | None) -> Object | None:
-        """The Pod as it is, of one as the API has it: without its new address, or still the one before it."""
-        told = self._told.get(key)
+        """Merge the API's Pod, which may lack the new IP or be a predecessor, with the kubelet's report."""
+        told = self._reported.get(key)
         if told is None or pod is None or _identity(told) != _identity(pod):
             return told or pod
         addresses = {"podIP": told["status"]["podIP"], "podIPs": told["status"].get("podIPs") or []}
         return {**pod, "status": {**(pod.get("status") or {}), **addresses}}
 
     def gone(self, pod: Object) -> None:
-        """One was deleted. A successor of its name may have started already."""
-        told = self._told.get(key_of(pod))
+        """Handle a deleted Pod. A replacement with the same name may already have started."""
+        told = self._reported.get(key_of(pod))
         if told is not None and _identity(told) == _identity(pod):
-            del self._told[key_of(pod)]
+            del self._reported[key_of(pod)]
 
     def keys(self) -> list[Key]:
-        return list(self._told)
+        return list(self._reported)
 
 
 def _identity(pod: Object) -> str:
-    """A static Pod has another uid on its node than its mirror has in the API."""
+    """Return the Pod's UID on the node. A mirror Pod has a different UID than its static Pod."""
     metadata = pod["metadata"]
     return str((metadata.get("annotations") or {}).get(MIRROR_ANNOTATION) or metadata.get("uid"))
 
 
 @contextlib.asynccontextmanager
 async def listening(path: Path, started: Callable[[Object], Awaitable[None]]) -> AsyncIterator[None]:
-    """Answer each Pod once `started` returns. Raises OSError when the socket cannot be made."""
+    """Serve the socket, responding to each Pod once `started` returns. Raises OSError if it cannot listen."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -67,7 +67,7 @@ async def listening(path: Path, started: Callable[[Object], Awaitable[None]]) ->
             writer.write(b"in force\n")
             await writer.drain()
         except (OSError, orjson.JSONDecodeError) as error:
-            log.warning("a Pod's start was not answered: %s", error)
+            log.warning("cannot respond to a Pod start notification: %s", error)
         finally:
             writer.close()
 
@@ -78,8 +78,8 @@ async def listening(path: Path, started: Callable[[Object], Awaitable[None]]) ->
 
 def _bound(path: Path) -> socket.socket:
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.unlink(missing_ok=True)  # the last run's
-    made = socket.socket(socket.AF_UNIX)
-    made.bind(str(path))
+    path.unlink(missing_ok=True)  # left by the previous run
+    sock = socket.socket(socket.AF_UNIX)
+    sock.bind(str(path))
     path.chmod(0o600)
-    return made
+    return sock

@@ -1,4 +1,4 @@
-"""What NetworkPolicies have to know of a Pod, read from a whole one or from one that `trimmed` left."""
+"""Read the Pod fields that NetworkPolicies need, from a complete Pod or one reduced by `trimmed`."""
 
 from collections.abc import Iterator
 
@@ -10,7 +10,7 @@ _METADATA = ("name", "namespace", "uid", "resourceVersion", "labels")
 
 
 def trimmed(pod: Object) -> Object:
-    """The part that is kept of each Pod of the cluster, in a Pod's own shape."""
+    """Reduce a Pod to the fields that are cached for every Pod in the cluster."""
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     metadata = pod["metadata"]
     kept: Object = {
@@ -29,9 +29,9 @@ def trimmed(pod: Object) -> Object:
 
 
 def address_of(pod: Object, family: Family = IPV4) -> str:
-    """Where it is reached; empty while it has no address of its own, or has it no longer."""
+    """Return the Pod's IP, or an empty string if it has none, has finished or uses the host network."""
     status = pod.get("status") or {}
-    finished = status.get("phase") in ("Succeeded", "Failed")  # its address is given out again
+    finished = status.get("phase") in ("Succeeded", "Failed")  # its IP may be reassigned
     return "" if finished or (pod.get("spec") or {}).get("hostNetwork") else address_in(status, family)
 
 

@@ -1,7 +1,8 @@
 """
-NetworkPolicy objects, read into what they let through in one family. Pure.
+Parse NetworkPolicies into the traffic that they allow for one IP family. No I/O.
 
-A policy lets through what any of its rules does; a rule is taken apart into openings, one a peer and kind of port.
+A policy allows the union of its rules. Each rule is split into allowances, one per peer and kind of port.
+
 Source: kubernetes, staging/src/k8s.io/api/networking/v1/types.go.
 """
 
@@ -21,7 +22,7 @@ LAST_PORT = 65535
 _One = TypeVar("_One", IPv4Network, IPv6Network)
 Networks = tuple[Network, ...]
 Has = Callable[[tuple[str, str]], bool]
-"""Whether a set, by name, has an element."""
+"""Tests whether a (set name, element) pair exists."""
 
 
 class Direction(StrEnum):
@@ -44,7 +45,7 @@ class PodsByLabel:
         return f"peers-{_digest(self.namespace, repr(self.namespaces and str(self.namespaces)), str(self.pods))}"
 
     def elements(self, pod: Object, namespace_labels: dict[str, str]) -> tuple[str, ...]:
-        """What the set of this name holds of a Pod."""
+        """Return the elements that a Pod contributes to this set."""
         if self.namespaces is None:
             inside = key_of(pod).namespace == self.namespace
         else:
@@ -54,7 +55,7 @@ class PodsByLabel:
 
 @dataclass(frozen=True, slots=True)
 class NamedPort:
-    """A port by its name, which each destination Pod has for a number of its own."""
+    """A named port, which each destination Pod maps to its own number."""
 
     port: str
     protocol: str
@@ -72,14 +73,14 @@ class NamedPort:
 
 
 PodSet = PodsByLabel | NamedPort
-"""What becomes a set in the kernel, whose elements follow the Pods."""
+"""An nftables set whose elements are derived from Pods."""
 Ports = tuple[tuple[str, int, int], ...]
-"""Protocol, first and last port; no two of a protocol touch."""
+"""(protocol, first, last) port ranges. Ranges of one protocol neither overlap nor are adjacent."""
 
 
 @dataclass(frozen=True, slots=True)
-class Opening:
-    """What is let through: these peers at these ports; None is any."""
+class Allowance:
+    """Allowed traffic: these peers on these ports. None means any."""
 
     peer: PodsByLabel | Networks | None
     ports: Ports | NamedPort | None
@@ -91,25 +92,25 @@ class Opening:
             yield self.ports
 
     def lines(self, direction: Direction) -> list[str]:
-        """The conditions of its nftables rules; an empty one: everything."""
+        """Return the match expressions of the nftables rules. An empty expression matches everything."""
         side = "saddr" if direction is Direction.INGRESS else "daddr"
-        words = []
+        matches = []
         if isinstance(self.peer, PodsByLabel):
-            words.append(f"ip {side} @{self.peer.name}")
+            matches.append(f"ip {side} @{self.peer.name}")
         elif self.peer is not None:
-            words.append(f"ip {side} {{ {', '.join(map(str, self.peer))} }}")
+            matches.append(f"ip {side} {{ {', '.join(map(str, self.peer))} }}")
         if isinstance(self.ports, NamedPort):
-            words.append(f"ip daddr . meta l4proto . th dport @{self.ports.name}")
+            matches.append(f"ip daddr . meta l4proto . th dport @{self.ports.name}")
         elif self.ports is not None:
-            # One a protocol: newer kernels refuse what nft 1.0.6 makes of a protocol and a range in one key.
+            # One rule per protocol: newer kernels reject how nft 1.0.6 encodes a protocol and a range in one key.
             ranges: dict[str, list[str]] = {}
             for protocol, first, last in self.ports:
                 ranges.setdefault(protocol, []).append(f"{first}-{last}" if last > first else str(first))
-            return [" ".join([*words, f"{one} dport {{ {', '.join(ranges[one])} }}"]) for one in ranges]
-        return [" ".join(words)]
+            return [" ".join([*matches, f"{one} dport {{ {', '.join(ranges[one])} }}"]) for one in ranges]
+        return [" ".join(matches)]
 
     def admits(self, peer: str, destination: str, protocol: str, port: int, has: Has) -> bool:
-        """The same judgement as the kernel's. `peer`: the other side's address, whoever began."""
+        """Evaluate a connection as the kernel would. `peer` is the remote address, in either direction."""
         if isinstance(self.peer, PodsByLabel):
             if not has((self.peer.name, peer)):
                 return False
@@ -123,27 +124,27 @@ class Opening:
 @dataclass(frozen=True, slots=True)
 class Policy:
     pods: Selector
-    openings: dict[Direction, frozenset[Opening]]
-    """Only the directions in which it isolates."""
+    allowances: dict[Direction, frozenset[Allowance]]
+    """Contains only the directions in which the policy isolates Pods."""
 
 
 def read_policy(policy: Object, family: Family = IPV4) -> Policy:
-    """Raises ValueError for a selector that validation would refuse."""
+    """Parse a NetworkPolicy. Raises ValueError for an invalid selector."""
     spec, namespace = policy.get("spec") or {}, key_of(policy).namespace
-    # An apiserver fills the types in; who leaves them out isolates ingress, and egress where there are such rules.
+    # The apiserver defaults policyTypes. If missing, isolate ingress, and egress if there are egress rules.
     types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
-    openings = {}
+    allowances = {}
     for direction, peers in ((Direction.INGRESS, "from"), (Direction.EGRESS, "to")):
         if direction.capitalize() in types:
             rules = spec.get(str(direction)) or ()
-            openings[direction] = frozenset(o for rule in rules for o in _openings(rule, peers, namespace, family))
-    return Policy(selector_of(spec.get("podSelector") or {}), openings)
+            allowances[direction] = frozenset(o for rule in rules for o in _allowances(rule, peers, namespace, family))
+    return Policy(selector_of(spec.get("podSelector") or {}), allowances)
 
 
-def _openings(rule: Object, peers: str, namespace: str, family: Family) -> Iterator[Opening]:
+def _allowances(rule: Object, peers: str, namespace: str, family: Family) -> Iterator[Allowance]:
     for peer in _peers(rule.get(peers) or (), namespace, family):
         for ports in _ports(rule.get("ports") or (), family):
-            yield Opening(peer, ports)
+            yield Allowance(peer, ports)
 
 
 def _peers(peers: Iterable[Object], namespace: str, family: Family) -> Iterator[PodsByLabel | Networks | None]:
@@ -162,12 +163,16 @@ def _peers(peers: Iterable[Object], namespace: str, family: Family) -> Iterator[
             pods=selector_of(peer.get("podSelector") or {}),
             family=family,
         )
-    if networks := _left(IPv4Network, blocks, 4) if family is IPV4 else _left(IPv6Network, blocks, 6):
+    if (
+        networks := _allowed_networks(IPv4Network, blocks, 4)
+        if family is IPV4
+        else _allowed_networks(IPv6Network, blocks, 6)
+    ):
         yield networks
 
 
-def _left(kind: type[_One], blocks: Iterable[Object], version: int) -> tuple[_One, ...]:
-    """What is left of blocks without their exceptions: nft takes no overlaps. Those of the other family are nothing."""
+def _allowed_networks(kind: type[_One], blocks: Iterable[Object], version: int) -> tuple[_One, ...]:
+    """Subtract the `except` ranges from ipBlocks, because nft rejects overlaps. Skip the other IP family."""
     every: list[_One] = []
     for block in blocks:
         if family_of(block["cidr"]).version != version:

@@ -1,31 +1,31 @@
 """
-NetworkPolicies, Pods and namespaces -> the table `hanse-policy` of one node and family. Pure.
+Compile NetworkPolicies, Pods and namespaces into the `hanse-policy` table of one node and IP family. No I/O.
 
-A packet between Pods passes `forward` after the Services' addresses are translated, so both sides are Pods' own. Two
-maps tell for each Pod of this node what is asked of its packets: nothing, or a chain that is named by what it lets
-through and shared by all Pods for which that is the same. A Pod that is in no map is closed: it has just been made.
-Peers are sets of addresses, one a selector, and only those that a Pod of this node needs.
+Packets reach the `forward` hook after Service DNAT, so both addresses are Pod IPs. Two verdict maps either accept a
+local Pod's packets or send them to a chain. Chains are named by their content and shared by Pods with the same rules. A
+Pod that is in no map has just been created and is blocked. Peers are address sets, one per selector that a local Pod
+needs.
 
-What the node itself sends to its Pods never passes `forward`: probes reach them whatever the policies say.
+Traffic from the node to its Pods bypasses `forward`, so probes work regardless of policies.
 """
 
 import hashlib
 from collections.abc import Iterable
 
 from cluster.kube_proxy.network_policy.pods import address_of, labels_of
-from cluster.kube_proxy.network_policy.policies import Direction, Opening, PodSet, Policy, read_policy
+from cluster.kube_proxy.network_policy.policies import Allowance, Direction, PodSet, Policy, read_policy
 from cluster.kube_proxy.table import Rules, Table
 from cluster.machinery.objects import Key, Object
 from cluster.net.families import family_of
 
 TABLE = "hanse-policy"
 _PASS = {Direction.INGRESS: "accept", Direction.EGRESS: "return"}
-"""Who may leave one Pod may still be kept from entering the other."""
-Openings = frozenset[Opening]
+"""Allowed egress only returns, because the destination Pod's ingress rules must still be checked."""
+Allowances = frozenset[Allowance]
 
 
 def base_table(pod_cidr: str) -> str:
-    """The fixed part. `pod_cidr`: addresses of this node's Pods."""
+    """Return the static part of the table for this node's pod CIDR."""
     return f"""
   map egress {{
     type ipv4_addr : verdict
@@ -55,7 +55,7 @@ def base_table(pod_cidr: str) -> str:
 
 
 class PolicyRules:
-    """Tell it what changed, then `compile`; the result is in `table`."""
+    """Policy state of one node. Report changes with the `put_*` methods, then call `compile` and read `table`."""
 
     def __init__(self, node_name: str, pod_cidr: str) -> None:
         self.family = family_of(pod_cidr)
@@ -66,20 +66,20 @@ class PolicyRules:
         self._pods: dict[Key, Object] = {}
         self._addresses: dict[Key, str] = {}
         self._owners: dict[str, Key] = {}
-        """Address -> the Pod that got it last: another may not have been told as gone yet."""
-        self._local: dict[Key, dict[Direction, Openings]] = {}
-        """Pods of this node with an address, and what they are open for in the directions that are not all open."""
+        """IP -> the Pod that got it last. The deletion of its previous owner may not have been seen yet."""
+        self._local: dict[Key, dict[Direction, Allowances]] = {}
+        """Local Pods with an IP -> their allowances in each isolated direction."""
         self._stale: set[Key] = set()
         self._new: set[Key] = set()
-        """Pods of this node that had no address before: nobody has a connection to them."""
+        """Local Pods that just got their IP and so have no connections."""
         self._sets: dict[str, tuple[PodSet, dict[Key, tuple[str, ...]]]] = {}
         self.tightened = True
-        """Something may be forbidden that was allowed. Who has seen to it sets it to False."""
+        """Whether previously allowed traffic may now be forbidden. The caller resets it after handling that."""
 
     # --- what changed --------------------------------------------------------------------------------------
 
     def put_policy(self, key: Key, policy: Object | None) -> None:
-        """Raises ValueError for a policy that cannot be read; the one before stays."""
+        """Set or delete a policy. Raises ValueError if it is invalid, keeping the previous version."""
         read = None if policy is None else read_policy(policy, self.family)
         policies = self._policies.setdefault(key.namespace, {})
         if read == policies.get(key.name):
@@ -142,8 +142,8 @@ class PolicyRules:
         wanted = {
             each.name: each
             for directions in self._local.values()
-            for openings in directions.values()
-            for opening in openings
+            for allowances in directions.values()
+            for opening in allowances
             for each in opening.sets()
         }
         for name in self._sets.keys() - wanted.keys():
@@ -166,9 +166,9 @@ class PolicyRules:
         pod = self._pods[key]
         chosen = [p for p in self._policies.get(key.namespace, {}).values() if p.pods.matches(labels_of(pod))]
         isolated = {
-            direction: Openings().union(*(p.openings[direction] for p in chosen if direction in p.openings))
+            direction: Allowances().union(*(p.allowances[direction] for p in chosen if direction in p.allowances))
             for direction in Direction
-            if any(direction in policy.openings for policy in chosen)
+            if any(direction in policy.allowances for policy in chosen)
         }
         self.tightened = self.tightened or (isolated != self._local[key] and key not in self._new)
         self._local[key] = isolated
@@ -189,7 +189,7 @@ class PolicyRules:
             self._fill_one(name, key, pod)
 
     def _fill_one(self, name: str, key: Key, pod: Object | None) -> None:
-        """What one set has of one Pod."""
+        """Update the elements that one Pod contributes to one set."""
         chosen, members = self._sets[name]
         before = members.pop(key, ())
         after = () if pod is None else chosen.elements(pod, self._namespaces.get(key.namespace, {}))
@@ -201,13 +201,13 @@ class PolicyRules:
             self.table.release(key, (name, element))
         for element in after:
             self.table.claim(key, (name, element))
-        # A Pod that is gone has no connections that anybody would have to end.
+        # A deleted Pod has no connections to terminate.
         self.tightened = self.tightened or (pod is not None and bool(before))
 
-    # --- judging a connection ------------------------------------------------------------------------------
+    # --- evaluating a connection ---
 
     def permits(self, source: str, destination: str, protocol: str, port: int) -> bool:
-        """Whether this node's Pods may begin it now, as the kernel would say. Addresses are those behind Services."""
+        """Return whether the kernel would allow this new connection. Addresses are those after Service DNAT."""
         if source == destination:
             return True
         return self._passes(Direction.EGRESS, source, destination, destination, protocol, port) and self._passes(
@@ -216,20 +216,20 @@ class PolicyRules:
 
     def _passes(self, direction: Direction, own: str, peer: str, destination: str, protocol: str, port: int) -> bool:
         key = self._owners.get(own)
-        openings = None if key is None else self._local.get(key, {}).get(direction)
-        return openings is None or any(o.admits(peer, destination, protocol, port, self._has) for o in openings)
+        allowances = None if key is None else self._local.get(key, {}).get(direction)
+        return allowances is None or any(o.admits(peer, destination, protocol, port, self._has) for o in allowances)
 
     def _has(self, element: tuple[str, str]) -> bool:
         return self.table.value(element) is not None
 
     def isolated(self) -> set[str]:
-        """Addresses of this node's Pods for which anything is forbidden."""
+        """Return the IPs of local Pods that are isolated in any direction."""
         return {self._addresses[key] for key, directions in self._local.items() if directions}
 
 
-def _chain(direction: Direction, openings: Iterable[Opening]) -> tuple[str, ...]:
+def _chain(direction: Direction, allowances: Iterable[Allowance]) -> tuple[str, ...]:
     verdict = _PASS[direction]
-    lines = sorted({line for opening in openings for line in opening.lines(direction)})
+    lines = sorted({line for opening in allowances for line in opening.lines(direction)})
     if "" in lines:
         return (verdict,)
     return (*(f"{line} {verdict}" for line in lines), "drop")

@@ -1,6 +1,4 @@
-"""
-Keeps this node's part of the pod network as the Node objects say. Runs inside kube-proxy.
-"""
+"""Keep this node's pod network in sync with the Node objects. Runs inside kube-proxy."""
 
 import asyncio
 import logging
@@ -27,9 +25,9 @@ from cluster.net.families import IPV6, Family, family_of
 
 log = logging.getLogger(__name__)
 
-PERIOD = 30.0  # seconds between looks at what the host really has
+PERIOD = 30.0  # seconds between checks of the host's actual state
 RETRY = 2.0  # seconds
-GATHER = 0.02  # seconds
+DEBOUNCE = 0.02  # seconds
 
 PEERS = Gauge("hanse_pod_network_peers", "Other nodes whose pods this one reaches.")
 
@@ -37,9 +35,9 @@ PEERS = Gauge("hanse_pod_network_peers", "Other nodes whose pods this one reache
 class PodNetworkAgent:
     """
     Args:
-        node_addresses: this node's, the one for the tunnel first.
-        networks: of all Pods and of all Services, by family.
-        nodes: what the informer knows at the moment.
+        node_addresses: this node's IPs, starting with the tunnel endpoint.
+        networks: the pod CIDR and Service CIDR of each IP family.
+        nodes: returns the Nodes in the informer cache.
     """
 
     def __init__(
@@ -67,7 +65,7 @@ class PodNetworkAgent:
         self._wake.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         while True:
             self._wake.clear()
             timeout = PERIOD
@@ -76,17 +74,17 @@ class PodNetworkAgent:
                 if self._cni_ready:
                     self.ready.set()
             except (links.PodNetworkError, OSError) as error:
-                log.error("the pod network is not as it should be, trying again in %.0f s: %s", RETRY, error)
+                log.error("cannot configure the pod network, retrying in %.0f s: %s", RETRY, error)
                 timeout = RETRY
             try:
                 async with asyncio.timeout(timeout):
                     await self._wake.wait()
-                await asyncio.sleep(GATHER)
+                await asyncio.sleep(DEBOUNCE)
             except TimeoutError:
                 continue
 
     def reconcile(self) -> bool:
-        """One look and one set of changes; tells whether anything was done. Raises PodNetworkError, OSError."""
+        """Reconcile once and return whether anything changed. Raises PodNetworkError or OSError."""
         nodes = self._nodes()
         own = next((node for node in nodes if node["metadata"]["name"] == self._name), None)
         cidrs = [pod_cidr(own, family) if own is not None else "" for family in self._networks]
@@ -111,12 +109,12 @@ class PodNetworkAgent:
             log.info("pod network: %s changes, %s peers, mode %s", len(changes.bridge + changes.ip), count, self._mode)
         written = write_configuration(self._cni_directory, configuration(cidrs, mtu))
         if written:
-            log.info("pods of this node get addresses of %s", " and ".join(cidrs))
+            log.info("pods on this node get IPs from %s", " and ".join(cidrs))
         self._cni_ready = True
         return bool(changes) or written
 
     def _reached_by(self, family: Family) -> Family:
-        """Of which family the nodes' addresses are that packets to Pods are sent to."""
+        """Return the IP family of the node addresses that carry pod traffic of `family`."""
         return family_of(self._addresses[0]) if self._mode is Mode.VXLAN else family
 
     def _wanted(self, family: Family, peers: Sequence[Peer]) -> Observed:

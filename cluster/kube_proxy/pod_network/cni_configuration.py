@@ -1,8 +1,8 @@
 """
-The CNI configuration that the container runtime reads for every pod of this node.
+The CNI configuration that the container runtime uses for every pod on this node.
 
-Pods hang on point-to-point links (plugin `ptp`) rather than on a bridge: every packet between two pods of a node
-is routed, so that address translation sees the answers too, whether or not the host can filter bridged packets.
+Pods use point-to-point links (the `ptp` plugin) instead of a bridge. Packets between local pods are therefore routed,
+and NAT sees the replies even if the host cannot filter bridged packets.
 """
 
 import os
@@ -19,7 +19,7 @@ _EVERYWHERE = {4: "0.0.0.0/0", 6: "::/0"}
 
 
 def configuration(pod_cidrs: Sequence[str], mtu: int) -> Object:
-    """The list of plugins for one node, whose Pods get an address of each range. `mtu` in bytes."""
+    """Build the plugin list for a node. Pods get one IP from each CIDR. `mtu` is in bytes."""
     return {
         "cniVersion": "1.0.0",
         "name": "hanse",
@@ -40,7 +40,7 @@ def configuration(pod_cidrs: Sequence[str], mtu: int) -> Object:
 
 
 def write_configuration(directory: Path, content: Object) -> bool:
-    """Put the file in place in one step; tells whether it differed."""
+    """Write the file atomically and return whether it changed."""
     path = directory / FILE_NAME
     wanted = orjson.dumps(content, option=orjson.OPT_INDENT_2) + b"\n"
     try:
@@ -48,7 +48,7 @@ def write_configuration(directory: Path, content: Object) -> bool:
             return False
     except FileNotFoundError:
         directory.mkdir(parents=True, exist_ok=True)
-    # The runtime reads *.conf, *.conflist and *.json only: it never sees the half-written one.
+    # The runtime reads only *.conf, *.conflist and *.json, so it never sees the temporary file.
     draft = directory / f".{FILE_NAME}.new"
     with draft.open("wb") as file:
         file.write(wanted)
@@ -59,5 +59,5 @@ def write_configuration(directory: Path, content: Object) -> bool:
 
 
 def missing_plugins(directory: Path) -> list[str]:
-    """Plugins the configuration names that are not installed."""
+    """Return the required CNI plugins that are not installed."""
     return [name for name in ("ptp", "host-local", "loopback") if not (directory / name).exists()]

@@ -1,7 +1,7 @@
 """
-Reads and changes this host's links, routes and neighbours through iproute2.
+Read and change this host's links, routes and neighbours through iproute2.
 
-`ip -batch` puts a route in 16 us, a netlink library in 250; and it is on every host.
+`ip -batch` adds a route in 16 us, compared with 250 us for a netlink library, and is installed on every host.
 """
 
 import json
@@ -30,7 +30,7 @@ IP_FORWARD = {IPV4: _SETTINGS / "ipv4/ip_forward", IPV6: _SETTINGS / "ipv6/conf/
 
 
 class PodNetworkError(Exception):
-    """This host cannot carry the pod network. The text says what to change."""
+    """The pod network cannot be configured on this host. The message explains the fix."""
 
 
 def _run(command: Sequence[str], text: str = "") -> str:
@@ -49,7 +49,7 @@ def _json(command: Sequence[str]) -> list[dict[str, Any]]:
 
 
 def check_forwarding(family: Family) -> None:
-    """Turn forwarding on, or say who has to. Raises PodNetworkError."""
+    """Enable IP forwarding. Raises PodNetworkError with instructions if that fails."""
     switch = IP_FORWARD[family]
     try:
         if switch.read_text().strip() == "1":
@@ -66,7 +66,7 @@ def check_forwarding(family: Family) -> None:
 
 
 def _keep_learning_routes() -> None:
-    """A host that forwards IPv6 takes its own address and way out from routers only where that is set to 2."""
+    """Set accept_ra to 2, because a host that forwards IPv6 otherwise ignores router advertisements."""
     for setting in (_SETTINGS / "ipv6/conf").glob("*/accept_ra"):
         if setting.read_text().strip() == "1":
             setting.write_text("2\n")
@@ -82,10 +82,9 @@ def parent_of(address: str) -> tuple[str, int]:
 
 def ensure_device(address: str, cidrs: Sequence[str]) -> int:
     """
-    Make the VXLAN device as it should be; returns its MTU. One that differs in what cannot be changed is made anew.
+    Create or update the VXLAN device and return its MTU. Raises PodNetworkError.
 
-    Raises:
-        PodNetworkError
+    A device whose immutable attributes differ is recreated.
     """
     parent, parent_mtu = parent_of(address)
     mtu, mac = parent_mtu - OVERHEAD[family_of(address)], device_mac(address)
@@ -112,7 +111,7 @@ def ensure_device(address: str, cidrs: Sequence[str]) -> int:
 
 
 def _hold(address: str) -> None:
-    """Make it the device's only one of its family; what the kernel gives every link aside."""
+    """Make this the device's only address in its IP family, apart from the link-local one."""
     family = family_of(address)
     own = f"{address}/{family.bits}"
     held = [
@@ -125,7 +124,7 @@ def _hold(address: str) -> None:
         if old != own:
             _run(["ip", "address", "del", old, "dev", DEVICE])
     if own not in held:
-        # Nobody else can have it, so nobody has to be asked for a second.
+        # The address is unique by construction, so skip duplicate address detection, which takes one second.
         _run(["ip", "address", "add", own, "dev", DEVICE, *(["nodad"] if family is IPV6 else [])])
 
 
@@ -135,13 +134,13 @@ def _device() -> dict[str, Any] | None:
 
 
 def remove_device() -> None:
-    """Take the VXLAN device away if there is one; its routes and entries go with it."""
+    """Delete the VXLAN device, with its routes and entries, if it exists."""
     if _device() is not None:
         _run(["ip", "link", "del", DEVICE])
 
 
 def remove_all() -> None:
-    """Everything of ours, whatever the mode was."""
+    """Remove the pod network's device and routes, in any mode."""
     remove_device()
     for family in (IPV4, IPV6):
         if IP_FORWARD[family].exists():
@@ -149,7 +148,7 @@ def remove_all() -> None:
 
 
 def observe(mode: Mode, family: Family) -> Observed:
-    """What of ours is on this host."""
+    """Read the pod network's routes, neighbours and forwarding entries from this host."""
     version = f"-{family.version}"
     rows = _json(["ip", "-j", version, "route", "show", "proto", str(ROUTE_PROTOCOL)])
     routes = {
@@ -173,7 +172,7 @@ def observe(mode: Mode, family: Family) -> Observed:
 
 
 def apply(changes: Changes) -> None:
-    """Raises PodNetworkError for the first line that fails; what follows it is planned again next time."""
+    """Apply the changes. Raises PodNetworkError at the first failure; the next reconcile plans the rest again."""
     if changes.bridge:
         _run(["bridge", "-batch", "-"], "\n".join(changes.bridge) + "\n")
     if changes.ip:

@@ -1,13 +1,12 @@
 """
-The pod network of one node: what has to be on this host so that its pods reach those of every other node. Pure.
+Plan the host configuration that lets one node's pods reach the pods of all other nodes. No I/O.
 
-VXLAN: one device; for each other node a forwarding entry, a neighbour and a route, all static, so nothing is ever
-asked or learnt. Host routes: one route a node, for hosts that share a link. The MAC address of a node's device
-follows from the node's address, and so need not be told to anybody. Pods' packets of both families go through the one
-tunnel, which is between the nodes' first addresses.
+VXLAN mode uses one device and, per remote node, a static forwarding entry, neighbour and route, so there is no address
+resolution or learning. A device's MAC address is derived from its node's IP and need not be published. Both IP families
+use one tunnel, between the nodes' primary addresses. Host routes mode uses one route per node and requires a shared
+link.
 
-Addresses that no pod has are unreachable: the default gateway would take their packets out of the cluster, to whoever
-has such an address there.
+Unassigned pod IPs are made unreachable, because the default gateway would send their packets out of the cluster.
 """
 
 from collections.abc import Iterable
@@ -20,13 +19,13 @@ from cluster.machinery.objects import Object
 from cluster.net.families import IPV4, IPV6, Family
 
 DEVICE = "hanse-vxlan"
-VNI = 4096  # flannel uses 1, Calico 4096 with another port: both can be tried beside ours
+VNI = 4096  # flannel uses 1 and Calico 4096 on another port, so both can coexist
 PORT = 8472  # UDP; the kernel's own default
-OVERHEAD = {IPV4: 50, IPV6: 70}  # bytes that VXLAN puts around a packet, by the family of the nodes' addresses
-ROUTE_PROTOCOL = 142  # marks our routes, so that nobody else's are touched
+OVERHEAD = {IPV4: 50, IPV6: 70}  # bytes of VXLAN encapsulation, by node IP family
+ROUTE_PROTOCOL = 142  # marks Hanse's routes, so that others are not touched
 UNREACHABLE = "unreachable"
-"""In the place of a gateway: packets to this range end here, with an error for whoever sent them."""
-LAST_RESORT = 4096  # metric: a route to the same range that somebody else made comes first, and is not replaced
+"""Used in place of a gateway: packets to the range are rejected with an error."""
+LAST_RESORT = 4096  # metric: other routes to the same range take precedence and are kept
 
 
 class Mode(StrEnum):
@@ -40,14 +39,14 @@ class Peer:
     """Another node, in one family."""
 
     address: str
-    """Where packets for its Pods are sent: by VXLAN that may be of the other family."""
+    """The next hop for the node's Pods. With VXLAN it may be in the other IP family."""
     pod_cidr: str
 
 
 @dataclass(frozen=True, slots=True)
 class Observed:
     """
-    Our part of this host's tables.
+    The pod network's entries in this host's tables.
 
     Routes: destination -> gateway, `dev NAME` or UNREACHABLE; neighbours: address -> MAC; fdb: MAC -> node.
     """
@@ -74,7 +73,7 @@ class Changes:
 
 
 def device_mac(address: str) -> str:
-    """`10.0.0.5` -> 0e:48:0a:00:00:05: locally administered, one a node. IPv6 has too many bytes: a digest of them."""
+    """Derive a locally administered MAC from a node IP: `10.0.0.5` -> 0e:48:0a:00:00:05. IPv6 uses a hash."""
     packed = ip_address(address).packed
     own = (0x48, *packed) if len(packed) == 4 else sha256(packed).digest()[:5]
     return ":".join(f"{byte:02x}" for byte in (0x0E, *own))
@@ -98,7 +97,7 @@ def pod_cidr(node: Object, family: Family = IPV4) -> str:
 
 
 def peers_of(nodes: Iterable[Object], own_name: str, family: Family = IPV4, reached_by: Family = IPV4) -> list[Peer]:
-    """Every other node that has both an address and a range of pod addresses, of `family`."""
+    """Return the other nodes that have both an address and a pod CIDR of `family`."""
     found = [
         Peer(node_address(node, reached_by), pod_cidr(node, family))
         for node in nodes
@@ -108,15 +107,15 @@ def peers_of(nodes: Iterable[Object], own_name: str, family: Family = IPV4, reac
 
 
 def desired(mode: Mode, peers: Iterable[Peer], cluster_cidr: str) -> Observed:
-    """What the tables should hold. `cluster_cidr`: the network of all pods."""
-    nobody = {cluster_cidr: UNREACHABLE}
+    """Return the desired table entries. `cluster_cidr` is the network of all pods."""
+    unassigned = {cluster_cidr: UNREACHABLE}
     if mode is Mode.HOST_ROUTES:
-        return Observed(nobody | {peer.pod_cidr: peer.address for peer in peers}, {}, {})
+        return Observed(unassigned | {peer.pod_cidr: peer.address for peer in peers}, {}, {})
     if mode is Mode.NONE:
         return Observed({}, {}, {})
     peers = list(peers)
     return Observed(
-        routes=nobody | {peer.pod_cidr: device_address(peer.pod_cidr) for peer in peers},
+        routes=unassigned | {peer.pod_cidr: device_address(peer.pod_cidr) for peer in peers},
         neighbours={device_address(peer.pod_cidr): device_mac(peer.address) for peer in peers},
         forwarding={device_mac(peer.address): peer.address for peer in peers},
     )
@@ -124,8 +123,9 @@ def desired(mode: Mode, peers: Iterable[Peer], cluster_cidr: str) -> Observed:
 
 def service_route(service_cidr: str, interface: str) -> Observed:
     """
-    For the node's own packets to Services: they need a route before they are given to a Pod. By IPv4 the default one
-    serves; by IPv6 hosts often have none.
+    Return the route that the node's own packets to Services need before DNAT.
+
+    For IPv4 the default route is enough, but hosts often have no IPv6 default route.
     """
     return Observed({service_cidr: f"dev {interface}"}, {}, {})
 

@@ -8,7 +8,7 @@ Called by worker.py, which carries it out. Source of the rules: upstream kuberun
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from cluster.kubelet.backoff import BackOff, spell_seconds
+from cluster.kubelet.backoff import BackOff, format_seconds
 from cluster.kubelet.pods.accessors import (
     RESTART_ALL,
     ContainerKind,
@@ -291,7 +291,7 @@ class _Pass:
         if last is not None and last.state is ContainerState.EXITED:
             until = self.backoff.wait_until(crash_key(container.spec), last.finished_at / 1e9)
             if until is not None and until > self.now:
-                delay = spell_seconds(self.backoff.delay(crash_key(container.spec)))
+                delay = format_seconds(self.backoff.delay(crash_key(container.spec)))
                 text = f"back-off {delay} restarting failed container={container.name} pod={full_name(self.pod)}"
                 self.result.waiting[container.name] = Waiting("CrashLoopBackOff", text)
                 self.result.again_at = min(until, self.result.again_at or until)

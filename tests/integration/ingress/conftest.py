@@ -79,7 +79,7 @@ class Front:
     """HAProxy, and a client of it."""
 
     port: int
-    keeper: HaproxyKeeper
+    manager: HaproxyKeeper
     session: aiohttp.ClientSession
     metrics_port: int
 
@@ -101,11 +101,11 @@ async def front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     if program.startswith(os.environ.get("HANSE_ETCD_BIN") or "/nowhere"):
         monkeypatch.setenv("LD_LIBRARY_PATH", str(Path(program).parents[1] / "lib"))  # what it links came with it
     addresses = (IPV4, IPV6) if has_ipv6() else (IPV4,)
-    places = Places(socket=tmp_path / "socket", bind_addresses=addresses, metrics_port=metrics_port)
-    keeper = HaproxyKeeper(places, tmp_path / "files", tmp_path / "pid", program)
+    haproxy_settings = Places(socket=tmp_path / "socket", bind_addresses=addresses, metrics_port=metrics_port)
+    manager = HaproxyKeeper(haproxy_settings, tmp_path / "files", tmp_path / "pid", program)
     async with aiohttp.ClientSession() as session:
-        made = Front(port, keeper, session, metrics_port)
-        await keeper.prepare(Traffic((made.listener,)))
+        made = Front(port, manager, session, metrics_port)
+        await manager.prepare(Traffic((made.listener,)))
         arguments: Sequence[str] = ("-W", "-f", str(tmp_path / "files/haproxy.cfg"), "-p", str(tmp_path / "pid"))
         with (tmp_path / "log").open("wb") as log:
             process = await asyncio.create_subprocess_exec(program, *arguments, stdout=log, stderr=log)

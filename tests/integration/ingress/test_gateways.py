@@ -11,7 +11,7 @@ from cluster.api.gateway_api import kinds
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
-from cluster.ingress.gateway.source import GatewaySource, Node, Surroundings
+from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from cluster.testing import control_plane
@@ -30,7 +30,7 @@ async def client() -> AsyncIterator[ApiClient]:
             yield connected
 
 
-async def watch_until(client: ApiClient, resource: Resource, name: str, holds: Callable[[Any], bool]) -> Any:
+async def watch_until(client: ApiClient, resource: Resource, name: str, is_true: Callable[[Any], bool]) -> Any:
     """The object, once it is as it should be."""
     async with asyncio.timeout(60):
         version = ""
@@ -39,14 +39,14 @@ async def watch_until(client: ApiClient, resource: Resource, name: str, holds: C
                 resource, namespace="default", resource_version=version, timeout_seconds=60
             ):
                 version = event.object["metadata"]["resourceVersion"]
-                if event.object["metadata"].get("name") == name and holds(event.object):
+                if event.object["metadata"].get("name") == name and is_true(event.object):
                     return event.object
 
 
 async def test_a_gateway_gets_an_address_and_says_what_it_serves(client: ApiClient) -> None:
     services, slices = Informer(client, resources.SERVICES), Informer(client, resources.ENDPOINT_SLICES)
     changed = asyncio.Event()
-    around = Surroundings(services, slices, lambda key: None, changed=changed.set)
+    around = SharedState(services, slices, lambda key: None, changed=changed.set)
     source = GatewaySource(client, Node("node-1", ("192.0.2.1",)), around)
     async with asyncio.TaskGroup() as tasks:
         running = [tasks.create_task(one) for one in (services.run(), slices.run(), source.run())]

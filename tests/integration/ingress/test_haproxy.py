@@ -13,10 +13,10 @@ import pytest
 from aiohttp import web
 
 from cluster.cli_support.grafana.render import board
-from cluster.ingress.haproxy.keeper import BETWEEN_RELOADS
+from cluster.ingress.haproxy.keeper import MIN_RELOAD_INTERVAL
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
-from cluster.ingress.ingresses import put_together, read_ingress
-from cluster.ingress.options import Cors, Leave, Options
+from cluster.ingress.ingresses import merge_ingresses, read_ingress
+from cluster.ingress.options import Cors, ExternalAuth, Options
 from cluster.ingress.routes import (
     Certificate,
     Endpoint,
@@ -57,24 +57,24 @@ async def test_routes_and_endpoints_change_while_it_runs(front: Front) -> None:
         shop = Host("shop.example.com")
         routes = [route(PAGE, shop, "/"), route(API, shop, "/api"), route(API, Host("example.com", Labels.ONE), "/x")]
         endpoints: dict[ServicePort, tuple[Endpoint, ...]] = {PAGE: (one.endpoint,), API: (two.endpoint,)}
-        assert not (await front.keeper.apply(Traffic((front.listener,), in_order(routes), {}, endpoints))).refusals
+        assert not (await front.manager.apply(Traffic((front.listener,), in_order(routes), {}, endpoints))).refusals
         assert await front.get("Shop.example.com:80", "/apis") == "one Shop.example.com:80 /apis"
         assert await front.get("shop.example.com", "/api/") == "two shop.example.com /api/"
         assert await front.get("other.example.com", "/x/y") == "two other.example.com /x/y"
         assert await front.get("other.example.com", "/") == "404"
         assert await front.get("a.b.example.com", "/x") == "404"
 
-        await front.keeper.set_endpoints(API, (three.endpoint,))
+        await front.manager.set_endpoints(API, (three.endpoint,))
         assert await front.get("shop.example.com", "/api/") == "three shop.example.com /api/"
-        await front.keeper.set_endpoints(API, ())
+        await front.manager.set_endpoints(API, ())
         assert await front.get("shop.example.com", "/api/") == "503"
         endpoints[API] = (two.endpoint,)
         routes[1] = route(API, shop, "/v2", PathKind.EXACT)
-        before = front.keeper.reloads
-        await front.keeper.apply(Traffic((front.listener,), in_order(routes), {}, endpoints))
+        before = front.manager.reloads
+        await front.manager.apply(Traffic((front.listener,), in_order(routes), {}, endpoints))
         assert await front.get("shop.example.com", "/api") == "one shop.example.com /api"
         assert await front.get("shop.example.com", "/v2") == "two shop.example.com /v2"
-        assert front.keeper.reloads == before
+        assert front.manager.reloads == before
 
 
 def leading_to_api(front: Front, timeout: int, pod: Endpoint, address: Endpoint | None = None) -> Traffic:
@@ -84,28 +84,28 @@ def leading_to_api(front: Front, timeout: int, pod: Endpoint, address: Endpoint 
 
 
 async def reloaded(front: Front, traffic: Traffic) -> None:
-    if (await front.keeper.apply(traffic)).again_after:
-        await asyncio.sleep(BETWEEN_RELOADS)
-        assert not (await front.keeper.apply(traffic)).again_after
+    if (await front.manager.apply(traffic)).retry_after:
+        await asyncio.sleep(MIN_RELOAD_INTERVAL)
+        assert not (await front.manager.apply(traffic)).retry_after
 
 
 async def test_endpoints_do_not_wait_for_a_reload(front: Front, tmp_path: Path) -> None:
     async with pods("old", "new") as (old, new):
         await reloaded(front, leading_to_api(front, 10, old.endpoint))
-        master, before = int((tmp_path / "pid").read_text()), front.keeper.reloads
+        master, before = int((tmp_path / "pid").read_text()), front.manager.reloads
         os.kill(master, signal.SIGSTOP)  # its worker serves on, and the reload takes as long as we like
         try:
             reload = asyncio.create_task(reloaded(front, leading_to_api(front, 20, old.endpoint)))
-            await until(lambda: front.keeper.reloads > before)
-            await front.keeper.set_endpoints(API, (new.endpoint,))
-            front.keeper.save()
+            await until(lambda: front.manager.reloads > before)
+            await front.manager.set_endpoints(API, (new.endpoint,))
+            front.manager.save()
             assert await front.get("shop", Connection="close") == "new shop /"
             assert not reload.done()
         finally:
             os.kill(master, signal.SIGCONT)
         await reload
         assert await front.get("shop", Connection="close") == "new shop /"
-        assert not front.keeper.needs_reload
+        assert not front.manager.needs_reload
         for_the_next_start = (tmp_path / "files/haproxy.cfg").read_text()
         assert f":{new.port}" in for_the_next_start
         assert f":{old.port}" not in for_the_next_start
@@ -139,20 +139,20 @@ async def test_a_connection_that_is_kept_over_a_reload_outlives_all_pods(front: 
             assert await front.get("shop") == "old shop /"
             await reloaded(front, leading_to_api(front, 20, old.endpoint, service.endpoint))
             await until(lambda: workers_left() == 2)
-            await front.keeper.set_endpoints(API, (new.endpoint,))
+            await front.manager.set_endpoints(API, (new.endpoint,))
         assert await front.get("shop") == "service shop /"
         assert {await front.get("shop") for _ in range(20)} == {"new shop /"}
-        await front.keeper.set_endpoints(API, ())
+        await front.manager.set_endpoints(API, ())
         assert await front.get("shop") == "503"
 
 
 async def test_a_route_that_is_refused_leaves_its_requests_to_no_broader_one(front: Front) -> None:
     async with pods("one") as (one,):
         shop = Host("shop.example.com")
-        private = replace(route(API, shop, "/private"), options=Options(most_bytes=10**30))  # no number for HAProxy
+        private = replace(route(API, shop, "/private"), options=Options(max_body_bytes=10**30))  # no number for HAProxy
         routes = in_order([route(PAGE, shop, "/"), private])
         endpoints = {PAGE: (one.endpoint,), API: (one.endpoint,)}
-        applied = await front.keeper.apply(Traffic((front.listener,), routes, {}, endpoints))
+        applied = await front.manager.apply(Traffic((front.listener,), routes, {}, endpoints))
         assert [refusal.owner.name for refusal in applied.refusals] == ["api"]
         assert (await front.get("shop.example.com", "/")).startswith("one")
         assert await front.get("shop.example.com", "/private") == "503"
@@ -161,7 +161,7 @@ async def test_a_route_that_is_refused_leaves_its_requests_to_no_broader_one(fro
 async def test_it_tells_what_the_board_of_ingresses_shows(front: Front) -> None:
     async with pods("one") as (one,):
         shown = in_order([route(PAGE, Host("shop.example.com"), "/")])
-        await front.keeper.apply(Traffic((front.listener,), shown, {}, {PAGE: (one.endpoint,)}))
+        await front.manager.apply(Traffic((front.listener,), shown, {}, {PAGE: (one.endpoint,)}))
         assert (await front.get("shop.example.com")).startswith("one")
         page = neighbours.PAGES["ingress"].replace(str(INGRESS_METRICS_PORT), str(front.metrics_port))
         told = await neighbours.metrics_of(page)
@@ -199,12 +199,12 @@ async def test_all_that_annotations_ask_for(front: Front) -> None:
                 "spec": {"rules": [{"host": f"{name}.example.com", "http": {"paths": [rule]}}]},
             }
             read.append(read_ingress(ingress, lambda _: {"auth": ADA}))
-        made, notes = put_together(
+        made, notes = merge_ingresses(
             read, lambda _: "", Certificate("own", self_made_certificate(NOW)), (front.port, free_port())
         )
         assert notes == []
         web = ServicePort("shop", "web", "80")
-        applied = await front.keeper.apply(replace(made, endpoints={web: (one.endpoint, two.endpoint)}))
+        applied = await front.manager.apply(replace(made, endpoints={web: (one.endpoint, two.endpoint)}))
         assert [refusal.owner.name for refusal in applied.refusals] == ["spoils"]
         assert (await front.get("api.example.com", "/v1/a/b")).endswith("api.example.com /a/b")
         assert await front.get("private.example.com") == "401"
@@ -214,13 +214,13 @@ async def test_all_that_annotations_ask_for(front: Front) -> None:
         assert await front.get("moved.example.com") == "301"
         assert await front.get("spoils.example.com") == "404"
 
-        renewed, before = self_made_certificate(NOW), front.keeper.reloads
+        renewed, before = self_made_certificate(NOW), front.manager.reloads
         http, https = made.listeners
         listeners = (http, replace(https, certificates=(Certificate("own", renewed),)))
-        await front.keeper.apply(replace(made, listeners=listeners, endpoints={web: (one.endpoint,)}))
+        await front.manager.apply(replace(made, listeners=listeners, endpoints={web: (one.endpoint,)}))
         shown = await asyncio.to_thread(ssl.get_server_certificate, ("127.0.0.1", https.port))
         assert renewed.startswith(shown.strip())
-        assert front.keeper.reloads == before
+        assert front.manager.reloads == before
 
 
 async def test_another_server_is_asked_who_may_come(front: Front) -> None:
@@ -231,10 +231,12 @@ async def test_another_server_is_asked_who_may_come(front: Front) -> None:
 
     async with pods("shop", "judge") as (shop, asked):
         asked.judge = judge
-        leave = Leave(f"http://127.0.0.1:{asked.port}/auth?at=$host", "https://login.example.com", ("X-Auth-User",))
-        guarded = replace(route(PAGE, Host("shop.example.com"), "/"), options=Options(leave=leave))
+        external_auth = ExternalAuth(
+            f"http://127.0.0.1:{asked.port}/auth?at=$host", "https://login.example.com", ("X-Auth-User",)
+        )
+        guarded = replace(route(PAGE, Host("shop.example.com"), "/"), options=Options(external_auth=external_auth))
         traffic = Traffic((front.listener,), (guarded,), endpoints={PAGE: (shop.endpoint,)})
-        assert (await front.keeper.apply(traffic)).refusals == ()
+        assert (await front.manager.apply(traffic)).refusals == ()
         assert await front.get("shop.example.com", "/a", **{"X-Auth-User": "root"}) == "302"
         assert shop.asked == []
         assert (await front.get("shop.example.com", "/a", Cookie="known")).startswith("shop")
@@ -249,7 +251,7 @@ async def test_copies_of_requests_go_to_another_service(front: Front) -> None:
     async with pods("page", "copies") as (page, copies):
         mirrored = replace(route(PAGE, Host("shop.example.com"), "/"), filters=(Mirror(API), Mirror(API, 0, 100)))
         endpoints = {PAGE: (page.endpoint,), API: (copies.endpoint,)}
-        assert (await front.keeper.apply(Traffic((front.listener,), (mirrored,), endpoints=endpoints))).refusals == ()
+        assert (await front.manager.apply(Traffic((front.listener,), (mirrored,), endpoints=endpoints))).refusals == ()
         bodies: list[str] = []
         copied, over = asyncio.Event(), asyncio.Event()
 
@@ -275,7 +277,7 @@ async def test_scripts_of_other_sites(front: Front) -> None:
     async with pods("page") as (page,):
         shared = replace(route(PAGE, Host("shop.example.com"), "/"), options=Options(cors=allowed))
         traffic = Traffic((front.listener,), (shared,), endpoints={PAGE: (page.endpoint,)})
-        assert (await front.keeper.apply(traffic)).refusals == ()
+        assert (await front.manager.apply(traffic)).refusals == ()
 
         async def answer(method: str, **headers: str) -> dict[str, str]:
             url, given = f"http://127.0.0.1:{front.port}/", {"Host": "shop.example.com"}
@@ -313,7 +315,7 @@ async def test_clients_show_a_certificate(front: Front, tmp_path: Path) -> None:
         metadata = {"namespace": "shop", "name": host, "annotations": asked}
         read.append(read_ingress({"metadata": metadata, "spec": spec}, lambda _: {"ca.crt": shop.certificate_pem}))
     own, port = Certificate("own", self_made_certificate(NOW)), free_port()
-    made, notes = put_together(read, lambda _: pem, own, (front.port, port))
+    made, notes = merge_ingresses(read, lambda _: pem, own, (front.port, port))
     assert notes == []
 
     def context(authority: Authority | None) -> ssl.SSLContext:
@@ -336,7 +338,7 @@ async def test_clients_show_a_certificate(front: Front, tmp_path: Path) -> None:
 
     async with pods("web") as (web,):
         endpoints = {ServicePort("shop", "web", "80"): (web.endpoint,)}
-        assert (await front.keeper.apply(replace(made, endpoints=endpoints))).refusals == ()
+        assert (await front.manager.apply(replace(made, endpoints=endpoints))).refusals == ()
         staff, others = names
         assert await ask(others) == "200"
         assert await ask(staff) == "400"

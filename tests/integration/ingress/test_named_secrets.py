@@ -10,7 +10,7 @@ import pytest
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.ingress import secrets
-from cluster.ingress.secrets import NamedSecrets
+from cluster.ingress.secrets import ReferencedSecrets
 from cluster.machinery.objects import Key
 from tests.integration.conftest import TOKEN, serving
 from tests.waiting import TIMEOUT
@@ -35,7 +35,7 @@ async def test_a_secret_is_known_while_an_ingress_names_it(
         changed = asyncio.Event()
         config = ClientConfig(servers=(api.url,), ca_file=pathlib.Path(api.server.serving[0]), token=INGRESS_TOKEN)
         async with ApiClient(config) as client:
-            named = NamedSecrets(client, changed.set)
+            named = ReferencedSecrets(client, changed.set)
             reading = asyncio.create_task(named.run())
             wanted, other = Key(shop, "web-tls"), Key(shop, "database")
 
@@ -60,7 +60,7 @@ async def test_a_secret_is_known_while_an_ingress_names_it(
             assert named.get(other) is None
 
             if followed:
-                monkeypatch.setattr(secrets, "AGAIN", 3600.0)
+                monkeypatch.setattr(secrets, "POLL_INTERVAL", 3600.0)
             renewed = {"data": {"key": base64.b64encode(b"renewed").decode()}}
             merge = "application/merge-patch+json"
             assert (await api.call("PATCH", f"/api/v1/namespaces/{shop}/secrets/web-tls", renewed, merge))[0] == 200

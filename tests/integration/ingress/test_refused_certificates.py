@@ -30,6 +30,6 @@ async def test_a_refused_certificate_costs_nobody_else(front: Front, tmp_path: P
     )
     route = Route("ingress", Owner("1", "shop", "page"), ANY_HOST, shares=(Share(PAGE),))
     async with pods("one") as (one,):
-        await front.keeper.apply(Traffic((front.listener, secure), (route,), {}, {PAGE: (one.endpoint,)}))
+        await front.manager.apply(Traffic((front.listener, secure), (route,), {}, {PAGE: (one.endpoint,)}))
         assert (await front.get("example.com")).startswith("one")
     assert len([one for one in (tmp_path / "files").iterdir() if one.is_dir()]) == 1

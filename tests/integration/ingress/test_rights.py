@@ -11,7 +11,7 @@ from cluster.api.ingress_names import SERVICE
 from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
-from cluster.ingress.gateway.source import GatewaySource, Node, Surroundings
+from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
 from cluster.ingress.presence import offer, slice_of
 from cluster.machinery.manifests import read_manifests
 from cluster.machinery.objects import Object
@@ -48,7 +48,7 @@ async def test_the_ingress_does_its_work_and_no_more(store_url: str, tmp_path: p
             await _prepare(admin)
             services, slices = Informer(ingress, resources.SERVICES), Informer(ingress, resources.ENDPOINT_SLICES)
             source = GatewaySource(
-                ingress, Node("node-1", ("192.0.2.1",)), Surroundings(services, slices, lambda _: None)
+                ingress, Node("node-1", ("192.0.2.1",)), SharedState(services, slices, lambda _: None)
             )
             running = [asyncio.create_task(one) for one in (services.run(), slices.run(), source.run())]
             async with asyncio.timeout(TIMEOUT):

@@ -87,7 +87,7 @@ async def test_tls_goes_by_its_name_and_tcp_as_it_comes(front: Front, tmp_path: 
             ServicePort("shop", name, "1"): (endpoint,)
             for name, endpoint in (("one", one), ("rest", rest), ("plain", plain))
         }
-        applied = await front.keeper.apply(Traffic(listeners, routes, {}, endpoints))
+        applied = await front.manager.apply(Traffic(listeners, routes, {}, endpoints))
         assert applied.refusals == ()
         assert await heard(tls, "one.example.com") == "one"
         assert await heard(tls, "a.b.example.com") == "rest"

@@ -22,7 +22,7 @@ NOBODY: dict[str, bytes] = {}
 @pytest.mark.parametrize(
     ("annotations", "options"),
     [
-        ({"proxy-body-size": "8m", "proxy-read-timeout": "120"}, Options(most_bytes=8 << 20, response_timeout=120)),
+        ({"proxy-body-size": "8m", "proxy-read-timeout": "120"}, Options(max_body_bytes=8 << 20, response_timeout=120)),
         (
             {"backend-protocol": "grpc", "proxy-connect-timeout": "3s"},
             Options(server_protocol="GRPC", connect_timeout=3),
@@ -32,7 +32,7 @@ NOBODY: dict[str, bytes] = {}
             Options(allowed=("192.0.2.0/24", "198.51.100.7/32")),
         ),
         ({"affinity": "cookie", "session-cookie-name": "shop"}, Options(cookie="shop")),
-        ({"limit-rps": "5", "limit-connections": "2"}, Options(requests_a_second=5, connections=2)),
+        ({"limit-rps": "5", "limit-connections": "2"}, Options(requests_per_second=5, connections=2)),
     ],
 )
 def test_options(annotations: dict[str, str], options: Options) -> None:

@@ -3,15 +3,15 @@
 import asyncio
 import itertools
 
-from cluster.ingress.attempts import Attempts
+from cluster.ingress.sync_trigger import SyncTrigger
 from tests.fakes import virtual_time
 
 
 def test_pauses_grow_and_news_end_them() -> None:
     async def play() -> list[float]:
-        loop, attempts, times = asyncio.get_running_loop(), Attempts(gather=0.0), [0.0]
-        attempts.look_again()
-        loop.call_later(35.0, attempts.look_again)
+        loop, attempts, times = asyncio.get_running_loop(), SyncTrigger(gather=0.0), [0.0]
+        attempts.trigger_sync()
+        loop.call_later(35.0, attempts.trigger_sync)
         for _ in range(6):
             await attempts.next()
             times.append(loop.time())

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.ingress.haproxy.beginning import Places
 from cluster.ingress.haproxy.configuration import configure
-from cluster.ingress.ingresses import put_together, read_ingress
+from cluster.ingress.ingresses import merge_ingresses, read_ingress
 from cluster.ingress.routes import Certificate, ServicePort
 from cluster.machinery.objects import Object
 from tests.fakes.ingress_requests import Request, find
@@ -27,7 +27,7 @@ def ingress(name: str, created: str, **annotations: str) -> Object:
 @pytest.mark.parametrize("annotations", [{"canary": "yes"}, {"canary": "true", "canary_weight": "many"}])
 def test_a_canary_that_cannot_be_read_takes_nothing(annotations: dict[str, str]) -> None:
     older = ingress("new", "2026-01-01", **annotations)
-    traffic, notes = put_together(
+    traffic, notes = merge_ingresses(
         map(read_ingress, (older, ingress("old", "2026-02-01"))), lambda _: "", OWN, (80, 443)
     )
     route = find(traffic, Request("example.com"))
@@ -38,7 +38,9 @@ def test_a_canary_that_cannot_be_read_takes_nothing(annotations: dict[str, str])
 
 def test_lines_that_only_the_canary_wants_are_the_canarys() -> None:
     canary = ingress("new", "2026-02-01", canary="true", canary_by_header="x", canary_by_header_pattern="(unclosed")
-    traffic, _ = put_together(map(read_ingress, (ingress("old", "2026-01-01"), canary)), lambda _: "", OWN, (80, 443))
+    traffic, _ = merge_ingresses(
+        map(read_ingress, (ingress("old", "2026-01-01"), canary)), lambda _: "", OWN, (80, 443)
+    )
     made = configure(traffic, Places(Path("/run/socket")))
     assert {line.owner.name for line in made.head if line.owner and "unclosed" in line.text} == {"new"}
 

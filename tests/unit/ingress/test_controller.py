@@ -6,7 +6,7 @@ import pytest
 
 from cluster.api import resources
 from cluster.client.informer import Informer
-from cluster.ingress.controller import RETRY, IngressController
+from cluster.ingress.controller import RETRY_DELAY, IngressController
 from cluster.ingress.endpoints import address_of
 from cluster.ingress.haproxy.keeper import Applied
 from cluster.ingress.routes import ANY_HOST, Endpoint, Owner, Route, ServicePort, Share, Traffic
@@ -29,7 +29,7 @@ class Keeper:
 
 def test_a_source_that_fails_is_asked_again() -> None:
     async def play() -> None:
-        client, keeper, asked = MemoryClient(MemoryApi()), Keeper(), 0
+        client, manager, asked = MemoryClient(MemoryApi()), Keeper(), 0
 
         def source() -> Traffic:
             nonlocal asked
@@ -39,11 +39,11 @@ def test_a_source_that_fails_is_asked_again() -> None:
             return Traffic()
 
         services, slices = (Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES))
-        controller = IngressController(keeper, services, slices, [source], lambda _: None)
-        controller.look_again()
+        controller = IngressController(manager, services, slices, [source], lambda _: None)
+        controller.trigger_sync()
         running = [asyncio.create_task(one.run()) for one in (services, slices, controller)]
-        async with asyncio.timeout(2 * RETRY):
-            await keeper.applied.wait()
+        async with asyncio.timeout(2 * RETRY_DELAY):
+            await manager.applied.wait()
         assert asked == 2
         for task in running:
             task.cancel()
@@ -75,22 +75,22 @@ class SlowKeeper(Keeper):
 
 def test_a_service_that_comes_during_a_reload_has_its_pods_at_once_and_its_address_afterwards() -> None:
     async def play() -> None:
-        client, keeper = MemoryClient(MemoryApi()), SlowKeeper()
+        client, manager = MemoryClient(MemoryApi()), SlowKeeper()
         traffic = Traffic(routes=(Route("ingress", Owner("1", "shop", "web"), ANY_HOST, shares=(Share(WEB),)),))
         services, slices = (Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES))
-        controller = IngressController(keeper, services, slices, [lambda: traffic], lambda _: None)
-        controller.look_again()
+        controller = IngressController(manager, services, slices, [lambda: traffic], lambda _: None)
+        controller.trigger_sync()
         running = [asyncio.create_task(one.run()) for one in (services, slices, controller)]
         async with asyncio.timeout(1):
-            assert (await keeper.asked.get()).addresses == {}
+            assert (await manager.asked.get()).addresses == {}
             metadata = {"name": "web", "namespace": "shop", "labels": {"kubernetes.io/service-name": "web"}}
             spec = {"clusterIP": "192.0.2.80", "ports": PORTS}
             await client.create(resources.SERVICES, {"metadata": metadata, "spec": spec})
             pods = {"addressType": "IPv4", "ports": PORTS, "endpoints": [{"addresses": ["192.0.2.1"]}]}
             await client.create(resources.ENDPOINT_SLICES, {"metadata": metadata, **pods})
-            assert await keeper.told.get() == (Endpoint("192.0.2.1", 80),)
-            keeper.reloaded.set()
-            assert (await keeper.asked.get()).addresses == {WEB: Endpoint("192.0.2.80", 80)}
+            assert await manager.told.get() == (Endpoint("192.0.2.1", 80),)
+            manager.reloaded.set()
+            assert (await manager.asked.get()).addresses == {WEB: Endpoint("192.0.2.80", 80)}
         for task in running:
             task.cancel()
         await asyncio.gather(*running, return_exceptions=True)

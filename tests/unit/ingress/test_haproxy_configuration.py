@@ -3,12 +3,12 @@ from pathlib import Path
 import pytest
 
 from cluster.ingress.haproxy.beginning import Places
-from cluster.ingress.haproxy.configuration import configure, whole_text
+from cluster.ingress.haproxy.configuration import configure, render_lines
 from cluster.ingress.haproxy.filters import milliseconds
-from cluster.ingress.haproxy.words import Unspeakable, literal, quoted, token
+from cluster.ingress.haproxy.quoting import InvalidConfigValue, literal, quoted, token
 from cluster.ingress.routes import (
-    Answer,
     Endpoint,
+    FixedResponse,
     Header,
     HeaderFilter,
     Host,
@@ -45,7 +45,7 @@ def test_nobody_writes_lines_of_their_own() -> None:
     bad, good = route("a", "bad", value="x\nfrontend mine"), route("b", "good", value="50% '} #$HOME")
     made = configure(Traffic((LISTENER,), (bad, good)), PLACES)
     assert [refusal.owner.name for refusal in made.refusals] == ["bad"]
-    text = [line.text for line in whole_text(made, {WEB: (Endpoint("192.0.2.1", 80),)}, "1")]
+    text = [line.text for line in render_lines(made, {WEB: (Endpoint("192.0.2.1", 80),)}, "1")]
     assert "  http-request set-header x-shop '50%% '\\''} #$HOME'" in text
     assert "  server 192.0.2.1:80 192.0.2.1:80" in text
     assert not any("mine" in line for line in text)
@@ -56,14 +56,14 @@ def test_who_cannot_be_served_as_asked_leaves_requests_to_nobody_else() -> None:
     bad, broader = route("a", "bad", "/private", "x\nfrontend mine"), route("a", "good")
     made = configure(Traffic((LISTENER,), (bad, broader)), PLACES)
     private = made.pools[made.maps["prefixes.map"]["a|ingress/private/"]]
-    assert private.target == Answer(503)
+    assert private.target == FixedResponse(503)
 
 
 def test_words() -> None:
     assert quoted("it's") == "'it'\\''s'"
     assert literal("%[env(PATH)]") == "'%%[env(PATH)]'"
     for text in ("a)b", "", "a b"):
-        with pytest.raises(Unspeakable):
+        with pytest.raises(InvalidConfigValue):
             token(text)
 
 

@@ -3,7 +3,7 @@ from typing import Any
 import pytest
 
 from cluster.api.ingress_classes import CONTROLLER, is_ours
-from cluster.ingress.ingresses import put_together, read_ingress
+from cluster.ingress.ingresses import merge_ingresses, read_ingress
 from cluster.ingress.parts import Note
 from cluster.ingress.routes import Certificate, Host, ServicePort, Traffic
 from cluster.machinery.objects import Key
@@ -26,7 +26,7 @@ def translated(*ingresses: dict[str, Any], secrets: tuple[str, ...] = ()) -> tup
     def certificate(key: Key) -> str:
         return f"PEM of {key.name}" if key.name in secrets else ""
 
-    return put_together(map(read_ingress, ingresses), certificate, OWN, (80, 443))
+    return merge_ingresses(map(read_ingress, ingresses), certificate, OWN, (80, 443))
 
 
 def service(traffic: Traffic, url: str) -> str | None:

@@ -2,7 +2,7 @@ import pytest
 
 from cluster.ingress.routes import (
     ANY_HOST,
-    Answer,
+    FixedResponse,
     Host,
     Labels,
     Listener,
@@ -21,7 +21,7 @@ from tests.fakes.ingress_requests import Request, find
 
 
 def route(name: str, host: Host, path: str = "/", kind: PathKind = PathKind.PREFIX, created: str = "1") -> Route:
-    return Route("ingress", Owner(created, "shop", name), host, Match(path, kind), (Share(Answer(200)),))
+    return Route("ingress", Owner(created, "shop", name), host, Match(path, kind), (Share(FixedResponse(200)),))
 
 
 def traffic(*routes: Route) -> Traffic:

@@ -34,7 +34,7 @@ class Cluster:
 @pytest.mark.parametrize(("masters", "looks"), [(["lone"], 0), (["lone", "next"], 3)])
 async def test_only_a_master_with_others_waits(masters: list[str], looks: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(virtual_address, "is_held", lambda _: True)
-    monkeypatch.setattr(virtual_address, "HEEDED", 0)
+    monkeypatch.setattr(virtual_address, "PROPAGATION_DELAY", 0)
     cluster = Cluster(*masters)
 
     await virtual_address._hand_over(WANTED, cluster, "lone")
@@ -58,7 +58,7 @@ async def test_it_ends_though_the_address_cannot_be_let_go(tmp_path: Path, monke
 
     monkeypatch.setattr(virtual_address, "is_held", lambda _: False)
     monkeypatch.setattr(virtual_address, "let_go", lambda _: False)
-    monkeypatch.setattr(virtual_address, "_hindrance", is_ready)
+    monkeypatch.setattr(virtual_address, "_readiness_error", is_ready)
     monkeypatch.setattr(virtual_address, "_compete", compete)
     kubeconfig = tmp_path / "kubeconfig"
     named = {"name": "c", "cluster": {"server": "https://192.0.2.1"}}

@@ -4,15 +4,15 @@ from typing import Any
 import pytest
 
 from cluster.kube_proxy.announced_address import arp_announcement, neighbour_advertisement
-from cluster.kube_proxy.load_balancer.neighbours import advertiser_of, sender_of
+from cluster.kube_proxy.load_balancer.address_claims import advertiser_of, sender_of
 from cluster.kube_proxy.load_balancer.ownership import (
-    LIFE,
+    LEASE_DURATION,
     Heartbeats,
     address_in,
     candidates,
+    eligible_nodes,
     lease_of,
     turn,
-    willing_nodes,
 )
 from cluster.machinery.names import dns_subdomain
 
@@ -38,7 +38,7 @@ def test_nodes_that_may_have_an_address(policy: str, willing: set[str], able: se
 
 def test_a_drained_node_is_not_willing() -> None:
     nodes = [{"metadata": {"name": "n1"}}, {"metadata": {"name": "n2"}, "spec": {"unschedulable": True}}]
-    assert willing_nodes(nodes) == {"n1"}
+    assert eligible_nodes(nodes) == {"n1"}
 
 
 def test_addresses_are_spread_over_the_nodes() -> None:
@@ -50,10 +50,10 @@ def test_addresses_are_spread_over_the_nodes() -> None:
 
 def test_a_holder_lives_as_long_as_its_lease_changes_by_our_own_clock() -> None:
     heartbeats = Heartbeats()
-    assert heartbeats.lives("n1", "long ago", 100.0)
-    assert heartbeats.lives("n1", "long ago", 100.0 + LIFE - 0.1)
-    assert not heartbeats.lives("n1", "long ago", 100.0 + LIFE)
-    assert heartbeats.lives("n1", "a bit later", 100.0 + LIFE)
+    assert heartbeats.is_alive("n1", "long ago", 100.0)
+    assert heartbeats.is_alive("n1", "long ago", 100.0 + LEASE_DURATION - 0.1)
+    assert not heartbeats.is_alive("n1", "long ago", 100.0 + LEASE_DURATION)
+    assert heartbeats.is_alive("n1", "a bit later", 100.0 + LEASE_DURATION)
 
 
 def test_an_announcement_is_read_as_it_is_written() -> None:

@@ -9,7 +9,7 @@ from cluster.client.health_server import HealthServer
 from cluster.kube_proxy.announced_address import arp_announcement
 from cluster.kube_proxy.conntrack import Flow
 from cluster.kube_proxy.conntrack_cleanup import Stale, choose_stale
-from cluster.kube_proxy.conntrack_limits import TIMEOUTS, TOLERANT, set_up
+from cluster.kube_proxy.conntrack_limits import BE_LIBERAL, TIMEOUTS, set_up
 from cluster.kube_proxy.pod_network.plan import Mode, Observed, Peer, desired, device_mac, plan_changes
 from cluster.kube_proxy.proxy import stale_flows
 from cluster.kube_proxy.rules import ProxySettings, compile_host_ports, compile_service, proxy_table
@@ -127,13 +127,13 @@ def test_chains_that_nobody_uses_are_emptied_first_and_removed_next_time() -> No
     assert "flush chain" in made.transaction()
     assert "delete chain" not in made.transaction()
     made.applied()
-    waiting = made.has_leavers
+    waiting = made.has_pending_deletions
     assert waiting
     text = made.transaction()
     assert "delete chain" in text
     assert "delete set" in text
     made.applied()
-    assert not made.has_leavers
+    assert not made.has_pending_deletions
     assert made.transaction() == ""
 
 
@@ -194,14 +194,14 @@ def test_an_announcement_is_an_arp_request_for_oneself() -> None:
     ("cores", "allowed", "most"), [(2, "65536", 131072), (8, "65536", 262144), (2, "999999", 999999)]
 )
 def test_the_kernel_follows_enough_connections_long_enough(tmp_path: Path, cores: int, allowed: str, most: int) -> None:
-    for name in (*TIMEOUTS, TOLERANT):
+    for name in (*TIMEOUTS, BE_LIBERAL):
         (tmp_path / name).write_text("60\n")
     (tmp_path / "nf_conntrack_max").write_text(allowed)
 
     set_up(tmp_path, cores)
 
     found = {path.name: int(path.read_text()) for path in tmp_path.iterdir()}
-    assert found == {**TIMEOUTS, TOLERANT: 1, "nf_conntrack_max": most}
+    assert found == {**TIMEOUTS, BE_LIBERAL: 1, "nf_conntrack_max": most}
 
 
 def test_settings_that_a_container_may_not_change_are_told(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

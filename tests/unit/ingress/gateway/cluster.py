@@ -12,10 +12,10 @@ from cluster.api.custom_resource import CustomResource, established
 from cluster.api.gateway_api.kinds import CLASS, CONTROLLER, GROUP
 from cluster.apiserver.custom_resources.definitions import served
 from cluster.ingress.gateway.references import Grants
+from cluster.ingress.gateway.snapshot import ServiceBinding, Snapshot
 from cluster.ingress.gateway.statuses import gateway_status, route_status
-from cluster.ingress.gateway.translation import Judged, judge
-from cluster.ingress.gateway.world import Doorway, World
-from cluster.ingress.routes import Answer, Redirect, Route, ServicePort
+from cluster.ingress.gateway.translation import Translation, translate
+from cluster.ingress.routes import FixedResponse, Redirect, Route, ServicePort
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.pki.authority import make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
@@ -89,10 +89,10 @@ class Cluster:
     def _of(self, *kinds: str) -> Sequence[Object]:
         return [obj for (kind, _), obj in self.objects.items() if kind in kinds]
 
-    def judged(self) -> Judged:
+    def translated(self) -> Translation:
         gateways = self._of("Gateway")
-        return judge(
-            World(
+        return translate(
+            Snapshot(
                 classes=self._of("GatewayClass"),
                 gateways=gateways,
                 routes=self._of("HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute"),
@@ -102,7 +102,7 @@ class Cluster:
                 secret=lambda key: self.objects.get(("Secret", key)),
                 labels=lambda namespace: self.labels.get(namespace, {}),
                 doorways={
-                    key_of(one): Doorway(
+                    key_of(one): ServiceBinding(
                         (f"192.0.2.{number}",),
                         {spec["port"]: number * 100_000 + spec["port"] for spec in one["spec"]["listeners"]},
                     )
@@ -129,7 +129,7 @@ class Cluster:
             headers={key.replace("_", "-").lower(): value for key, value in headers.items()},
             query=dict(part.split("=", 1) for part in query.split("&") if part),
         )
-        return find(self.judged().traffic, request)
+        return find(self.translated().traffic, request)
 
     def get(self, url: str, **more: str) -> str | int:
         """The Service that answers a request, the first of several; or the status code that HAProxy gives."""
@@ -140,7 +140,7 @@ class Cluster:
             if isinstance(one, Redirect):
                 return one.status
         target = route.shares[0].target
-        if isinstance(target, Answer):
+        if isinstance(target, FixedResponse):
             return target.status
         assert isinstance(target, ServicePort)
         return target.service if target.namespace == SHOP else f"{target.namespace}/{target.service}"
@@ -149,8 +149,8 @@ class Cluster:
 
     def gateway(self, name: str = "web") -> Object:
         """Its status, which it keeps."""
-        judged = next(one for one in self.judged().gateways if one.gateway["metadata"]["name"] == name)
-        judged.gateway["status"] = status = gateway_status(judged, NOW)
+        translated = next(one for one in self.translated().gateways if one.gateway["metadata"]["name"] == name)
+        translated.gateway["status"] = status = gateway_status(translated, NOW)
         return status
 
     def listener(self, name: str, gateway: str = "web") -> Object:
@@ -159,10 +159,10 @@ class Cluster:
 
     def parents(self, name: str) -> list[Object]:
         """Of a route's status, which it keeps."""
-        for judged in self.judged().routes:
-            if judged.route["metadata"]["name"] == name:
-                judged.route["status"] = route_status(judged, NOW)
-                return list(judged.route["status"]["parents"])
+        for translated in self.translated().routes:
+            if translated.route["metadata"]["name"] == name:
+                translated.route["status"] = route_status(translated, NOW)
+                return list(translated.route["status"]["parents"])
         return []
 
 

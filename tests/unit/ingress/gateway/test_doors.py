@@ -3,14 +3,14 @@
 from cluster.api.ingress_names import GATEWAY_SERVICE_LABEL
 from cluster.ingress.gateway.doors import (
     FIRST_PORT,
+    desired_services,
     differs,
     doorways,
-    leftovers,
     service_name,
     slice_of_node,
-    wanted_services,
+    stale_services,
 )
-from cluster.ingress.gateway.world import Doorway
+from cluster.ingress.gateway.snapshot import ServiceBinding
 from cluster.machinery.objects import Key, Object
 from tests.unit.ingress.gateway.cluster import Cluster
 
@@ -37,13 +37,13 @@ def places(services: list[Object]) -> dict[str, dict[int, int]]:
 
 def test_every_gateway_has_ports_of_its_own_and_keeps_them() -> None:
     cluster = Cluster(gateway("a", 80, 443) + gateway("b", 80))
-    first = wanted_services(cluster.judged().gateways, {})
+    first = desired_services(cluster.translated().gateways, {})
     assert places(first) == {
         "a-hanse": {80: FIRST_PORT, 443: FIRST_PORT + 1},
         "b-hanse": {80: FIRST_PORT + 2},
     }
     cluster.apply(gateway("0x", 80) + gateway("a", 443, 8080))
-    again = wanted_services(cluster.judged().gateways, doorways(first))
+    again = desired_services(cluster.translated().gateways, doorways(first))
     assert places(again) == {
         "gateway-0x-hanse": {80: FIRST_PORT + 3},
         "a-hanse": {443: FIRST_PORT + 1, 8080: FIRST_PORT + 4},
@@ -54,8 +54,10 @@ def test_every_gateway_has_ports_of_its_own_and_keeps_them() -> None:
 
 def test_a_gateway_is_reached_where_its_service_says() -> None:
     cluster = Cluster(gateway("a", 80))
-    (service,) = wanted_services(cluster.judged().gateways, {})
-    assert doorways([served(service, "192.0.2.7")]) == {Key("shop", "a"): Doorway(("192.0.2.7",), {80: FIRST_PORT})}
+    (service,) = desired_services(cluster.translated().gateways, {})
+    assert doorways([served(service, "192.0.2.7")]) == {
+        Key("shop", "a"): ServiceBinding(("192.0.2.7",), {80: FIRST_PORT})
+    }
     service["metadata"]["labels"].pop(GATEWAY_SERVICE_LABEL)
     assert doorways([service]) == {}
 
@@ -65,7 +67,7 @@ def test_infrastructure_and_address_reach_the_service() -> None:
         "infrastructure: {labels: {team: web}, annotations: {note: hello}}, "
         "addresses: [{type: IPAddress, value: 192.0.2.9}],"
     )
-    (service,) = wanted_services(Cluster(gateway("a", 80, more=wanted)).judged().gateways, {})
+    (service,) = desired_services(Cluster(gateway("a", 80, more=wanted)).translated().gateways, {})
     assert service["metadata"]["labels"]["team"] == "web"
     assert service["metadata"]["annotations"] == {"note": "hello"}
     assert service["spec"]["loadBalancerIP"] == "192.0.2.9"
@@ -80,13 +82,13 @@ def test_a_long_name_is_cut_and_stays_its_own() -> None:
 
 
 def test_the_service_of_a_gateway_that_is_no_longer_ours_goes() -> None:
-    (service,) = wanted_services(Cluster(gateway("a", 80)).judged().gateways, {})
-    assert leftovers([service], {Key("shop", "a")}) == []
-    assert leftovers([service], set()) == [service]
+    (service,) = desired_services(Cluster(gateway("a", 80)).translated().gateways, {})
+    assert stale_services([service], {Key("shop", "a")}) == []
+    assert stale_services([service], set()) == [service]
 
 
 def test_a_node_offers_the_ports_of_the_service() -> None:
-    (service,) = wanted_services(Cluster(gateway("a", 80)).judged().gateways, {})
+    (service,) = desired_services(Cluster(gateway("a", 80)).translated().gateways, {})
     service["metadata"]["uid"] = "1"
     found = slice_of_node(service, "node-1", "192.0.2.1", ready=True)
     second = slice_of_node(service, "node-1", "2001:db8::1", ready=True)

@@ -50,7 +50,7 @@ def test_gateway_observed_generation_bump() -> None:
 def test_gateway_invalid_parameters_ref() -> None:
     cluster = Cluster(gateway(HTTP, more="infrastructure: {parametersRef: {group: x.io, kind: Thing, name: thing}}"))
     assert says(cluster.gateway()) == {"Accepted": "False InvalidParameters", "Programmed": "False Invalid"}
-    assert cluster.judged().traffic.listeners == ()
+    assert cluster.translated().traffic.listeners == ()
 
 
 def test_gateway_invalid_route_kind() -> None:
@@ -188,7 +188,7 @@ def test_listeners_in_conflict_are_all_refused_and_others_stay() -> None:
         found = says(cluster.listener(name))
         assert (found["Conflicted"], found["Accepted"]) == ("True ProtocolConflict", "False ProtocolConflict")
     assert says(cluster.listener("b"))["Conflicted"] == "False NoConflicts"
-    assert [one.name for one in cluster.judged().traffic.listeners] == ["shop/web/b"]
+    assert [one.name for one in cluster.translated().traffic.listeners] == ["shop/web/b"]
 
 
 def test_a_listener_that_wants_clients_certificates_is_refused() -> None:
@@ -202,5 +202,5 @@ def test_a_listener_that_wants_clients_certificates_is_refused() -> None:
 
 def test_gateways_of_other_classes_are_left_alone() -> None:
     cluster = Cluster(gateway(HTTP).replace("hanse", "other") + "\n---" + ROUTE)
-    assert cluster.judged().gateways == ()
+    assert cluster.translated().gateways == ()
     assert cluster.parents("all") == []

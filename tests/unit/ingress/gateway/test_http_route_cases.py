@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.ingress.gateway.statuses import route_status
-from cluster.ingress.routes import Answer, Header, HeaderFilter, Mirror, Redirect, ServicePort
+from cluster.ingress.routes import FixedResponse, Header, HeaderFilter, Mirror, Redirect, ServicePort
 from tests.unit.ingress.gateway.cluster import NOW, Cluster, says
 
 WEB = """
@@ -378,7 +378,7 @@ def test_a_backend_that_is_missing_fails_for_its_share_alone() -> None:
     assert found is not None
     assert [(one.target, one.weight) for one in found.shares] == [
         (ServicePort("shop", "v1", "8080"), 9),
-        (Answer(500), 1),
+        (FixedResponse(500), 1),
     ]
 
 
@@ -431,7 +431,7 @@ def test_copies_go_to_services_that_are_there() -> None:
         return route(f"filters: [{{type: RequestMirror, requestMirror: {wanted}}}], {V1}")
 
     cluster = Cluster(WEB + copying("v2"))
-    (mirrored, *_) = cluster.judged().traffic.routes
+    (mirrored, *_) = cluster.translated().traffic.routes
     assert mirrored.mirrors == (Mirror(ServicePort("shop", "v2", "8080"), 20, 100),)
     cluster.apply(copying("nobody"))
     answers(cluster, {"a/": "v1"})
@@ -440,8 +440,8 @@ def test_copies_go_to_services_that_are_there() -> None:
 
 
 def test_a_route_that_haproxy_does_not_take_says_so() -> None:
-    (judged,) = Cluster(WEB + route(V1)).judged().routes
-    (parent,) = route_status(judged, NOW, "it has a control character")["parents"]
+    (translated,) = Cluster(WEB + route(V1)).translated().routes
+    (parent,) = route_status(translated, NOW, "it has a control character")["parents"]
     assert says(parent)["Accepted"] == "False UnsupportedValue"
 
 

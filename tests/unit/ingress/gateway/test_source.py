@@ -9,7 +9,7 @@ from cluster.api import resources
 from cluster.api.gateway_api import kinds
 from cluster.api.resources import Resource
 from cluster.client.informer import Informer
-from cluster.ingress.gateway.source import GatewaySource, Node, Surroundings
+from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
 from tests.fakes import virtual_time
@@ -37,7 +37,7 @@ def test_a_gateway_whose_service_is_refused_holds_up_no_other() -> None:
             spec = {"gatewayClassName": kinds.CLASS, "listeners": [listener]}
             await api.create(kinds.GATEWAYS, {"metadata": {"name": "web", "namespace": namespace}, "spec": spec})
         services, slices = (Informer(client, kind) for kind in (resources.SERVICES, resources.ENDPOINT_SLICES))
-        source = GatewaySource(client, Node("n1", ("192.0.2.1",)), Surroundings(services, slices, lambda _: None))
+        source = GatewaySource(client, Node("n1", ("192.0.2.1",)), SharedState(services, slices, lambda _: None))
         running = [asyncio.create_task(one.run()) for one in (services, slices, source)]
         await asyncio.sleep(60)
         assert [one["metadata"]["namespace"] for one in api.list(resources.SERVICES)] == ["shop"]

@@ -30,16 +30,16 @@ def conditions(cluster: Cluster) -> dict[str, str]:
 
 def test_a_tls_route_serves_the_names_that_it_shares_with_the_listener() -> None:
     cluster = Cluster(GATEWAY + route("TLSRoute", hosts="a.b.example.com, example.org"))
-    (found,) = cluster.judged().traffic.routes
+    (found,) = cluster.translated().traffic.routes
     assert (found.table, found.host) == ("shop/web/tls", Host("a.b.example.com"))
     assert found.shares == (Share(ServicePort(SHOP, "v1", "8080")),)
     assert conditions(cluster) == {"Accepted": "True Accepted", "ResolvedRefs": "True ResolvedRefs"}
-    assert [one.protocol for one in cluster.judged().traffic.listeners] == [Protocol.TLS, Protocol.TCP]
+    assert [one.protocol for one in cluster.translated().traffic.listeners] == [Protocol.TLS, Protocol.TCP]
 
 
 def test_a_tcp_route_attaches_to_listeners_of_its_kind_alone() -> None:
     cluster = Cluster(GATEWAY + route("TCPRoute"))
-    (found,) = cluster.judged().traffic.routes
+    (found,) = cluster.translated().traffic.routes
     assert (found.table, found.host) == ("shop/web/tcp", Host("", Labels.MANY))
     assert [one["attachedRoutes"] for one in cluster.gateway()["listeners"]] == [0, 1]
 

@@ -1,4 +1,4 @@
-"""What translating and judging look at, whoever provides it: informers, or a test."""
+"""The cluster objects that Gateway translation reads, provided by informers or by a test."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -8,26 +8,26 @@ from cluster.machinery.objects import Key, Object
 
 
 @dataclass(frozen=True, slots=True)
-class Doorway:
-    """Where a Gateway is reached: what its Service of type LoadBalancer says."""
+class ServiceBinding:
+    """The addresses and ports of a Gateway's LoadBalancer Service."""
 
     addresses: tuple[str, ...] = ()
     ports: Mapping[int, int] = field(default_factory=dict)
-    """By port of the Gateway that on the nodes, where HAProxy listens."""
+    """Gateway port -> port on which HAProxy listens on the nodes."""
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class Snapshot:
     classes: Sequence[Object] = ()
     gateways: Sequence[Object] = ()
     routes: Sequence[Object] = ()
-    """Of all kinds; each knows its own."""
+    """Routes of all kinds, each with its `kind` field set."""
     grants: Grants = field(default_factory=Grants)
     tls_policies: Sequence[Object] = ()
     """BackendTLSPolicies."""
     service: Callable[[Key], Object | None] = lambda key: None
     secret: Callable[[Key], Object | None] = lambda key: None
     labels: Callable[[str], Mapping[str, str]] = lambda namespace: {}
-    """Of a namespace."""
-    doorways: Mapping[Key, Doorway] = field(default_factory=dict)
-    """By Gateway; one without is not reached yet."""
+    """Returns the labels of a namespace."""
+    doorways: Mapping[Key, ServiceBinding] = field(default_factory=dict)
+    """Keyed by Gateway. A Gateway without an entry is not reachable yet."""
