@@ -1,47 +1,36 @@
-"""
-Recorded answers of a real kube-apiserver 1.36.2, replayed: ours agree but for a handful of known differences.
-
-The recordings lie beside the project (`golden` in $HANSE_SHARED, or ../shared); without them the test is skipped.
-The recorder keeps an answer that the corpus holds when a connection fails, so it is given the questions alone.
-"""
+"""Replay a session recorded from a real kube-apiserver 1.36.2. Only a few known responses may differ."""
 
 import asyncio
 import json
-import os
-import re
+import lzma
 import ssl
-import subprocess
-import sys
 from pathlib import Path
 
 import aiohttp
-import pytest
 
 from cluster.apiserver.app import Apiserver
 from cluster.pki.service_account_key import make_service_account_key
+from tests.integration.apiserver.recordings import replay
 from tests.integration.conftest import BOTH_STORES, TOKEN, server_options
 from tests.waiting import TIMEOUT
 
-GOLDEN = Path(os.environ.get("HANSE_SHARED", Path(__file__).parents[4] / "shared")) / "golden"
-QUESTION = ("id", "method", "path", "headers", "body", "watch_seconds")
-AGREED = 507
-"""Of 518, with room for the two recordings that depend on time. Seen: 509; the other nine are build facts and address,
-texts that hold the recording's own resourceVersions, a role that upstream's defaults do not have, and two lists of
-groups, which have the metrics API here."""
+RECORDING = Path(__file__).parents[2] / "scenarios/apiserver/answers_over_http.json.xz"
+REQUESTS = 518
+MAX_MISMATCHES = 11
+"""
+Nine responses always differ: build information and the server address, messages that contain the recording's
+resourceVersions, a role that is not among upstream's defaults, and two API group lists, which include the metrics API
+here. Two more depend on timing.
+"""
 
-pytestmark = [
-    BOTH_STORES,
-    pytest.mark.skipif(not (GOLDEN / "open.json").exists(), reason=f"no recordings in {GOLDEN}"),
-]
+pytestmark = BOTH_STORES
 
 
 async def test_answers_agree_with_a_real_apiserver(store_url: str, tmp_path: Path) -> None:
     key, public = make_service_account_key()
     (tmp_path / "sa.key").write_bytes(key)
     (tmp_path / "sa.pub").write_bytes(public)
-    recorded = json.loads((GOLDEN / "open.json").read_text())
-    corpus, ours = tmp_path / "corpus.json", tmp_path / "ours.json"
-    corpus.write_text(json.dumps([{key: row[key] for key in QUESTION if key in row} for row in recorded]))
+    recording = json.loads(lzma.decompress(RECORDING.read_bytes()))
     options = server_options(
         store_url,
         tmp_path,
@@ -59,13 +48,10 @@ async def test_answers_agree_with_a_real_apiserver(store_url: str, tmp_path: Pat
     async with server.run():
         url = f"https://127.0.0.1:{server.port}"
         await flow_control_is_told(url, server.serving[0])
-        await asyncio.to_thread(run, "record.py", url, TOKEN, str(corpus), str(ours))
+        mismatches = await asyncio.to_thread(replay, recording, server.port, server.serving[0], TOKEN)
 
-    assert not [row["id"] for row in json.loads(ours.read_text()) if "error" in row]
-    told = run("compare.py", str(GOLDEN / "open.json"), str(ours), "-v")
-    agreed = re.search(r"^agree (\d+) of 518$", told, re.M)
-    assert agreed is not None, told[-500:]
-    assert int(agreed[1]) >= AGREED, told
+    assert len(recording) == REQUESTS
+    assert len(mismatches) <= MAX_MISMATCHES, "\n".join(f"{name}: {found[:4]}" for name, found in mismatches.items())
 
 
 async def flow_control_is_told(url: str, ca_file: str) -> None:
@@ -79,8 +65,3 @@ async def flow_control_is_told(url: str, ca_file: str) -> None:
             if schemas and all("conditions" in schema.get("status", {}) for schema in schemas):
                 return
             await asyncio.sleep(0.1)
-
-
-def run(script: str, *arguments: str) -> str:
-    argv = [sys.executable, str(GOLDEN / script), *arguments]
-    return subprocess.run(argv, capture_output=True, text=True, check=True, timeout=150).stdout
