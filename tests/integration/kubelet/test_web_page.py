@@ -4,6 +4,7 @@ The cluster's page with a container that really runs: its shell, its log, and th
 
 import asyncio
 import json
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -26,6 +27,7 @@ from tests.integration.web_page import (
 )
 from tests.long_runs import long_run
 from tests.ports import free_ports
+from tests.waiting import TIMEOUT
 
 if TYPE_CHECKING:
     from tests.integration.conftest import Api
@@ -34,7 +36,6 @@ pytestmark = NEEDS_CHROMIUM
 HOSTILE = "<img src=x onerror=window.ran=1><script>window.ran=1</script>"
 SAYS = f"echo the shop is open; echo '{HOSTILE}'; while sleep 1; do :; done"
 TALKS = {"containers": [{"name": "main", "command": ["sh", "-c", SAYS]}]}
-MOST_TABS = 60
 HAS_EMPTY_LINES = "/^~ *$/m.test(document.querySelector('.screen').innerText)"
 _NAME = """((one) => [one.ariaLabel, one.labels?.[0]?.innerText, one.innerText].filter(Boolean).join(' '))(
     document.activeElement)"""
@@ -141,14 +142,27 @@ async def focused(page: Page) -> str:
 
 
 async def tab_to(page: Page, words: str) -> None:
-    """With the Tab key alone, to a control: what scrolls has the focus in turn as well, and all its text for a name."""
-    passed = []
-    for _ in range(MOST_TABS):
+    """
+    Press Tab until the control with this name has the focus. Scrollable regions get the focus too and are passed over.
+
+    The page renders asynchronously, so the control may not exist yet when the first key is pressed.
+    """
+    passed: set[str] = set()
+    deadline = time.monotonic() + TIMEOUT
+    while time.monotonic() < deadline:
         await page.press("Tab")
-        passed.append((await focused(page)).strip()[:60])
-        if words in passed[-1] and await page.run(_IS_CONTROL):
+        name, is_control = await page.run(f"[{_NAME}, {_IS_CONTROL}]")
+        if words in name.strip()[:60] and is_control:
             return
-    pytest.fail(f"no way to {words!r} by Tab: {passed}")
+        passed.add(name.strip()[:60])
+    pytest.fail(f"Tab does not reach {words!r}, only {sorted(passed)}")
+
+
+async def open_tab(page: Page, name: str) -> None:
+    """Select a tab by keyboard and wait for it: opening a tab replaces all controls and moves the focus."""
+    await tab_to(page, name)
+    await page.press("Enter")
+    await page.until(f"document.querySelector('[role=tab][aria-selected=true]')?.innerText === {json.dumps(name)}")
 
 
 async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, page: Page) -> None:
@@ -171,26 +185,23 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
     await tab_to(page, "crashing")
     await page.press("Enter")
     await shows(page, "Containers")
-    await tab_to(page, "Logs")
-    await page.press("Enter")
+    await open_tab(page, "Logs")
     await tab_to(page, "Before the last restart")
     await page.press(" ")
     await shows(page, "last words")
-    await tab_to(page, "Events")
-    await page.press("Enter")
+    await open_tab(page, "Events")
     await shows(page, "BackOff")
 
     # A workload is found by its name: the logs of all its Pods, searched and kept.
     await page.press("/")
     await page.type("shop")
-    await page.until("document.querySelector('.grid') && document.body.innerText.includes('Workloads')")
+    await page.until("location.hash === '#/workloads' && document.querySelector('.grid-row[id*=deployments]')")
     await page.press("Enter")
     while "deployments" not in await page.run("document.activeElement.getAttribute('aria-activedescendant') ?? ''"):
         await page.press("ArrowDown")
     await page.press("Enter")
     await shows(page, "At a glance")
-    await tab_to(page, "Logs")
-    await page.press("Enter")
+    await open_tab(page, "Logs")
     await shows(page, "the shop is open", "<script>window.ran=1</script>")
     await tab_to(page, "Only lines with")
     await page.type("OPEN")
@@ -200,15 +211,14 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
     await shows(page, "Saved as shop.log.")
 
     # It is restarted and scaled, and whoever says so is where they were.
-    await tab_to(page, "Summary")
-    await page.press("Enter")
+    await open_tab(page, "Summary")
     await tab_to(page, "Restart")
     await page.press("Enter")
     await page.until("document.querySelector('dialog')")
     await tab_to(page, "Restart")
     await page.press("Enter")
     await shows(page, "shop restarts.")
-    assert "Restart" in await focused(page)
+    await page.until(f"{_NAME}.includes('Restart')")
     await tab_to(page, "Scale")
     await page.press("Enter")
     await page.until("document.activeElement.name === 'replicas'")
@@ -217,8 +227,7 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
     await shows(page, "replicas.")
 
     # An edit: see the difference, then do it.
-    await tab_to(page, "YAML")
-    await page.press("Enter")
+    await open_tab(page, "YAML")
     await page.until("document.querySelector('pre.yaml')?.innerText.includes('web:1')")
     await tab_to(page, "Edit")
     await page.press("Enter")
@@ -238,8 +247,7 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
     # A shell, and the way out of it.
     await go(page, f"#/pods/{space}/shop-1")
     await shows(page, "Containers")
-    await tab_to(page, "Terminal")
-    await page.press("Enter")
+    await open_tab(page, "Terminal")
     await page.until("document.activeElement.matches('.keys') && document.querySelector('.cursor')")
     await command(page, "echo $((6 * 7))-here")
     await on_screen(page, "42-here")

@@ -63,9 +63,9 @@ const COUNTS = {
   deployments: (spec, status) => [spec.replicas ?? 1, status.readyReplicas, status.updatedReplicas],
   statefulsets: (spec, status) => [spec.replicas ?? 1, status.readyReplicas, status.updatedReplicas],
   replicasets: (spec, status) => [spec.replicas ?? 1, status.readyReplicas, status.replicas],
-  daemonsets: (spec, status) => [status.desiredNumberScheduled ?? 0, status.numberReady, status.updatedNumberScheduled],
+  daemonsets: (_spec, status) => [status.desiredNumberScheduled ?? 0, status.numberReady, status.updatedNumberScheduled],
   jobs: (spec, status) => [spec.completions ?? 1, status.succeeded, status.succeeded],
-  cronjobs: (spec, status) => [(status.active ?? []).length, (status.active ?? []).length, 0],
+  cronjobs: (_spec, status) => [(status.active ?? []).length, (status.active ?? []).length, 0],
 };
 
 /** `{word, tone, cause}` of what has Pods. */

@@ -7,7 +7,7 @@ const GROUP = { group: "metrics.k8s.io", namespaced: true };
 
 let isServed; // whether this cluster measures at all: asked once
 
-async function served(api) {
+function served(api) {
   isServed ??= api.request("/apis").then((found) => (found.groups ?? []).some((one) => one.name === GROUP.group));
   return isServed;
 }
