@@ -1,8 +1,4 @@
-"""
-Which other objects a pod uses: what its kubelet must be able to read. Pure.
-
-Used by the Node authorizer (may this node read it?), NodeRestriction (mirror pods use none), ServiceAccount admission.
-"""
+"""Finds the objects that a Pod references, which its kubelet must be able to read. Pure functions."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -32,16 +28,16 @@ class PodReferences:
 
 
 def containers_of(spec: Object) -> Iterator[Object]:
-    """All containers of a pod spec: init, ordinary, ephemeral."""
+    """Yield the init, regular and ephemeral containers of a Pod spec."""
     for kind in ("initContainers", "containers", "ephemeralContainers"):
         yield from spec.get(kind) or ()
 
 
 def references_of(pod: Object) -> PodReferences:
     """
-    Everything a pod's spec names: secrets, configmaps, serviceaccounts, persistentvolumeclaims, resourceclaims.
+    Return the Secrets, ConfigMaps, service accounts, PVCs and ResourceClaims that a Pod references.
 
-    A mirror pod grants nothing: a kubelet made it, so it would be granting to itself.
+    A mirror Pod yields none, because a kubelet could otherwise grant itself access by creating one.
     """
     found = PodReferences()
     metadata, spec = pod.get("metadata") or {}, pod.get("spec") or {}

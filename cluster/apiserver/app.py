@@ -1,6 +1,4 @@
-"""
-The apiserver as a whole: puts the parts together, starts them in order and stops them without losing a request.
-"""
+"""Assembles the apiserver's components, starts them in order and shuts them down gracefully."""
 
 import asyncio
 import contextlib
@@ -30,8 +28,8 @@ from cluster.apiserver.configuration.file_reload import FileChanges
 from cluster.apiserver.custom_resources.serving import CustomResources
 from cluster.apiserver.custom_resources.strategy import DefinitionStrategy
 from cluster.apiserver.fast_path.connection import HEAD_LIMIT, Listener
-from cluster.apiserver.fast_path.plain_reads import PlainReads
-from cluster.apiserver.fast_path.plain_writes import PlainWrites
+from cluster.apiserver.fast_path.reads import FastReads
+from cluster.apiserver.fast_path.writes import FastWrites
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.flow_control.controller import FlowControl
 from cluster.apiserver.in_flight import InFlight
@@ -77,16 +75,20 @@ Handle = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 DRAIN_SECONDS = 1.0
 """
-How long streams get when the server stops, and after that their cancelling. Ordinary requests are waited for before,
-as long as one may take; watches and idle connections end at once: their clients go on at another server.
+Seconds that streams get to finish at shutdown, and then again after they are cancelled.
+
+Ordinary requests are drained first, for up to the request timeout. Watches and idle connections are closed immediately,
+and their clients reconnect to another server.
 """
 HANDSHAKE_SECONDS = 10.0
-HEADERS = 8192
-"""Header lines of a request: a proxy in front of us sends one for each group of the user."""
+MAX_HEADERS = 8192
+"""The maximum number of header lines. A front proxy sends one for each of the user's groups."""
 
 
 class Apiserver:
-    """One running apiserver. `async with Apiserver(options)` starts it; it serves when that returns."""
+    """
+    An apiserver instance. `async with Apiserver(options).run()` starts it and enters the block once it is serving.
+    """
 
     def __init__(self, options: Options, profile: Profile = CLUSTER) -> None:
         self.options = options
@@ -125,7 +127,7 @@ class Apiserver:
             ],
             more=profile.plugins,
             configurations=admission_configuration.load(options.access.admission_config),
-            kept_namespaces=profile.namespaces,
+            protected_namespaces=profile.namespaces,
         )
         self.writer = Writer(self.store, admission)
         self.custom = CustomResources(
@@ -175,7 +177,7 @@ class Apiserver:
             views=self.views,
         )
         self.port = 0
-        """The port in use; differs from the option when that is 0."""
+        """The port in use, which differs from the option if that is 0."""
         self.serving = serving_certificate.serving_files(options, post_start_hooks.service_address(options))
 
     def _prometheus_pages(self) -> PrometheusPages | None:
@@ -190,7 +192,7 @@ class Apiserver:
         return MetricAnswers(self.prometheus, pods) if self.prometheus is not None else None
 
     def _webhook_client(self) -> "WebhookClient":
-        """The one client of all webhooks, made for the first of them."""
+        """Return the client shared by all webhooks, creating it on first use."""
         if self.webhooks is None:
             from cluster.apiserver.webhooks.client import WebhookClient
 
@@ -210,11 +212,13 @@ class Apiserver:
             metrics.figures = self.audit.figures
         client = self.options.kubelet_client_certificate, self.options.kubelet_client_key
         authority = self.options.kubelet_certificate_authority
-        self.files.on_change("the kubelet client certificate", [*client, authority], self.kubelets.forget_certificate)
+        self.files.on_change("the kubelet client certificate", [*client, authority], self.kubelets.reload_certificate)
         proxy = self.options.proxy_client_cert_file, self.options.proxy_client_key_file
-        self.files.on_change("the front proxy's client certificate", proxy, self.aggregator.forget_certificate)
+        self.files.on_change("the front proxy's client certificate", proxy, self.aggregator.reload_certificate)
         if self.prometheus is not None:
-            self.files.on_change("what Prometheus is known by", [authority, *proxy], self.prometheus.forget_certificate)
+            self.files.on_change(
+                "the certificates for Prometheus", [authority, *proxy], self.prometheus.reload_certificate
+            )
         checks = health.Health(own_checks(self.cache, self.background.booted, lambda: self.in_flight.draining))
         tokens, prometheus = self.security.token_pages, self._prometheus_pages()
         more = self.views.pages if self.views is not None else None
@@ -237,43 +241,43 @@ class Apiserver:
             public=self.profile.public(self.options) if self.profile.public else None,
         )
 
-    def _elsewhere(self, found: Route) -> bool:
-        """Whether what is asked for is not in our memory, but with another server."""
+    def _is_remote(self, found: Route) -> bool:
+        """Return whether another server, rather than the watch cache, has the requested resource."""
         if self.aggregator.remote and self.aggregator.find(found) is not None:
             return True
         return (found.group, found.resource) in self.profile.viewed
 
     @contextlib.asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
-        """Serve while the block runs."""
+        """Serve requests while the block runs."""
         certificate, key = self.serving
         context = serving_certificate.serving_context(self.options, certificate, key)
         handler = self._handler()
         self._watch_files(context)
         handle: Handle = handler.handle
         request_factory = _request
-        reads: PlainReads | None = PlainReads(
+        reads: FastReads | None = FastReads(
             self.registry,
             self.cache,
             self.lister,
             self.security.authenticator,
             self.security.authorizer,
             self.in_flight,
-            self._elsewhere,
+            self._is_remote,
         )
-        writes: PlainWrites | None = PlainWrites(
+        writes: FastWrites | None = FastWrites(
             self.registry,
             self.verbs,
             self.security.authenticator,
             self.security.authorizer,
             self.in_flight,
-            self._elsewhere,
+            self._is_remote,
             self.options.request_timeout,
             handler.subresources.serve,
         )
         if self.audit is not None:
             handle, request_factory = partial(self.audit.handle, handle), self.audit.request_factory
-            reads = writes = None  # the recorder sees every request, so all go through the handler
+            reads = writes = None  # audit logging must see every request, so the fast path is disabled
         server = Listener(
             handle,
             reads,
@@ -286,8 +290,8 @@ class Apiserver:
             tcp_keepalive=True,
             max_line_size=HEAD_LIMIT,
             max_field_size=HEAD_LIMIT,
-            max_headers=HEADERS,
-            auto_decompress=False,  # upstream takes bodies as they come, too
+            max_headers=MAX_HEADERS,
+            auto_decompress=False,  # upstream does not decompress request bodies either
         )
         listener = await self._listen(server, context)
         try:
@@ -303,13 +307,13 @@ class Apiserver:
                     await self.background.leave(self.port)
                     await asyncio.sleep(self.options.shutdown_delay_duration)
                     listener.close()
-                    # Without this, connections that nobody uses would be waited for like running requests.
+                    # Close idle connections, which would otherwise be drained like running requests.
                     server.pre_shutdown()
                     self.watcher.end_all()
                     if self.views is not None:
                         await self.views.close()
                     if not await self.in_flight.drained(self.options.request_timeout):
-                        log.warning("stopping although requests still run")
+                        log.warning("shutting down with requests still in flight")
                     await server.shutdown(DRAIN_SECONDS)
                     for task in running.values():
                         task.cancel()
@@ -324,7 +328,7 @@ class Apiserver:
             await self.backend.close()
 
     def _watch_files(self, context: RenewedContext) -> None:
-        """What is read again when it changes, except what the kubelet proxy needs."""
+        """Register the files to reload when they change, except for those of the kubelet proxy."""
         certificate, key = self.serving
         options = self.options
 
@@ -342,7 +346,7 @@ class Apiserver:
             self.background.etcd_files_changed.set,
         )
         self.files.on_change(
-            "the list of etcd's members",
+            "the list of etcd members",
             [options.etcd_servers_file],
             lambda: self.backend.use_endpoints(read_servers_file(options.etcd_servers_file)),
         )
@@ -371,7 +375,7 @@ class Apiserver:
 
 
 def _files(options: Options) -> list[str]:
-    """Every file whose change is noticed."""
+    """Return all files that are watched for changes."""
     return [
         options.tls_cert_file, options.tls_private_key_file, options.token_auth_file,
         options.client_ca_file, options.requestheader_client_ca_file,
@@ -396,7 +400,7 @@ def _allocator(options: Options, store: ObjectStore, registry: Registry) -> Allo
 
 
 def _strategies(profile: Profile, allocator: Allocator | None) -> MakeStrategy:
-    """Those of every cluster, save what the profile has differently; what it brings is nobody else's."""
+    """Return the strategy factory: the defaults with the profile's overrides. The profile's API groups are reserved."""
     made: dict[str, MakeStrategy] = {
         **OWN_STRATEGIES,
         "services": partial(ServiceStrategy, allocator=allocator),
@@ -411,16 +415,16 @@ def _strategies(profile: Profile, allocator: Allocator | None) -> MakeStrategy:
 
 
 def _recorder(options: Options) -> "Recorder | None":
-    """Who writes down requests; None without a policy for it."""
+    """Return the audit recorder, or None if audit logging is not configured."""
     if not options.audit.policy_file and not options.audit.log.path and not options.audit.webhook_config_file:
         return None
-    from cluster.apiserver.audit import recorder  # who does not audit shall not wait for it
+    from cluster.apiserver.audit import recorder  # imported lazily to keep startup fast
 
     return recorder.build(options.audit)
 
 
 def _converting_stream(*given: Any) -> WatchStream:
-    from cluster.apiserver.custom_resources.watching import ConvertingStream  # few definitions convert by webhook
+    from cluster.apiserver.custom_resources.watching import ConvertingStream  # few CRDs use conversion webhooks
 
     return ConvertingStream(*given)
 
@@ -431,7 +435,7 @@ def _request(message: Any, payload: Any, protocol: Any, writer: Any, task: Any) 
 
 
 async def serve(options: Options, profile: Profile = CLUSTER) -> None:
-    """Until SIGTERM or SIGINT."""
+    """Serve until SIGTERM or SIGINT."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):

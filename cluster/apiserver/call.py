@@ -1,6 +1,4 @@
-"""
-One request on one kind, as it goes from the router to the verbs.
-"""
+"""A request for one resource, as passed from the router to the verb handlers."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -20,31 +18,31 @@ from cluster.machinery.status_errors import BadRequest
 _INCLUDABLE = frozenset({"", "None", "Metadata", "Object"})
 
 
-class Asked(Protocol):
-    """What most verbs need of a request; those that came through the door are nothing more."""
+class MinimalRequest(Protocol):
+    """The part of an HTTP request that most verbs need. Fast path requests provide only this."""
 
     @property
     def headers(self) -> Mapping[str, str]: ...
 
     async def read(self) -> bytes:
-        """The body."""
+        """Return the request body."""
 
 
 @dataclass(slots=True)
 class Call:
-    """One request on one kind."""
+    """A routed and authenticated request for one resource."""
 
-    request: Asked
+    request: MinimalRequest
     route: Route
     user: UserInfo
     kind: Kind
     warnings: list[str] = field(default_factory=list)
     audit_annotations: dict[str, str] = field(default_factory=dict)
     given_empty: list[GivenEmpty] = field(default_factory=list)
-    """Of the object, as the client sent it or its patch made it."""
+    """The fields that were explicitly empty in the submitted or patched object."""
 
     def view(self) -> View:
-        """Raises NotAcceptable, and BadRequest for rows that cannot be as they are wanted."""
+        """Negotiate the response format. Raises NotAcceptable, or BadRequest for an invalid `includeObject`."""
         view = negotiate(self.request.headers.get("Accept", ""))
         if view.shape == TABLE and self.include not in _INCLUDABLE:
             raise BadRequest(
@@ -55,9 +53,9 @@ class Call:
 
     @property
     def http(self) -> web.BaseRequest:
-        """The request for verbs that pass it on or stream; those never come through the door."""
+        """The full HTTP request, for verbs that proxy or stream. These never use the fast path."""
         if not isinstance(self.request, web.BaseRequest):
-            raise TypeError(f"{self.route.verb} {self.route.path} needs its HTTP request")
+            raise TypeError(f"{self.route.verb} {self.route.path} requires a full HTTP request")
         return self.request
 
     @property
@@ -77,6 +75,6 @@ class Call:
 
 
 def manager_of(user_agent: str) -> str:
-    """The default field manager: the program's name, what stands before the first slash."""
+    """Return the default field manager: the part of the User-Agent before the first slash."""
     name = "".join(c for c in user_agent.split("/", 1)[0] if c.isprintable())[:128]
     return name or "unknown"

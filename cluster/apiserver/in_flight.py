@@ -1,6 +1,4 @@
-"""
-Where every request begins and ends, whichever door it came through: its place among those that run, and its count.
-"""
+"""Concurrency limits, metrics and draining for requests, shared by the fast path and the handler."""
 
 import asyncio
 from collections.abc import Callable
@@ -15,8 +13,8 @@ from cluster.machinery.status_errors import TooManyRequests
 _READS = frozenset({"get", "list", "watch"})
 
 
-class Place:
-    """One running request. `leave` once it no longer runs; its answer may still be on the way."""
+class Slot:
+    """The slot of a running request. Call `leave` when it finishes; the response may still be in transit."""
 
     __slots__ = ("_in_flight", "_read", "_seat", "flow")
 
@@ -25,10 +23,10 @@ class Place:
         self._seat = seat
         self._read = read
         self.flow = flow
-        """How it was classified; None without priority and fairness."""
+        """The request's flow; None if API Priority and Fairness is disabled."""
 
     def delegate(self) -> None:
-        """Another server works on it from now on: it still runs, but its seat is free."""
+        """Release the seat when the request is proxied to another server. The request still counts as running."""
         seat, self._seat = self._seat, None
         if seat is not None:
             seat.leave()
@@ -43,9 +41,10 @@ class Place:
 
 class InFlight:
     """
-    Ordinary requests; watches and streams do not count.
+    Tracks running requests, except watches and streams.
 
-    With `flow_control`, priority levels share the sum of both limits; without it, reads and writes have one each.
+    With `flow_control`, the priority levels share the sum of both limits. Otherwise reads and writes have separate
+    limits.
     """
 
     def __init__(
@@ -58,26 +57,24 @@ class InFlight:
         self._idle = asyncio.Event()
         self._idle.set()
         self.draining = False
-        """The server stops: answers tell clients not to come back on this connection."""
+        """Set during shutdown. Responses then have `Connection: close`."""
 
-    def try_enter_read(self, flow: Flow | None, width: int) -> Place | None:
-        """A place for a read, if there is one at once."""
+    def try_enter_read(self, flow: Flow | None, width: int) -> Slot | None:
+        """Return a slot for a read if one is free, without waiting."""
         if flow is not None:
             seat = flow.level.try_enter(width)
             return None if seat is None else self._enter(seat, flow, read=True)
         return self._enter(None, None, read=True) if self._running[True] < self._limits[True] else None
 
-    def try_enter_write(self, flow: Flow | None) -> Place | None:
-        """A place for a write, if there is one at once."""
+    def try_enter_write(self, flow: Flow | None) -> Slot | None:
+        """Return a slot for a write if one is free, without waiting."""
         if flow is not None:
             seat = flow.level.try_enter(1)
             return None if seat is None else self._enter(seat, flow, read=False)
         return self._enter(None, None, read=False) if self._running[False] < self._limits[False] else None
 
-    async def enter(self, asked: Attributes, seconds: float) -> Place:
-        """
-        A place for any request, which has `seconds` in all. Raises TooManyRequests, perhaps after waiting.
-        """
+    async def enter(self, asked: Attributes, seconds: float) -> Slot:
+        """Acquire a slot for a request whose timeout is `seconds`. Raises TooManyRequests, possibly after waiting."""
         read = asked.verb in _READS
         if self.flow_control is not None:
             flow = self.flow_control.classify(asked)
@@ -87,28 +84,28 @@ class InFlight:
             raise TooManyRequests("Too many requests, please try again later.", retry_after=1)
         return self._enter(None, None, read=read)
 
-    def _enter(self, seat: Seat | None, flow: Flow | None, *, read: bool) -> Place:
+    def _enter(self, seat: Seat | None, flow: Flow | None, *, read: bool) -> Slot:
         self._running[read] += 1
         if self.draining:
             self._idle.clear()
-        return Place(self, seat, flow, read=read)
+        return Slot(self, seat, flow, read=read)
 
     def left(self, *, read: bool) -> None:
-        """Called by places."""
+        """Count a request as finished. Called by `Slot.leave`."""
         self._running[read] -= 1
         if self.draining and not any(self._running.values()):
             self._idle.set()
 
     def ended(self, found: Route, status: int, seconds: float) -> None:
-        """An answer was made."""
+        """Record a response in the metrics."""
         self.metrics.count(found, status, seconds)
 
     def ended_with(self, found: Route, status: int) -> Callable[[float], None]:
-        """`ended` with that status for the requests of one URL, which are many: call the result with the seconds."""
+        """Return a faster form of `ended` for one route and status. Call it with the duration in seconds."""
         return self.metrics.counter(found, status)
 
     async def drained(self, seconds: float) -> bool:
-        """Wait until no ordinary request runs. Returns whether that was so in time."""
+        """Wait until no request is running. Return False on timeout."""
         if any(self._running.values()):
             self._idle.clear()
         try:

@@ -1,8 +1,7 @@
 """
-Files that flags name and that hold one object: read strictly, every fault told at once, with its path.
+Strictly parses configuration files that contain one object, and reports all errors with their field paths.
 
-Called by   audit/policy.py, authentication and authorization configuration, admission configuration.
-Pure, except for `read`.
+Only `read` does I/O.
 """
 
 from collections.abc import Sequence
@@ -18,16 +17,16 @@ Default = TypeVar("Default")
 
 
 def read(path: str, kind: str, api_versions: Sequence[str]) -> "tuple[Fields, Reading]":
-    """The object of a file. Raises OSError, or ValueError for a file that holds no object of this kind."""
+    """Read the object in a file. Raises OSError, or ValueError if the file does not contain an object of this kind."""
     return parse(Path(path).read_bytes(), path, kind, api_versions)
 
 
 def parse(data: bytes, path: str, kind: str, api_versions: Sequence[str]) -> "tuple[Fields, Reading]":
-    """As `read`, from a file's content."""
+    """Like `read`, but parse the given contents."""
     found, duplicates = value_of(data, path)
-    wanted = f"write kind {kind}, apiVersion {api_versions[0]}"
+    wanted = f"expected kind {kind}, apiVersion {api_versions[0]}"
     if not isinstance(found, dict):
-        raise ValueError(f"{path} holds no object; {wanted}")
+        raise ValueError(f"{path} does not contain an object; {wanted}")
     if found.get("kind") != kind or found.get("apiVersion") not in api_versions:
         raise ValueError(
             f'{path}: no kind "{found.get("kind")}" is registered for version "{found.get("apiVersion")}"; {wanted}'
@@ -36,7 +35,7 @@ def parse(data: bytes, path: str, kind: str, api_versions: Sequence[str]) -> "tu
 
 
 def value_of(data: bytes, path: str) -> tuple[Any, list[str]]:
-    """What a file's YAML or JSON says, and its duplicate keys. Raises ValueError that names file and line."""
+    """Return the decoded YAML or JSON and its duplicate keys. Raises ValueError with the file name and line."""
     try:
         return decode.decode_yaml(text_file.decode(data).encode())
     except ValueError as error:
@@ -44,7 +43,7 @@ def value_of(data: bytes, path: str) -> tuple[Any, list[str]]:
 
 
 class Reading:
-    """One pass over a file, collecting what is wrong; `finish` tells it."""
+    """Reads the fields of one file and collects validation errors, which `finish` raises."""
 
     def __init__(self, path: str, duplicates: Sequence[str] = ()) -> None:
         self._path = path
@@ -52,13 +51,15 @@ class Reading:
         self.faults: list[FieldError] = []
 
     def finish(self, kind: str) -> None:
-        """Raises ValueError when anything was wrong."""
+        """Raise ValueError if any errors were collected."""
         faults = [*self._duplicates, *map(str, self.faults)]
         if faults:
-            raise ValueError(f"{self._path} is no valid {kind}: {'; '.join(faults)}")
+            raise ValueError(f"{self._path} is not a valid {kind}: {'; '.join(faults)}")
 
     def known(self, given: Fields, path: str, names: Sequence[str]) -> None:
-        """Complain about every other field; `path` is the object's, empty at the top."""
+        """
+        Record an error for each field that is not in `names`. `path` is the object's path, empty at the top level.
+        """
         for name in given:
             if name not in names:
                 at = f"{path}.{name}" if path else str(name)
@@ -78,7 +79,7 @@ class Reading:
         if given is None:
             return default
         is_number = isinstance(given, int) and not isinstance(given, bool)
-        return given if is_number else self._wrong(path, given, "a whole number", default)
+        return given if is_number else self._wrong(path, given, "an integer", default)
 
     def words(self, given: Any, path: str) -> tuple[str, ...]:
         if given is None:
@@ -93,7 +94,7 @@ class Reading:
         return given if isinstance(given, dict) else self._wrong(path, given, "an object", {})
 
     def objects(self, given: Any, path: str) -> list[tuple[str, Fields]]:
-        """Each with its path, `rules[0]`."""
+        """Return each object in the list with its path, e.g. `rules[0]`."""
         if given is None:
             return []
         if isinstance(given, list) and all(isinstance(one, dict) for one in given):

@@ -1,4 +1,4 @@
-"""Who may approve and sign certificate requests, and that nobody gets system:masters by one."""
+"""Admission plugins that authorize approving and signing CSRs, and reject CSRs for the system:masters group."""
 
 from cluster.apiserver.admission.plugin import Plugin, spec_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, refuse
@@ -12,24 +12,24 @@ REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 
 
 class _SignerPlugin(Plugin):
-    """Asks whether the user has a verb on the request's signer."""
+    """Base class for plugins that check the user's permissions on the CSR's signer."""
 
     operations = frozenset({UPDATE})
     resources = frozenset({REQUESTS})
 
     async def _require(self, request: AdmissionRequest, verb: str) -> None:
         signer = str(spec_of(request.old).get("signerName") or "")
-        if not await self._may(request, verb, signer):
+        if not await self._is_allowed(request, verb, signer):
             raise refuse(request, f"user not permitted to {verb} requests with signerName {quoted(signer)}")
 
-    async def _may(self, request: AdmissionRequest, verb: str, signer: str) -> bool:
-        """Leave is given for one signer or, by `domain/*`, for all of a domain."""
+    async def _is_allowed(self, request: AdmissionRequest, verb: str, signer: str) -> bool:
+        """Return whether the user has `verb` on the signer, or on all signers of its domain (`domain/*`)."""
         authorizer = self.around.authorizer
         if authorizer is None:
             return True
         for name in (signer, f"{signer.partition('/')[0]}/*"):
-            question = Attributes(request.user, verb, GROUP, "*", "signers", name=name)
-            if (await authorizer.authorize(question)).allowed:
+            attributes = Attributes(request.user, verb, GROUP, "*", "signers", name=name)
+            if (await authorizer.authorize(attributes)).allowed:
                 return True
         return False
 
@@ -64,10 +64,10 @@ class CertificateSubjectRestriction(Plugin):
         if request.subresource or spec.get("signerName") != CLIENT_SIGNER:
             return
         try:
-            asked = read_signing_request(decode_request_field(spec.get("request")))
+            csr = read_signing_request(decode_request_field(spec.get("request")))
         except PkiError as error:
             raise refuse(request, f"failed to parse CSR: {error}") from error
-        if "system:masters" in asked.content.organizations:
+        if "system:masters" in csr.content.organizations:
             raise refuse(
                 request,
                 f"use of {CLIENT_SIGNER} signer with system:masters group is not allowed",

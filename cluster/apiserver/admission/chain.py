@@ -1,10 +1,10 @@
 """
 The chain of admission plugins, in upstream's order.
 
-The registry calls `Admission.mutate` before and `Admission.validate` after it has defaulted and validated an object.
-Which plugins concern a (resource, operation) is worked out once and remembered.
+The registry calls `Admission.mutate` before it defaults and validates an object, and `Admission.validate` afterwards.
+The plugins that handle each (resource, operation) are computed once and cached. The apiserver passes in webhooks and
+CEL policies as `extra` plugins.
 
-Not here    webhooks and CEL policies: the apiserver hands those in as `extra` plugins.
 Source: kubernetes, pkg/kubeapiserver/options/plugins.go.
 """
 
@@ -60,7 +60,7 @@ PLUGINS: tuple[type[Plugin], ...] = (
     services_and_images.DenyServiceExternalIPs,
     network_policies.NetworkPoliciesUnenforced,
     event_rate_limit.EventRateLimit,
-    # Upstream checks these rights in the storage of the kinds; here they are plugins that cannot be turned off.
+    # Upstream checks these permissions in the resources' storage; here they are plugins that cannot be disabled.
     rbac_escalation.RbacEscalation,
     claim_status.ResourceClaimStatus,
     claim_status.DeviceAdminAccess,
@@ -71,7 +71,7 @@ PLUGINS: tuple[type[Plugin], ...] = (
 OFF_BY_DEFAULT = frozenset({"NodeRestriction", "AlwaysPullImages", "DenyServiceExternalIPs", "EventRateLimit"})
 ALWAYS_ON = frozenset({"RbacEscalation", "IngressRestriction", "ResourceClaimStatus", "DeviceAdminAccess"})
 
-_LATE = (
+_EXTRA_PLUGIN_ORDER = (
     "MutatingAdmissionPolicy",
     "MutatingAdmissionWebhook",
     "ValidatingAdmissionPolicy",
@@ -79,7 +79,7 @@ _LATE = (
 )
 """The order of `extra` plugins."""
 
-OUTSIDE = frozenset(
+OTHER_UPSTREAM_PLUGINS = frozenset(
     {
         "MutatingAdmissionPolicy",
         "MutatingAdmissionWebhook",
@@ -93,40 +93,40 @@ OUTSIDE = frozenset(
         "AlwaysAdmit",
     }
 )
-"""Upstream's names that a flag may mention: served elsewhere, or without effect in a server without their features."""
+"""Upstream plugin names that the flags accept: either implemented elsewhere, or for features this server lacks."""
 
 
 class AdmissionChain:
-    """All plugins that are on. Satisfies `cluster.apiserver.requests.Admission`."""
+    """The enabled admission plugins. Implements `cluster.apiserver.requests.Admission`."""
 
     def __init__(self, plugins: Sequence[Plugin], last: Sequence[Plugin] = ()) -> None:
-        """`last` run after `plugins`; ResourceQuota belongs there, since it counts what the others made."""
+        """Run `last` after `plugins`. ResourceQuota belongs in `last` because it must count the mutated object."""
         self._plugins = (*plugins, *last)
-        self._chosen: dict[tuple[str, str], tuple[Plugin, ...]] = {}
+        self._plugins_by_request: dict[tuple[str, str], tuple[Plugin, ...]] = {}
 
     @property
     def names(self) -> tuple[str, ...]:
         return tuple(plugin.name for plugin in self._plugins)
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        concerned = self._concerned(request)
-        for plugin in concerned:
+        plugins = self._plugins_for(request)
+        for plugin in plugins:
             await plugin.mutate(request)
         again = request.reinvocation
         if again is not None and again.wanted:
             again.second = True
-            for plugin in concerned:
+            for plugin in plugins:
                 await plugin.mutate(request)
 
     async def validate(self, request: AdmissionRequest) -> None:
-        for plugin in self._concerned(request):
+        for plugin in self._plugins_for(request):
             await plugin.validate(request)
 
-    def _concerned(self, request: AdmissionRequest) -> tuple[Plugin, ...]:
+    def _plugins_for(self, request: AdmissionRequest) -> tuple[Plugin, ...]:
         key = (request.resource.qualified, request.operation)
-        chosen = self._chosen.get(key)
+        chosen = self._plugins_by_request.get(key)
         if chosen is None:
-            chosen = self._chosen[key] = tuple(
+            chosen = self._plugins_by_request[key] = tuple(
                 plugin
                 for plugin in self._plugins
                 if key[1] in plugin.operations and (plugin.resources is None or key[0] in plugin.resources)
@@ -143,33 +143,35 @@ def build_admission(
     authorizer: Authorizer | None = None,
     extra: Sequence[Plugin] = (),
     configurations: Configurations | None = None,
-    kept_namespaces: Collection[str] = (),
+    protected_namespaces: Collection[str] = (),
     more: Sequence[type[Plugin]] = (),
 ) -> AdmissionChain:
     """
-    The chain for `--enable-admission-plugins` and `--disable-admission-plugins`.
+    Build the chain for `--enable-admission-plugins` and `--disable-admission-plugins`.
 
     Args:
-        enabled_extra: Plugins to run on top of the default ones, e.g. NodeRestriction.
+        enabled_extra: Plugins to run in addition to the default ones, e.g. NodeRestriction.
         disabled: Default plugins not to run.
         reader: The watch cache.
-        writer: For plugins that write (ResourceQuota keeps the used amounts).
-        authorizer: For plugins that ask whether the user may (certificates, roles); None lets everything pass.
-        extra: Webhooks and policies; in upstream's order they run before ResourceQuota, those that are disabled never.
-        configurations: What the plugins' configuration file says.
-        kept_namespaces: Which may not be deleted, besides those of every cluster.
-        more: Plugins of the profile, which no flag turns off.
+        writer: For plugins that write (ResourceQuota records usage).
+        authorizer: For plugins that check permissions (certificates, roles); None allows everything.
+        extra: Webhooks and policies. Unless disabled, they run in upstream's order, before ResourceQuota.
+        configurations: The contents of the admission configuration file.
+        kept_namespaces: Namespaces that cannot be deleted, in addition to the standard ones.
+        more: The profile's plugins, which no flag can disable.
 
     Raises:
-        ValueError: A plugin is unknown, is enabled and disabled at once, or is configured wrongly.
+        ValueError: A plugin is unknown, is both enabled and disabled, or has an invalid configuration.
     """
     wanted, unwanted = set(enabled_extra), set(disabled)
-    known = {plugin.name for plugin in PLUGINS} | OUTSIDE
+    known = {plugin.name for plugin in PLUGINS} | OTHER_UPSTREAM_PLUGINS
     if unknown := sorted((wanted | unwanted) - known):
-        raise ValueError(f"admission plugins {', '.join(unknown)} are unknown; there are {', '.join(sorted(known))}")
+        raise ValueError(
+            f"admission plugins {', '.join(unknown)} are unknown; valid plugins: {', '.join(sorted(known))}"
+        )
     if both := sorted(wanted & unwanted):
-        raise ValueError(f"admission plugins {', '.join(both)} are both enabled and disabled; decide for one")
-    around = Surroundings(reader, writer, authorizer, configurations or {}, kept_namespaces)
+        raise ValueError(f"admission plugins {', '.join(both)} are both enabled and disabled")
+    around = Surroundings(reader, writer, authorizer, configurations or {}, protected_namespaces)
     on = [
         plugin(around)
         for plugin in PLUGINS
@@ -178,5 +180,7 @@ def build_admission(
     ]
     last = [plugin for plugin in on if isinstance(plugin, resource_quota.ResourceQuota)]
     first = [plugin for plugin in on if plugin not in last]
-    late = sorted((plugin for plugin in extra if plugin.name not in unwanted), key=lambda one: _LATE.index(one.name))
+    late = sorted(
+        (plugin for plugin in extra if plugin.name not in unwanted), key=lambda one: _EXTRA_PLUGIN_ORDER.index(one.name)
+    )
     return AdmissionChain((*first, *(plugin(around) for plugin in more), *late), last)

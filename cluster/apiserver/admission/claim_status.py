@@ -1,7 +1,9 @@
 """
-Who writes the status of a ResourceClaim needs a right for each of its halves.
+Fine-grained authorization for updates to the status of a ResourceClaim.
 
-An allocation takes `resourceclaims/binding`, what a driver tells of its devices `resourceclaims/driver` by its name.
+Changing the allocation requires `resourceclaims/binding`. Changing a driver's device status requires
+`resourceclaims/driver` for that driver's name.
+
 Source: k8s.io/kubernetes, pkg/registry/resource/utils.go.
 """
 
@@ -31,21 +33,21 @@ class ResourceClaimStatus(Plugin):
             return
         new, old = ((one or {}).get("status") or {} for one in (request.obj, request.old))
         errors = await _check_binding(request, authorizer, new, old)
-        if new.get("allocation"):  # without one the devices' status goes by itself
+        if new.get("allocation"):  # without an allocation, the device status is dropped automatically
             errors += await _check_drivers(request, authorizer, new, old)
         if errors:
             raise field_errors.invalid_from(request.resource, request.name, errors)
 
 
 class DeviceAdminAccess(Plugin):
-    """Devices that others use are only given for administration where a namespace is labelled for that."""
+    """Allows admin access to devices only in namespaces that have the admin-access label."""
 
     name = "DeviceAdminAccess"
     operations = frozenset({CREATE, UPDATE})
     resources = frozenset({f"resourceclaims.{_GROUP}", f"resourceclaimtemplates.{_GROUP}"})
 
     async def validate(self, request: AdmissionRequest) -> None:
-        path = _administered(request)
+        path = _admin_access_path(request)
         if not path:
             return
         namespace = self.reader.get(_NAMESPACES, "", request.namespace)
@@ -56,8 +58,8 @@ class DeviceAdminAccess(Plugin):
             raise field_errors.invalid_from(request.resource, request.name, [field_errors.forbidden(path, detail)])
 
 
-def _administered(request: AdmissionRequest) -> str:
-    """Where admin access is newly asked for; empty if nowhere."""
+def _admin_access_path(request: AdmissionRequest) -> str:
+    """Return the field path at which admin access is newly requested, or an empty string."""
     if request.subresource == "status":
         new, old = (
             listed(mapping(mapping(mapping(one or {}, "status"), "allocation"), "devices"), "results")
@@ -85,13 +87,13 @@ async def _check_binding(
     if all((new.get(key) or None) == (old.get(key) or None) for key in ("allocation", "reservedFor")):
         return []
     verb = _verb(request)
-    asked = Attributes(request.user, verb, _GROUP, "v1", "resourceclaims", "binding")
-    decision = await authorizer.authorize(asked)
+    attributes = Attributes(request.user, verb, _GROUP, "v1", "resourceclaims", "binding")
+    decision = await authorizer.authorize(attributes)
     if decision.allowed:
         return []
     detail = (
         'changing status.allocation or status.reservedFor requires resource="resourceclaims/binding", '
-        f'verb="{verb}" permission: {refusal(asked, decision.reason)}'
+        f'verb="{verb}" permission: {refusal(attributes, decision.reason)}'
     )
     return [field_errors.forbidden("status.allocation", detail)]
 
@@ -104,22 +106,22 @@ async def _check_drivers(
         verbs.insert(0, f"associated-node:{_verb(request)}")
     errors = []
     for driver in _changed_drivers(new, old):
-        asked = [
+        attributes = [
             Attributes(request.user, verb, _GROUP, "v1", "resourceclaims", "driver", request.namespace, driver)
             for verb in verbs
         ]
-        decisions = [await authorizer.authorize(one) for one in asked]
+        decisions = [await authorizer.authorize(one) for one in attributes]
         if not any(decision.allowed for decision in decisions):
             detail = (
                 f'changing status.devices requires resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" '
-                f"permission: {refusal(asked[0], decisions[0].reason)}"
+                f"permission: {refusal(attributes[0], decisions[0].reason)}"
             )
             errors.append(field_errors.forbidden("status.devices", detail))
     return errors
 
 
 def _changed_drivers(new: Object, old: Object) -> list[str]:
-    """Whose entries were added, changed or taken away."""
+    """Return the drivers whose device status entries were added, changed or removed."""
 
     def by_device(status: Object) -> dict[tuple[str, ...], Object]:
         keys = ("driver", "pool", "device", "shareID")
@@ -130,7 +132,7 @@ def _changed_drivers(new: Object, old: Object) -> list[str]:
 
 
 def _node_of(allocation: Object) -> str:
-    """The one node that a claim is allocated on."""
+    """Return the node that the claim is allocated on, or an empty string unless there is exactly one."""
     terms = listed(mapping(allocation, "nodeSelector"), "nodeSelectorTerms")
     if len(terms) != 1 or terms[0].get("matchExpressions"):
         return ""
@@ -142,5 +144,5 @@ def _node_of(allocation: Object) -> str:
 
 
 def _is_on_node(user: UserInfo, node: str) -> bool:
-    """A service account whose token was made for a pod there."""
+    """Return whether the user is a service account whose token is bound to a Pod on the node."""
     return bool(node) and user.name.startswith("system:serviceaccount:") and user.extra.get(_NODE_NAME) == (node,)

@@ -1,4 +1,4 @@
-"""DefaultIngressClass: an Ingress that names no class gets the default one."""
+"""DefaultIngressClass: assigns the default class to an Ingress that does not specify one."""
 
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin

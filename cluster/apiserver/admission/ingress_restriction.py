@@ -1,10 +1,9 @@
 """
-IngressRestriction: the ingress of the nodes writes the Services of Gateways, and behind these and that of all Ingresses
-the nodes; nothing else.
+IngressRestriction: limits which Services and EndpointSlices the ingress controller can write.
 
-It runs on every node, with one name: who breaks into one shall lead nobody else's traffic to a place of theirs.
-
-Pairs with cluster.apiserver.authorization.ingress, which decides by names alone; here the objects are seen.
+The controller can write only the Services of Gateways, and EndpointSlices that point those Services, or the shared
+Ingress Service, at nodes. It runs on every node under one user name, so a compromised node must not be able to redirect
+other traffic. cluster.apiserver.authorization.ingress decides by object name; this plugin checks contents.
 """
 
 from cluster.api import resources
@@ -33,32 +32,36 @@ class IngressRestriction(Plugin):
         if request.user.name != USER:
             return
         is_service = request.resource.plural == "services"
-        if request.old is not None and not (_is_of_gateway if is_service else _is_of_ingress)(request.old):
-            raise refuse(request, "the ingress of the nodes can only change what it has made")
+        if request.old is not None and not (_is_gateway_service if is_service else _is_managed_by_ingress)(request.old):
+            raise refuse(request, "the ingress controller can only modify objects that it created")
         if request.obj is None or request.operation == DELETE:
             return
-        fault = await (self._fault_of_service if is_service else self._fault_of_slice)(request.obj)
+        fault = await (self._service_violation if is_service else self._slice_violation)(request.obj)
         if fault:
-            raise refuse(request, f"the ingress of the nodes can only write {fault}")
+            raise refuse(request, f"the ingress controller can only write {fault}")
 
-    async def _fault_of_service(self, service: Object) -> str:
-        """What it would have to be; empty where it is."""
+    async def _service_violation(self, service: Object) -> str:
+        """Return the requirement that the Service violates, or an empty string."""
         metadata, spec = service["metadata"], spec_of(service)
         owner: Object = next((one for one in metadata.get("ownerReferences") or () if one["kind"] == GATEWAYS.kind), {})
         gateway = await self._find(GATEWAYS, Key(metadata["namespace"], owner.get("name") or ""))
-        if not _is_of_gateway(service) or gateway is None or gateway["metadata"]["uid"] != owner.get("uid"):
+        if not _is_gateway_service(service) or gateway is None or gateway["metadata"]["uid"] != owner.get("uid"):
             return f"Services that belong to a Gateway and have the label {GATEWAY_SERVICE_LABEL}"
         if spec.get("type") != "LoadBalancer" or spec.get("selector") or spec.get("externalIPs"):
-            return "Services of type LoadBalancer without a selector and external IPs"
+            return "Services of type LoadBalancer without a selector or external IPs"
         return ""
 
-    async def _fault_of_slice(self, each: Object) -> str:
-        metadata = each["metadata"]
+    async def _slice_violation(self, endpoint_slice: Object) -> str:
+        metadata = endpoint_slice["metadata"]
         key = Key(metadata["namespace"], (metadata.get("labels") or {}).get(SERVICE_LABEL) or "")
         service = await self._find(resources.SERVICES, key)
-        if not _is_of_ingress(each) or service is None or not (key == SERVICE or _is_of_gateway(service)):
-            return "EndpointSlices of its own, for Services of Gateways and that of all Ingresses"
-        for endpoint in each.get("endpoints") or ():
+        if (
+            not _is_managed_by_ingress(endpoint_slice)
+            or service is None
+            or not (key == SERVICE or _is_gateway_service(service))
+        ):
+            return "its own EndpointSlices, for Gateway Services and the shared Ingress Service"
+        for endpoint in endpoint_slice.get("endpoints") or ():
             node = await self._find(resources.NODES, Key("", endpoint.get("nodeName") or ""))
             known = {one["address"] for one in ((node or {}).get("status") or {}).get("addresses") or ()}
             if not known.issuperset(endpoint["addresses"]):
@@ -66,7 +69,7 @@ class IngressRestriction(Plugin):
         return ""
 
     async def _find(self, resource: Resource, key: Key) -> Object | None:
-        """In the cache, else among all that is stored by now; None as well for a kind that nobody has defined."""
+        """Get an object from the cache, falling back to a consistent read. Return None if its CRD is not installed."""
         try:
             found = self.reader.get(resource, key.namespace, key.name)
             return found or (await self.reader.get_current(resource, key.namespace, key.name) if key.name else None)
@@ -74,9 +77,9 @@ class IngressRestriction(Plugin):
             return None
 
 
-def _is_of_gateway(service: Object) -> bool:
+def _is_gateway_service(service: Object) -> bool:
     return GATEWAY_SERVICE_LABEL in (service["metadata"].get("labels") or {})
 
 
-def _is_of_ingress(each: Object) -> bool:
-    return (each["metadata"].get("labels") or {}).get(MANAGER_LABEL) in (INGRESS_MANAGER, GATEWAY_MANAGER)
+def _is_managed_by_ingress(endpoint_slice: Object) -> bool:
+    return (endpoint_slice["metadata"].get("labels") or {}).get(MANAGER_LABEL) in (INGRESS_MANAGER, GATEWAY_MANAGER)

@@ -1,4 +1,4 @@
-"""LimitRanger: fills in default requests and limits, and holds containers, pods and claims to a namespace's range."""
+"""LimitRanger: sets default requests and limits, and enforces LimitRanges on containers, Pods and PVCs."""
 
 from collections.abc import Iterator, Mapping
 
@@ -21,7 +21,7 @@ class LimitRanger(Plugin):
     resources = frozenset({"pods", "persistentvolumeclaims"})
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if request.resource.plural != "pods" or not _concerns(request) or request.obj is None:
+        if request.resource.plural != "pods" or not _applies_to(request) or request.obj is None:
             return
         notes: list[str] = []
         for limit_range in self._ranges(request.namespace):
@@ -30,22 +30,22 @@ class LimitRanger(Plugin):
             )
             for what, containers in (("init container", "initContainers"), ("container", "containers")):
                 for container in spec_of(request.obj).get(containers) or ():
-                    notes.extend(_fill(container, defaults, what))
+                    notes.extend(_apply_defaults(container, defaults, what))
         if notes:
             metadata = request.obj.setdefault("metadata", {})
             note = "LimitRanger plugin set: " + "; ".join(notes)
             metadata["annotations"] = {**(metadata.get("annotations") or {}), ANNOTATION: note}
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if not _concerns(request) or request.obj is None:
+        if not _applies_to(request) or request.obj is None:
             return
         for limit_range in self._ranges(request.namespace):
             faults: list[str] = []
             for item in spec_of(limit_range).get("limits") or ():
                 if request.resource.plural == "pods":
-                    faults.extend(_pod_faults(request.obj, item))
+                    faults.extend(_pod_errors(request.obj, item))
                 else:
-                    faults.extend(_claim_faults(request.obj, item))
+                    faults.extend(_claim_errors(request.obj, item))
             if faults:
                 raise refuse(request, aggregate(faults))
 
@@ -53,15 +53,15 @@ class LimitRanger(Plugin):
         return sorted(self.reader.list(LIMIT_RANGES, namespace), key=lambda r: str(r["metadata"]["name"]))
 
 
-def _concerns(request: AdmissionRequest) -> bool:
-    """A pod's resources are set at its birth and by a resize; a claim's may grow."""
+def _applies_to(request: AdmissionRequest) -> bool:
+    """Return whether the request can set resources: creating or resizing a Pod, or writing a PVC."""
     if request.resource.plural == "pods":
         return (request.operation, request.subresource) in ((CREATE, ""), (UPDATE, "resize"))
     return not request.subresource
 
 
-def _fill(container: Object, defaults: Object, what: str) -> Iterator[str]:
-    """Set what a container leaves out; yields what was set, for the annotation."""
+def _apply_defaults(container: Object, defaults: Object, what: str) -> Iterator[str]:
+    """Set the container's missing requests and limits. Yield a note on each for the annotation."""
     given = container.get("resources") or {}
     for kind, source in (("requests", "defaultRequest"), ("limits", "default")):
         wanted = defaults.get(source) or {}
@@ -74,17 +74,17 @@ def _fill(container: Object, defaults: Object, what: str) -> Iterator[str]:
         container["resources"] = given
 
 
-def _pod_faults(pod: Object, item: Object) -> Iterator[str]:
+def _pod_errors(pod: Object, item: Object) -> Iterator[str]:
     spec = spec_of(pod)
     kind = item.get("type")
     if kind == "Container":
         for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
-            yield from _faults(item, *_amounts_of(container))
+            yield from _range_errors(item, *_amounts_of(container))
     elif kind == "Pod":
-        yield from _faults(item, _pod_amounts(spec, "requests"), _pod_amounts(spec, "limits"))
+        yield from _range_errors(item, _pod_amounts(spec, "requests"), _pod_amounts(spec, "limits"))
 
 
-def _faults(item: Object, requests: Amounts, limits: Amounts) -> Iterator[str]:
+def _range_errors(item: Object, requests: Amounts, limits: Amounts) -> Iterator[str]:
     kind = item["type"]
     for name, text in (item.get("min") or {}).items():
         yield from _minimum(kind, name, Quantity.parse(text), requests, limits)
@@ -94,54 +94,54 @@ def _faults(item: Object, requests: Amounts, limits: Amounts) -> Iterator[str]:
         yield from _ratio(kind, name, Quantity.parse(text), requests, limits)
 
 
-def _minimum(kind: str, name: str, least: Quantity, requests: Amounts, limits: Amounts) -> Iterator[str]:
+def _minimum(kind: str, name: str, minimum: Quantity, requests: Amounts, limits: Amounts) -> Iterator[str]:
     request, limit = requests.get(name), limits.get(name)
-    said = f"minimum {name} usage per {kind} is {least}"
+    prefix = f"minimum {name} usage per {kind} is {minimum}"
     if request is None:
-        yield f"{said}.  No request is specified"
-    elif request < least:
-        yield f"{said}, but request is {request}"
-    elif limit is not None and limit < least:
-        yield f"{said}, but limit is {limit}"
+        yield f"{prefix}.  No request is specified"
+    elif request < minimum:
+        yield f"{prefix}, but request is {request}"
+    elif limit is not None and limit < minimum:
+        yield f"{prefix}, but limit is {limit}"
 
 
-def _maximum(kind: str, name: str, most: Quantity, requests: Amounts, limits: Amounts) -> Iterator[str]:
+def _maximum(kind: str, name: str, maximum: Quantity, requests: Amounts, limits: Amounts) -> Iterator[str]:
     request, limit = requests.get(name), limits.get(name)
-    said = f"maximum {name} usage per {kind} is {most}"
+    prefix = f"maximum {name} usage per {kind} is {maximum}"
     if limit is None:
-        yield f"{said}.  No limit is specified"
-    elif most < limit:
-        yield f"{said}, but limit is {limit}"
-    elif request is not None and most < request:
-        yield f"{said}, but request is {request}"
+        yield f"{prefix}.  No limit is specified"
+    elif maximum < limit:
+        yield f"{prefix}, but limit is {limit}"
+    elif request is not None and maximum < request:
+        yield f"{prefix}, but request is {request}"
 
 
-def _ratio(kind: str, name: str, most: Quantity, requests: Amounts, limits: Amounts) -> Iterator[str]:
+def _ratio(kind: str, name: str, maximum: Quantity, requests: Amounts, limits: Amounts) -> Iterator[str]:
     request, limit = requests.get(name), limits.get(name)
-    said = f"{name} max limit to request ratio per {kind} is {most}"
+    prefix = f"{name} max limit to request ratio per {kind} is {maximum}"
     if not request:
-        yield f"{said}, but no request is specified or request is 0"
+        yield f"{prefix}, but no request is specified or request is 0"
     elif not limit:
-        yield f"{said}, but no limit is specified or limit is 0"
+        yield f"{prefix}, but no limit is specified or limit is 0"
     else:
         ratio = limit.decimal / request.decimal
-        if ratio > most.decimal:
-            yield f"{said}, but provided ratio is {float(ratio):f}"
+        if ratio > maximum.decimal:
+            yield f"{prefix}, but provided ratio is {float(ratio):f}"
 
 
-def _claim_faults(claim: Object, item: Object) -> Iterator[str]:
+def _claim_errors(claim: Object, item: Object) -> Iterator[str]:
     if item.get("type") != "PersistentVolumeClaim":
         return
     requests = _parsed((spec_of(claim).get("resources") or {}).get("requests"))
     for name, text in (item.get("min") or {}).items():
         yield from _minimum("PersistentVolumeClaim", name, Quantity.parse(text), requests, {})
     for name, text in (item.get("max") or {}).items():
-        most, request = Quantity.parse(text), requests.get(name)
-        said = f"maximum {name} usage per PersistentVolumeClaim is {most}"
+        maximum, request = Quantity.parse(text), requests.get(name)
+        prefix = f"maximum {name} usage per PersistentVolumeClaim is {maximum}"
         if request is None:
-            yield f"{said}.  No request is specified"
-        elif most < request:
-            yield f"{said}, but request is {request}"
+            yield f"{prefix}.  No request is specified"
+        elif maximum < request:
+            yield f"{prefix}, but request is {request}"
 
 
 def _amounts_of(container: Object) -> tuple[Amounts, Amounts]:
@@ -154,7 +154,7 @@ def _parsed(amounts: Mapping[str, str | int] | None) -> dict[str, Quantity]:
 
 
 def _pod_amounts(spec: Object, kind: str) -> dict[str, Quantity]:
-    """All containers together; an init container counts where it alone needs more."""
+    """Return the sum over all containers, or the amount of the largest init container if that is higher."""
     total: dict[str, Quantity] = {}
     for container in spec.get("containers") or ():
         for name, amount in _parsed((container.get("resources") or {}).get(kind)).items():

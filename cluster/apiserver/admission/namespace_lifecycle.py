@@ -1,4 +1,4 @@
-"""NamespaceLifecycle: nothing is written into a namespace that is missing or going, and the first three never go."""
+"""NamespaceLifecycle: rejects writes to missing or terminating namespaces and protects the system namespaces."""
 
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin
@@ -15,10 +15,10 @@ class NamespaceLifecycle(Plugin):
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if request.resource.qualified == "namespaces":
-            if request.operation == DELETE and not request.subresource and self._stays(request.name):
+            if request.operation == DELETE and not request.subresource and self._is_immortal(request.name):
                 raise refuse(request, "this namespace may not be deleted")
             return
-        # What is there may always be deleted, and asking about a missing namespace is no write into it.
+        # Deletes are always allowed, and access reviews do not write to the namespace.
         if not request.namespace or request.operation == DELETE or request.resource.group == "authorization.k8s.io":
             return
         namespace = await self._namespace(request.namespace)
@@ -35,12 +35,12 @@ class NamespaceLifecycle(Plugin):
         error.details = {**(error.details or {}), "causes": [cause]}
         raise error
 
-    def _stays(self, name: str) -> bool:
-        return name in IMMORTAL or name in self.around.kept_namespaces
+    def _is_immortal(self, name: str) -> bool:
+        return name in IMMORTAL or name in self.around.protected_namespaces
 
     async def _namespace(self, name: str) -> Object:
         found = self.reader.get(resources.NAMESPACES, "", name)
-        if found is None:  # made this very moment, perhaps
+        if found is None:  # the namespace may be too new for the cache
             found = await self.reader.get_current(resources.NAMESPACES, "", name)
         if found is None:
             raise not_found("", "namespaces", name)

@@ -1,11 +1,11 @@
-"""NetworkPoliciesUnenforced: tells whoever writes a NetworkPolicy that nothing in this cluster obeys it."""
+"""NetworkPoliciesUnenforced: warns the author of a NetworkPolicy that this cluster does not enforce it."""
 
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
 
 
 class NetworkPoliciesUnenforced(Plugin):
-    """On where nobody says otherwise. A cluster whose nodes enforce policies turns it off by its flags."""
+    """Enabled by default. Clusters whose nodes enforce NetworkPolicies disable this plugin with a flag."""
 
     name = "NetworkPoliciesUnenforced"
     operations = frozenset({CREATE, UPDATE})

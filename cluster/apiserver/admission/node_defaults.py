@@ -1,4 +1,4 @@
-"""TaintNodesByCondition and DefaultTolerationSeconds: nodes start untrusted, pods survive a short absence of theirs."""
+"""The TaintNodesByCondition and DefaultTolerationSeconds admission plugins."""
 
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
@@ -10,7 +10,7 @@ TOLERATION_SECONDS = 300
 
 
 class TaintNodesByCondition(Plugin):
-    """A new Node takes no pods until the node lifecycle controller has seen it Ready."""
+    """Taints a new Node so that no Pods are scheduled until the node lifecycle controller sees it Ready."""
 
     name = "TaintNodesByCondition"
     operations = frozenset({CREATE})
@@ -26,7 +26,7 @@ class TaintNodesByCondition(Plugin):
 
 
 class DefaultTolerationSeconds(Plugin):
-    """A pod stays 300 s on a node that is not ready or unreachable, unless it says otherwise."""
+    """Makes a Pod tolerate a not-ready or unreachable node for 300 s, unless it has its own tolerations for them."""
 
     name = "DefaultTolerationSeconds"
     operations = frozenset({CREATE, UPDATE})
@@ -40,11 +40,11 @@ class DefaultTolerationSeconds(Plugin):
         missing = [
             {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": TOLERATION_SECONDS}
             for key in (NOT_READY, UNREACHABLE)
-            if not any(_concerns(toleration, key) for toleration in tolerations)
+            if not any(_tolerates(toleration, key) for toleration in tolerations)
         ]
         if missing:
             spec["tolerations"] = [*tolerations, *missing]
 
 
-def _concerns(toleration: Object, key: str) -> bool:
+def _tolerates(toleration: Object, key: str) -> bool:
     return toleration.get("key") in (key, None, "") and toleration.get("effect") in ("NoExecute", None, "")

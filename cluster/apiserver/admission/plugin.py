@@ -1,8 +1,8 @@
 """
-What an admission plugin is, and what all of them need.
+The base class of admission plugins, and their dependencies.
 
-A plugin says which operations on which resources concern it; the chain asks it only then. Most write paths therefore
-touch two or three plugins of thirty.
+A plugin declares the operations and resources it handles, and the chain calls it only for those. Most writes therefore
+run two or three of the thirty plugins.
 """
 
 from collections.abc import Collection
@@ -26,23 +26,23 @@ ALL_OPERATIONS = frozenset({CREATE, UPDATE, DELETE, CONNECT})
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What a plugin may use."""
+    """The dependencies available to a plugin."""
 
     reader: ObjectReader
     writer: ObjectWriter
     authorizer: Authorizer | None = None
-    """None in tests and single-user servers: everything is allowed."""
+    """None in tests and single-user servers, where everything is allowed."""
     configurations: Configurations = field(default_factory=dict)
-    """What the plugins' configuration file says, by plugin."""
-    kept_namespaces: Collection[str] = ()
-    """Which may not be deleted, besides those of every cluster."""
+    """The contents of the admission configuration file, by plugin name."""
+    protected_namespaces: Collection[str] = ()
+    """Namespaces that cannot be deleted, in addition to the standard ones."""
 
 
 class Plugin:
     """Base of all plugins. A subclass overrides `mutate`, `validate` or both."""
 
     name: str = ""
-    """Upstream's, as in --enable-admission-plugins."""
+    """The upstream plugin name, as used in --enable-admission-plugins."""
     operations: frozenset[str] = ALL_OPERATIONS
     resources: frozenset[str] | None = None
     """Qualified plurals, `pods` or `ingresses.networking.k8s.io`; None means every resource."""
@@ -55,7 +55,7 @@ class Plugin:
         """Change `request.obj` in place, or raise ApiError."""
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Raise ApiError to refuse. Nothing may be changed."""
+        """Raise ApiError to reject the request. Must not modify the object."""
 
 
 def spec_of(obj: Object | None) -> Object:

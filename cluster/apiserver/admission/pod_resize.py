@@ -1,4 +1,4 @@
-"""PodResizeValidator: no pod is resized beyond all that its node has."""
+"""PodResizeValidator: rejects a Pod resize that exceeds the node's allocatable resources."""
 
 from cluster.api import quota, resources
 from cluster.apiserver.admission.plugin import Plugin, spec_of
@@ -20,18 +20,18 @@ class PodResizeValidator(Plugin):
         if node is None:
             raise refuse(request, f'node "{node_name}" not found')
         allocatable = (node.get("status") or {}).get("allocatable") or {}
-        if short := _too_much(request.obj or {}, allocatable):
+        if short := _exceeded_resources(request.obj or {}, allocatable):
             refused = refuse(request, f"node didn't have enough allocatable resources: {'; '.join(short)}")
             refused.details = {**(refused.details or {}), "causes": [{"reason": "NodeCapacity"}]}
             raise refused
 
 
-def _too_much(pod: Object, allocatable: Object) -> list[str]:
+def _exceeded_resources(pod: Object, allocatable: Object) -> list[str]:
     wanted = quota.usage_of("pods", pod)
     found = []
     for name in ("cpu", "memory"):
-        asked, has = wanted.get(f"requests.{name}", quota.ZERO), Quantity.parse(allocatable.get(name, "0"))
-        if has < asked:
-            shown = (asked.milli, has.milli) if name == "cpu" else (asked.value, has.value)
+        requested, available = wanted.get(f"requests.{name}", quota.ZERO), Quantity.parse(allocatable.get(name, "0"))
+        if available < requested:
+            shown = (requested.milli, available.milli) if name == "cpu" else (requested.value, available.value)
             found.append(f"{name}, requested: {shown[0]}, allocatable: {shown[1]}")
     return found

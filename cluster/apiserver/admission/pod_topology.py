@@ -1,4 +1,4 @@
-"""PodTopologyLabels: a pod that is bound gets the zone and region of its node, so it can read them of itself."""
+"""PodTopologyLabels: copies the node's zone and region labels to a Pod at binding, for the downward API."""
 
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin

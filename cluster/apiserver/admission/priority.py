@@ -1,4 +1,4 @@
-"""Priority: a pod's class becomes its number; only one class is the default."""
+"""Priority: resolves a Pod's PriorityClass to a priority, and allows only one default class."""
 
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin, spec_of
@@ -68,6 +68,6 @@ class Priority(Plugin):
                 )
 
     def _default(self) -> Object | None:
-        """The default class; of several (made at once on two servers) the one with the lowest value."""
+        """Return the default class. If concurrent writes created several, return the one with the lowest value."""
         defaults = [c for c in self.reader.list(PRIORITY_CLASSES) if c.get("globalDefault")]
         return min(defaults, key=lambda c: int(c.get("value") or 0), default=None)

@@ -1,4 +1,4 @@
-"""Nobody makes a role or a binding that grants more than they hold, unless they have the verb escalate or bind."""
+"""Rejects roles and bindings that grant permissions the user lacks, unless the user can `escalate` or `bind`."""
 
 from cluster.apiserver.admission.plugin import Plugin
 from cluster.apiserver.authorization.authorizer import SUPER_GROUP, UnionAuthorizer
@@ -32,7 +32,9 @@ class RbacEscalation(Plugin):
         )
         if request.operation == UPDATE and same:
             return
-        if await self._may(request, "escalate", request.resource.plural, request.name or role["metadata"]["name"]):
+        if await self._is_allowed(
+            request, "escalate", request.resource.plural, request.name or role["metadata"]["name"]
+        ):
             return
         self._require_held(request, rules_of(role), request.namespace)
         if role.get("aggregationRule") or (old.get("aggregationRule") and request.operation == UPDATE):
@@ -47,7 +49,7 @@ class RbacEscalation(Plugin):
             return
         reference = binding.get("roleRef") or {}
         plural = "roles" if reference.get("kind") == "Role" else "clusterroles"
-        if await self._may(request, "bind", plural, reference.get("name") or ""):
+        if await self._is_allowed(request, "bind", plural, reference.get("name") or ""):
             return
         role = self._bound_role(request, reference)
         if role is None:
@@ -60,19 +62,19 @@ class RbacEscalation(Plugin):
             return self.reader.get(ROLES, request.namespace, name)
         return self.reader.get(CLUSTER_ROLES, "", name)
 
-    async def _may(self, request: AdmissionRequest, verb: str, plural: str, name: str) -> bool:
+    async def _is_allowed(self, request: AdmissionRequest, verb: str, plural: str, name: str) -> bool:
         authorizer = self.around.authorizer
         namespace = request.namespace
         if authorizer is None:
             return True
-        question = Attributes(request.user, verb, GROUP, "v1", plural, "", namespace, name)
-        return (await authorizer.authorize(question)).allowed
+        attributes = Attributes(request.user, verb, GROUP, "v1", plural, "", namespace, name)
+        return (await authorizer.authorize(attributes)).allowed
 
     def _missing(self, request: AdmissionRequest, rules: tuple[PolicyRule, ...], namespace: str) -> list[PolicyRule]:
         authorizer = self.around.authorizer
         rbac = authorizer.rbac if isinstance(authorizer, UnionAuthorizer) else None
         if rbac is None:
-            return []  # without RBAC its objects grant nothing
+            return []  # without the RBAC authorizer, RBAC objects grant nothing
         held, _ = rbac.rules_for(request.user, namespace)
         return missing_rules(held, rules)
 

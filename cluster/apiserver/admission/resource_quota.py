@@ -1,8 +1,8 @@
 """
-ResourceQuota: what is made must fit into what the namespace's quotas leave, and is booked there before it is stored.
+ResourceQuota: checks a new object against the namespace's quotas and charges them before the object is stored.
 
-Booking is a compare-and-swap on the quota's status, so two servers cannot spend the same rest twice. The controller
-manager counts again later and so returns what was booked for writes that failed.
+Charging is a compare-and-swap on the quota's status, so two servers cannot both use the remaining quota. The controller
+manager later recalculates usage, which releases the charges of failed writes.
 """
 
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ from cluster.machinery.status_errors import Conflict, NotFound, TooManyRequests
 RESOURCE_QUOTAS = resources.named("resourcequotas")
 API_VERSIONS = ("apiserver.config.k8s.io/v1", "resourcequota.admission.k8s.io/v1")
 ATTEMPTS = 10
-"""Tries of the compare-and-swap; upstream's bulk evaluator takes about as many."""
+"""The number of compare-and-swap attempts, about the same as in upstream's bulk evaluator."""
 
 
 class ResourceQuota(Plugin):
@@ -28,22 +28,22 @@ class ResourceQuota(Plugin):
     operations = frozenset({CREATE, UPDATE})
 
     def __init__(self, around: Surroundings) -> None:
-        """Raises ValueError for a wrong configuration."""
+        """Raises ValueError if the configuration is invalid."""
         super().__init__(around)
         self._limited = _limited_resources(around.configurations.get(self.name))
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if not request.namespace or request.obj is None or not _concerns(request):
+        if not request.namespace or request.obj is None or not _applies_to(request):
             return
         quotas = self.reader.list(RESOURCE_QUOTAS, request.namespace)
         if self._limited:
             self._require_quota(request, request.obj, quotas)
-        # Mostly there is no quota at all: then nothing is computed.
+        # Most namespaces have no quota, so usage is not computed.
         for existing in quotas:
             await self._charge(request, existing)
 
     def _require_quota(self, request: AdmissionRequest, obj: Object, quotas: Sequence[Object]) -> None:
-        """What is limited by configuration may only be used where a quota says how much of it."""
+        """Reject the use of a resource in `limitedResources` unless a quota covers it."""
         qualified = request.resource.qualified
         parts = [part for limited, contains in self._limited if limited == qualified for part in contains]
         if not parts:
@@ -68,11 +68,11 @@ class ResourceQuota(Plugin):
         for _ in range(ATTEMPTS):
             if current is None:
                 return
-            booked = _booked(request, current)
-            if booked is None or request.dry_run:
+            charged = _charged(request, current)
+            if charged is None or request.dry_run:
                 return
             try:
-                await self.around.writer.update(RESOURCE_QUOTAS, booked, "status")
+                await self.around.writer.update(RESOURCE_QUOTAS, charged, "status")
             except Conflict:
                 name = existing["metadata"]["name"]
                 current = await self.reader.get_current(RESOURCE_QUOTAS, request.namespace, name)
@@ -81,20 +81,20 @@ class ResourceQuota(Plugin):
             else:
                 return
         raise TooManyRequests(
-            f"Operation cannot be fulfilled: the quota {existing['metadata']['name']} is changed too often; try again",
+            f"Operation cannot be fulfilled: the quota {existing['metadata']['name']} changes too often; try again",
             retry_after=1,
         )
 
 
 def _limited_resources(given: PluginConfiguration | None) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """(`pods`, parts of the names of what they use) each."""
+    """Return (qualified resource, `matchContains` substrings) for each entry in `limitedResources`."""
     if given is None:
         return ()
     reading = given.open("Configuration", API_VERSIONS)
     reading.known(given.fields, "", ("kind", "apiVersion", "limitedResources"))
     found = []
     for at, one in reading.objects(given.fields.get("limitedResources"), "limitedResources"):
-        # By scopes upstream can limit too; here nobody shall believe that they are looked at.
+        # Upstream also supports matchScopes. It is rejected here rather than silently ignored.
         reading.known(one, at, ("apiGroup", "resource", "matchContains"))
         plural = reading.text(one.get("resource"), f"{at}.resource")
         group = reading.text(one.get("apiGroup"), f"{at}.apiGroup")
@@ -106,18 +106,18 @@ def _limited_resources(given: PluginConfiguration | None) -> tuple[tuple[str, tu
     return tuple(found)
 
 
-def _concerns(request: AdmissionRequest) -> bool:
+def _applies_to(request: AdmissionRequest) -> bool:
     if request.resource.qualified == "pods":
         return (request.operation, request.subresource) in ((CREATE, ""), (UPDATE, "resize"), (UPDATE, ""))
     return not request.subresource
 
 
-def _booked(request: AdmissionRequest, existing: Object) -> Object | None:
-    """The quota with the object's cost added to `status.used`; None when the object costs it nothing."""
+def _charged(request: AdmissionRequest, existing: Object) -> Object | None:
+    """Return the quota with the object's usage added to `status.used`, or None if the object uses none of it."""
     if request.obj is None:
         return None
     qualified = request.resource.qualified
-    # What the controller has not taken over from the spec yet is not enforced yet.
+    # A limit is enforced only after the controller has copied it from the spec to the status.
     hard = (existing.get("status") or {}).get("hard") or {}
     if not hard or not scopes_match(existing, qualified, request.obj):
         return None
@@ -131,7 +131,7 @@ def _booked(request: AdmissionRequest, existing: Object) -> Object | None:
     if request.operation == UPDATE and request.old is not None:
         before = quota.usage_of(qualified, request.old) if scopes_match(existing, qualified, request.old) else {}
         delta = {what: amount - before.get(what, quota.ZERO) for what, amount in delta.items()}
-    # An update that gives something back is left to the controller's next count.
+    # Decreased usage is left to the controller's next recalculation.
     delta = {what: amount for what, amount in delta.items() if amount > quota.ZERO}
     if not delta:
         return None
@@ -144,9 +144,9 @@ def _booked(request: AdmissionRequest, existing: Object) -> Object | None:
             for amounts in (delta, used, {what: Quantity.parse(hard[what]) for what in exceeded})
         )
         raise refuse(request, f"exceeded quota: {name}, requested: {requested}, used: {spent}, limited: {limits}")
-    booked = copy_object(existing)
-    booked["status"]["used"] = {
-        **(booked["status"].get("used") or {}),
+    charged = copy_object(existing)
+    charged["status"]["used"] = {
+        **(charged["status"].get("used") or {}),
         **{what: str(amount) for what, amount in total.items()},
     }
-    return booked
+    return charged

@@ -1,4 +1,4 @@
-"""RuntimeClass: a pod gets the overhead, node selector and tolerations of its runtime."""
+"""RuntimeClass: applies the overhead, node selector and tolerations of a Pod's RuntimeClass."""
 
 from cluster.api import resources
 from cluster.apiserver.admission.plugin import Plugin, spec_of

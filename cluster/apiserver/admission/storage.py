@@ -1,4 +1,4 @@
-"""DefaultStorageClass, StorageObjectInUseProtection, PersistentVolumeClaimResize: claims get a class and a guard."""
+"""The DefaultStorageClass, StorageObjectInUseProtection and PersistentVolumeClaimResize admission plugins."""
 
 from cluster.api.storage.claims import has_chosen_class
 from cluster.api.storage.classes import STORAGE_CLASSES, default_class

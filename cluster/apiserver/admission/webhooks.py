@@ -1,8 +1,8 @@
 """
-MutatingAdmissionWebhook and ValidatingAdmissionWebhook: what others have to say about a write.
+The MutatingAdmissionWebhook and ValidatingAdmissionWebhook admission plugins.
 
-While there is no configuration a write costs each of them a comparison, and nothing of how webhooks are called is
-loaded. What they do then: `cluster.apiserver.webhooks.dispatcher`.
+Without webhook configurations, each plugin costs one comparison per write, and the code that calls webhooks
+(`cluster.apiserver.webhooks.dispatcher`) is not imported.
 """
 
 from collections.abc import Callable
@@ -22,16 +22,16 @@ _MUTATING = resources.named("mutatingwebhookconfigurations.admissionregistration
 _VALIDATING = resources.named("validatingwebhookconfigurations.admissionregistration.k8s.io")
 
 
-class Work(Protocol):
+class Dispatcher(Protocol):
     async def do(self, request: AdmissionRequest) -> None:
-        """Raises ApiError to refuse."""
+        """Call the webhooks. Raises ApiError to reject the request."""
 
 
 class Webhooks:
-    """Both plugins, and what they count."""
+    """Both webhook plugins and their metrics."""
 
     def __init__(self, around: Surroundings, client: "Callable[[], WebhookClient]", versions: "Versions") -> None:
-        """`client` is asked for when there is something to call."""
+        """`client` is not invoked until a webhook configuration exists."""
         self._around = around
         self._client = client
         self._versions = versions
@@ -42,70 +42,70 @@ class Webhooks:
         )
 
     def lines(self) -> list[str]:
-        """For /metrics."""
+        """Return the lines for /metrics."""
         return self._counts.lines() if self._counts is not None else []
 
-    def mutating(self) -> Work:
+    def mutating(self) -> Dispatcher:
         from cluster.apiserver.webhooks import calls, dispatcher, hooks, metrics
 
         around = self._around
         counts = self._counts = self._counts or metrics.WebhookMetrics()
-        asks = calls.Asking("admit", around.reader, around.authorizer, self._client(), self._versions, counts)
+        caller = calls.Asking("admit", around.reader, around.authorizer, self._client(), self._versions, counts)
         configured = hooks.ConfiguredHooks(around.reader, _MUTATING)
-        return dispatcher.Mutating(MutatingAdmissionWebhook.name, configured, asks, self._versions)
+        return dispatcher.Mutating(MutatingAdmissionWebhook.name, configured, caller, self._versions)
 
-    def validating(self) -> Work:
+    def validating(self) -> Dispatcher:
         from cluster.apiserver.webhooks import calls, dispatcher, hooks, metrics
 
         around = self._around
         counts = self._counts = self._counts or metrics.WebhookMetrics()
-        asks = calls.Asking("validating", around.reader, around.authorizer, self._client(), self._versions, counts)
-        return dispatcher.Validating(hooks.ConfiguredHooks(around.reader, _VALIDATING), asks)
+        caller = calls.Asking("validating", around.reader, around.authorizer, self._client(), self._versions, counts)
+        return dispatcher.Validating(hooks.ConfiguredHooks(around.reader, _VALIDATING), caller)
 
 
-class _Waiting:
-    """Nothing to do until a configuration appears."""
+class _LazyDispatcher:
+    """Creates the dispatcher when the first webhook configuration appears."""
 
-    def __init__(self, around: Surroundings, resource: Resource, make: Callable[[], Work]) -> None:
+    def __init__(self, around: Surroundings, resource: Resource, make: Callable[[], Dispatcher]) -> None:
         self._reader = around.reader
         self._resource = resource
         self._make = make
-        self._none_at = -1
-        """Version of the configurations at which there were none."""
-        self._work: Work | None = None
+        self._empty_version = -1
+        """The last cache version at which there were no configurations."""
+        self._dispatcher: Dispatcher | None = None
 
-    def work(self) -> Work | None:
-        """Who is to do it; None while there are no configurations."""
+    def current(self) -> Dispatcher | None:
+        """Return the dispatcher, or None if there are no configurations."""
         version = self._reader.version(self._resource)
-        if version == self._none_at:
+        if version == self._empty_version:
             return None
         if not self._reader.list(self._resource):
-            self._none_at = version
+            self._empty_version = version
             return None
-        if self._work is None:
-            self._work = self._make()
-        return self._work
+        if self._dispatcher is None:
+            self._dispatcher = self._make()
+        return self._dispatcher
 
 
 class MutatingAdmissionWebhook(Plugin):
     name = "MutatingAdmissionWebhook"
 
-    def __init__(self, around: Surroundings, make: Callable[[], Work]) -> None:
+    def __init__(self, around: Surroundings, make: Callable[[], Dispatcher]) -> None:
         super().__init__(around)
-        self._waiting = _Waiting(around, _MUTATING, make)
+        self._lazy = _LazyDispatcher(around, _MUTATING, make)
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if (work := self._waiting.work()) is not None:
-            await work.do(request)
+        if (current := self._lazy.current()) is not None:
+            await current.do(request)
 
 
 class ValidatingAdmissionWebhook(Plugin):
     name = "ValidatingAdmissionWebhook"
 
-    def __init__(self, around: Surroundings, make: Callable[[], Work]) -> None:
+    def __init__(self, around: Surroundings, make: Callable[[], Dispatcher]) -> None:
         super().__init__(around)
-        self._waiting = _Waiting(around, _VALIDATING, make)
+        self._lazy = _LazyDispatcher(around, _VALIDATING, make)
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if (work := self._waiting.work()) is not None:
-            await work.do(request)
+        if (current := self._lazy.current()) is not None:
+            await current.do(request)

@@ -1,1 +1,1 @@
-"""Groups and versions that other servers serve behind ours: APIService objects and all that they bring about."""
+"""The aggregation layer: APIService objects and the extension API servers behind them."""

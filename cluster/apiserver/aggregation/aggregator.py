@@ -1,7 +1,7 @@
 """
-Who serves what: the table of group versions that other servers serve, followed in the APIService objects.
+Tracks APIService objects and maps group versions to extension API servers.
 
-`remote` is empty in a cluster without such servers, and then a request costs no more than looking at that.
+In a cluster without extension API servers, `remote` is empty and a request pays only for checking that.
 """
 
 import asyncio
@@ -24,26 +24,26 @@ from cluster.machinery.objects import Object
 from cluster.store.watch_cache import Change
 
 if TYPE_CHECKING:
-    from cluster.apiserver.aggregation.availability import Attendant
+    from cluster.apiserver.aggregation.availability import ExtensionServer
 
 log = logging.getLogger(__name__)
 
 
 class Aggregator:
-    """`run` in a task. Everything but that is called from the cache's updates and from requests, and never waits."""
+    """The aggregation routing table. `run` needs a task; cache updates and requests call the rest synchronously."""
 
     def __init__(self, registry: Registry, options: Options, resolver: ServiceResolver) -> None:
         self._registry = registry
         self._options = options
         self._resolver = resolver
-        self.remote: dict[GroupVersion, Attendant] = {}
+        self.remote: dict[GroupVersion, ExtensionServer] = {}
         self._changed = asyncio.Event()
         self.gauges: dict[str, float] = {}
-        """For /metrics."""
+        """Gauges for /metrics."""
         registry.kind(API_SERVICES).cache.subscribe(self._on_change, self._on_reset)
 
-    def find(self, found: Route) -> "Attendant | None":
-        """Who serves this request, when it is not we."""
+    def find(self, found: Route) -> "ExtensionServer | None":
+        """Return the extension API server for the request, or None if the request is served locally."""
         if found.resource:
             return self.remote.get((found.group, found.version))
         match found.path.strip("/").split("/"):
@@ -56,20 +56,20 @@ class Aggregator:
             case _:
                 return None
 
-    def forget_certificate(self) -> None:
-        for attendant in self.remote.values():
-            attendant.remote.forget_certificate()
+    def reload_certificate(self) -> None:
+        for server in self.remote.values():
+            server.remote.reload_certificate()
 
-    # Following the APIServices.
+    # APIService tracking.
 
     def _on_change(self, change: Change) -> None:
-        self._follow()
+        self._sync()
 
     def _on_reset(self) -> None:
-        # The cache is in the middle of loading.
-        asyncio.get_running_loop().call_soon(self._follow)
+        # Deferred, because the cache is still loading.
+        asyncio.get_running_loop().call_soon(self._sync)
 
-    def _follow(self) -> None:
+    def _sync(self) -> None:
         wanted: dict[GroupVersion, Object] = {}
         for api_service in self._registry.list(API_SERVICES):
             key = group_version(api_service)
@@ -77,40 +77,44 @@ class Aggregator:
                 wanted[key] = api_service
         if not wanted and not self.remote:
             return
-        from cluster.apiserver.aggregation.availability import Attendant  # most clusters have no such servers
+        from cluster.apiserver.aggregation.availability import (
+            ExtensionServer,  # most clusters have no extension API servers
+        )
 
-        table: dict[GroupVersion, Attendant] = {}
+        table: dict[GroupVersion, ExtensionServer] = {}
         for key, api_service in wanted.items():
             try:
                 backend = backend_of(api_service)
             except (AttributeError, TypeError, ValueError):
-                # Written past our validation, straight into the store: the others are followed all the same.
-                log.exception("APIService %s cannot be followed", api_service["metadata"]["name"])
+                # The object was written directly to etcd and bypassed validation. Keep processing the others.
+                log.exception("ignoring invalid APIService %s", api_service["metadata"]["name"])
                 continue
             known = self.remote.get(key)
             if backend is not None and (known is None or known.remote.backend != backend):
-                known = Attendant(api_service, backend, self._options, self._resolver, self._registry, self.gauges)
+                known = ExtensionServer(
+                    api_service, backend, self._options, self._resolver, self._registry, self.gauges
+                )
             if known is not None:
-                known.look_at(api_service)
+                known.update(api_service)
                 known.remote.available = is_available(api_service)
                 table[key] = known
         self.remote = table
         self._changed.set()
 
     async def run(self) -> None:
-        """For ever: one task looks after each server that others brought in."""
-        attended: dict[Attendant, asyncio.Task[None]] = {}
+        """Run one monitoring task per extension API server until cancelled."""
+        running: dict[ExtensionServer, asyncio.Task[None]] = {}
         try:
             async with asyncio.TaskGroup() as tasks:
                 while True:
                     await self._changed.wait()
                     self._changed.clear()
                     present = set(self.remote.values())
-                    for attendant in [one for one in attended if one not in present]:
-                        attended.pop(attendant).cancel()
-                        await attendant.close()
-                    for attendant in present - attended.keys():
-                        attended[attendant] = tasks.create_task(attendant.run(), name=f"api-service-{attendant.name}")
+                    for server in [one for one in running if one not in present]:
+                        running.pop(server).cancel()
+                        await server.close()
+                    for server in present - running.keys():
+                        running[server] = tasks.create_task(server.run(), name=f"api-service-{server.name}")
         finally:
-            for attendant in attended:
-                await attendant.close()
+            for server in running:
+                await server.close()

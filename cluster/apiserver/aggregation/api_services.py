@@ -1,5 +1,5 @@
 """
-APIService objects: what they should be, what they say, and in which order they count. Pure.
+Computes the desired APIService objects and their Available condition. Pure functions.
 
 Source: k8s.io/kube-aggregator, pkg/controllers/{autoregister,status}; pkg/controlplane/controller/crdregistration.
 """
@@ -16,12 +16,12 @@ from cluster.machinery.timestamps import format_time
 
 API_SERVICES = resources.named("apiservices.apiregistration.k8s.io")
 OWN_GROUP = API_SERVICES.group
-"""Never served by anybody else, so that a bad APIService can always be taken away."""
+"""This group is never delegated, so that a broken APIService can always be deleted."""
 
 ON_START, ALWAYS = "onstart", "true"
 _CUSTOM_PRIORITIES = {"groupPriorityMinimum": 1000, "versionPriority": 100}
 _REPLACEABLE = {"metrics.k8s.io": {"groupPriorityMinimum": 100, "versionPriority": 100}}
-"""Groups that another server may serve instead. Their APIServices are not put back: who changes one takes the group."""
+"""Groups that an extension API server can take over. Changes to their APIServices are not reverted."""
 _DEFAULT_PORT = 443
 
 GroupVersion = tuple[str, str]
@@ -34,13 +34,13 @@ def group_version(api_service: Object) -> GroupVersion:
 
 @dataclass(frozen=True, slots=True)
 class Backend:
-    """Who serves a group version, and how to be sure that it is they."""
+    """The Service of an extension API server, and how to verify its certificate."""
 
     namespace: str
     service: str
     port: int
     authorities: str = ""
-    """PEM of the CAs that may have signed their certificate; empty trusts those of the host."""
+    """The PEM CA bundle for the server's certificate. If empty, the system CAs are used."""
     insecure: bool = False
 
     @property
@@ -49,7 +49,7 @@ class Backend:
 
 
 def backend_of(api_service: Object) -> Backend | None:
-    """None for what this server serves by itself."""
+    """Return the APIService's backend, or None if the APIService is local."""
     spec = api_service.get("spec") or {}
     service = spec.get("service")
     if not service:
@@ -67,7 +67,7 @@ def _decoded(bundle: str) -> str:
     try:
         return base64.b64decode(bundle).decode("latin-1")
     except ValueError:
-        return "this is no certificate"  # validation lets none through; loading it fails with a clear error
+        return "invalid certificate"  # validation rejects such bundles; loading this value fails with a clear error
 
 
 def is_available(api_service: Object) -> bool:
@@ -75,11 +75,11 @@ def is_available(api_service: Object) -> bool:
     return any(c.get("type") == "Available" and c.get("status") == "True" for c in conditions)
 
 
-# What should be there.
+# Desired state.
 
 
-def wanted_for(definitions: Iterable[Object], built_in: Iterable[GroupVersion]) -> dict[str, Object]:
-    """An APIService for each group version that CustomResourceDefinitions serve, by name."""
+def desired_api_services(definitions: Iterable[Object], built_in: Iterable[GroupVersion]) -> dict[str, Object]:
+    """Return, by name, an APIService for each group version that CustomResourceDefinitions serve."""
     own = set(built_in)
     found: dict[str, Object] = {}
     for definition in definitions:
@@ -110,11 +110,11 @@ def next_changes(
     present: Mapping[str, Object], wanted: Mapping[str, Object], built_in: Iterable[str], at_start: Iterable[str]
 ) -> Changes:
     """
-    What brings the managed ones among the present to the wanted; others are their authors' alone.
+    Return the changes that reconcile the automanaged APIServices with `wanted`. Others are left alone.
 
     Args:
-        built_in: names of those that bootstrap makes.
-        at_start: names that were there when this server started; a left-over of an older release among them goes.
+        built_in: Names of the APIServices that bootstrap creates.
+        at_start: Names that existed when this server started. Leftovers from an older release are deleted.
     """
     keep, old = set(built_in), set(at_start)
     changes = Changes([wanted[name] for name in wanted if name not in present], [], [])
@@ -133,12 +133,12 @@ def next_changes(
     return changes
 
 
-# What is said about them.
+# Status.
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
-    """The condition Available."""
+class Availability:
+    """The Available condition of an APIService."""
 
     status: str
     reason: str
@@ -149,51 +149,53 @@ class Verdict:
         return self.status == "True"
 
 
-LOCAL = Verdict("True", "Local", "Local APIServices are always available")
-PASSED = Verdict("True", "Passed", "all checks passed")
+LOCAL = Availability("True", "Local", "Local APIServices are always available")
+PASSED = Availability("True", "Passed", "all checks passed")
 
 
-def with_verdict(api_service: Object, verdict: Verdict, now: dt.datetime) -> Object | None:
-    """A copy that says so; None when it does already. The time of transition is kept while the status is."""
+def with_availability(api_service: Object, availability: Availability, now: dt.datetime) -> Object | None:
+    """Return a copy with the condition set, or None if unchanged. The transition time changes only with the status."""
     conditions = (api_service.get("status") or {}).get("conditions") or []
     before: Object = next((c for c in conditions if c.get("type") == "Available"), {})
     if [before.get(key) for key in ("status", "reason", "message")] == [
-        verdict.status,
-        verdict.reason,
-        verdict.message,
+        availability.status,
+        availability.reason,
+        availability.message,
     ]:
         return None
-    same = before.get("status") == verdict.status and before.get("lastTransitionTime")
+    same = before.get("status") == availability.status and before.get("lastTransitionTime")
     condition = {
         "type": "Available",
-        "status": verdict.status,
+        "status": availability.status,
         "lastTransitionTime": same or format_time(now),
-        "reason": verdict.reason,
-        "message": verdict.message,
+        "reason": availability.reason,
+        "message": availability.message,
     }
     changed = copy_object(api_service)
     changed["status"] = {"conditions": [*(c for c in conditions if c.get("type") != "Available"), condition]}
     return changed
 
 
-def verdict_without_asking(backend: Backend, service: Object | None, slices: Iterable[Object]) -> Verdict | None:
-    """What the objects around an APIService say about it; None when only its server itself can tell."""
+def availability_from_endpoints(
+    backend: Backend, service: Object | None, slices: Iterable[Object]
+) -> Availability | None:
+    """Derive availability from the Service and its EndpointSlices. Return None if the server must be probed."""
     where = f'service/{backend.service} in "{backend.namespace}"'
     if service is None:
-        return Verdict("False", "ServiceNotFound", f"{where} is not present")
+        return Availability("False", "ServiceNotFound", f"{where} is not present")
     spec = service.get("spec") or {}
     if spec.get("type", "ClusterIP") != "ClusterIP":
         return None
     port = next((p for p in spec.get("ports") or () if p.get("port") == backend.port), None)
     if port is None:
-        return Verdict("False", "ServicePortError", f"{where} is not listening on port {backend.port}")
+        return Availability("False", "ServicePortError", f"{where} is not listening on port {backend.port}")
     parts = list(slices)
     if not parts:
-        return Verdict("False", "EndpointsNotFound", f"cannot find endpointslices for {where}")
+        return Availability("False", "EndpointsNotFound", f"cannot find endpointslices for {where}")
     name = port.get("name") or ""
     if not any(_has_ready(part) and _has_port(part, name) for part in parts):
         text = f'endpointslices for {where} have no addresses with port name "{name}"'
-        return Verdict("False", "MissingEndpoints", text)
+        return Availability("False", "MissingEndpoints", text)
     return None
 
 

@@ -1,7 +1,7 @@
 """
-What other servers say they serve, as parts of our own documents: discovery and both forms of OpenAPI. Pure.
+Merges the discovery and OpenAPI (v2 and v3) documents of extension API servers into this server's. Pure functions.
 
-What comes from outside is taken as far as it has the right shape and belongs to the group version that was asked for.
+Only well-formed content for the requested group version is accepted.
 Source: k8s.io/kube-aggregator, pkg/apiserver/handler_discovery.go, pkg/controllers/{openapi,openapiv3}.
 """
 
@@ -22,7 +22,7 @@ _DEPTH_LIMIT = 128
 
 
 def resources_of(body: bytes, group: str, version: str) -> tuple[Object, ...] | None:
-    """Entries of one group version from a server's aggregated discovery; None when it has none or is no such thing."""
+    """Return one group version's resources from aggregated discovery, or None if it is missing or malformed."""
     listed = _parsed(body)
     if listed.get("kind") != "APIGroupDiscoveryList":
         return None
@@ -37,7 +37,7 @@ def resources_of(body: bytes, group: str, version: str) -> tuple[Object, ...] | 
 
 
 def resources_of_list(body: bytes, group: str, version: str) -> tuple[Object, ...] | None:
-    """The same from an APIResourceList, where subresources are entries of their own."""
+    """Return the resources from a legacy APIResourceList, in which subresources are separate entries."""
     listed = _parsed(body)
     if listed.get("kind") != "APIResourceList":
         return None
@@ -45,23 +45,23 @@ def resources_of_list(body: bytes, group: str, version: str) -> tuple[Object, ..
     entries = [entry for entry in _dicts(listed.get("resources")) if isinstance(entry.get("name"), str)]
     for entry in sorted(entries, key=lambda entry: "/" in entry["name"]):
         name, _, subresource = entry["name"].partition("/")
-        answers = {
+        response_kind = {
             "group": entry.get("group") or group,
             "version": entry.get("version") or version,
             "kind": entry.get("kind") or "",
         }
         if subresource:
             parent = found.setdefault(name, {"resource": name, "verbs": [], **_scope(entry)})
-            part = {"subresource": subresource, "responseKind": answers, "verbs": _words(entry.get("verbs"))}
+            part = {"subresource": subresource, "responseKind": response_kind, "verbs": _strings(entry.get("verbs"))}
             parent.setdefault("subresources", []).append(part)
             continue
         found[name] = {
             "resource": name,
-            "responseKind": answers,
+            "responseKind": response_kind,
             **_scope(entry),
             "singularResource": entry.get("singularName") or "",
-            "verbs": _words(entry.get("verbs")),
-            **{key: _words(entry[key]) for key in ("shortNames", "categories") if entry.get(key)},
+            "verbs": _strings(entry.get("verbs")),
+            **{key: _strings(entry[key]) for key in ("shortNames", "categories") if entry.get(key)},
         }
     return tuple(found.values())
 
@@ -82,15 +82,15 @@ def _dicts(value: Any) -> list[Object]:
     return [one for one in value if isinstance(one, dict)] if isinstance(value, list) else []
 
 
-def _words(value: Any) -> list[str]:
+def _strings(value: Any) -> list[str]:
     return [one for one in value if isinstance(one, str)] if isinstance(value, list) else []
 
 
-# OpenAPI, version 3: an index whose entries lead to the other server.
+# OpenAPI v3: an index whose entries point to the extension API server.
 
 
 def index_entries(body: bytes, group: str, version: str) -> Object:
-    """The other server's entries of one group version: path -> {"serverRelativeURL": …}."""
+    """Return the index entries of one group version: path -> {"serverRelativeURL": …}."""
     paths = _parsed(body).get("paths")
     wanted = f"apis/{group}/{version}" if group else f"api/{version}"
     entry = paths.get(wanted) if isinstance(paths, dict) else None
@@ -101,7 +101,7 @@ def index_entries(body: bytes, group: str, version: str) -> Object:
 
 
 def merge_index(own: Document, entries: Iterable[Object], replaced: Iterable[str]) -> Document:
-    """`replaced`: paths that others serve; ours, if there are any, are out of date."""
+    """Add `entries` to the local index and drop the local entries for the `replaced` paths."""
     content = orjson.loads(own.body)
     for path in replaced:
         content["paths"].pop(path, None)
@@ -110,11 +110,11 @@ def merge_index(own: Document, entries: Iterable[Object], replaced: Iterable[str
     return Document.of({"paths": dict(sorted(content["paths"].items()))})
 
 
-# OpenAPI, version 2: one document, into which the other server's part has to be put.
+# OpenAPI v2: a single document, into which each extension API server's part is merged.
 
 
 def version_2_part(body: bytes, group: str, version: str) -> bytes:
-    """Paths of one group version and the definitions that they need, as JSON; empty when there are none."""
+    """Return the paths of one group version and the definitions they need, as JSON. Empty if there are none."""
     document = _parsed(body)
     root = f"/apis/{group}/{version}" if group else f"/api/{version}"
     listed, definitions = document.get("paths"), document.get("definitions")
@@ -134,7 +134,7 @@ def version_2_part(body: bytes, group: str, version: str) -> bytes:
 
 
 def _is_deep(level: list[Any]) -> bool:
-    """Nested further than any honest schema: what walks such a document would run out of stack."""
+    """Return whether the value is nested deeper than any real schema, which would overflow the stack when traversed."""
     for _ in range(_DEPTH_LIMIT):
         below: list[Any] = []
         for node in level:
@@ -166,7 +166,7 @@ def _references(node: Any) -> Iterator[str]:
 
 
 def merge_version_2(own: Document, parts: Iterable[bytes]) -> Document:
-    """Definitions that both have under one name count as the same when they are; else the other's gets a new name."""
+    """Merge the parts into the local document, renaming definitions that conflict with an existing one."""
     content = orjson.loads(own.body)
     paths, definitions = content["paths"], content["definitions"]
     for part in parts:
@@ -181,7 +181,7 @@ def merge_version_2(own: Document, parts: Iterable[bytes]) -> Document:
 
 
 def _free_name(name: str, definition: Any, taken: Mapping[str, Any]) -> str:
-    """Of the shared definitions (metadata and the like) ours stand for theirs, however much the texts differ."""
+    """Return a name that does not conflict. For apimachinery types, the local definition is always used."""
     if name not in taken or taken[name] == definition or name.startswith("io.k8s.apimachinery."):
         return name
     return next(f"{name}_v{number}" for number in range(2, 1 << 30) if f"{name}_v{number}" not in taken)

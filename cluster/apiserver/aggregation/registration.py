@@ -1,8 +1,8 @@
 """
-Keeps an APIService for each group version that is served here, so that clients find all of them in one place.
+Maintains an APIService for each locally served group version, so that clients can list all of them.
 
-Built-in ones are made at bootstrap; those of CustomResourceDefinitions come and go with these. Every apiserver does
-this; who loses a race finds it done at the next look.
+Built-in APIServices are created at bootstrap; the others are created and deleted with their CRDs. Every apiserver runs
+this controller, and one that loses a race finds the work done on its next sync.
 """
 
 import asyncio
@@ -15,9 +15,9 @@ from cluster.apiserver.aggregation.api_services import (
     API_SERVICES,
     LOCAL,
     backend_of,
+    desired_api_services,
     next_changes,
-    wanted_for,
-    with_verdict,
+    with_availability,
 )
 from cluster.apiserver.queue_metrics import QueueMetrics
 from cluster.apiserver.registry.bootstrap_objects import api_services
@@ -34,7 +34,7 @@ _RETRY_SECONDS = 1.0
 
 class Registration:
     def __init__(self, registry: Registry, definitions: Sequence[Object] = ()) -> None:
-        """`definitions` are served and not stored."""
+        """`definitions` are CRDs that are served but not stored."""
         self._registry = registry
         self._definitions = definitions
         self._work = asyncio.Event()
@@ -47,17 +47,17 @@ class Registration:
         self._work.set()
 
     async def run(self) -> None:
-        """For ever, from when bootstrap is done; what fails is tried again."""
+        """Sync until cancelled, retrying failures. Must start after bootstrap."""
         built_in = {obj["metadata"]["name"] for obj in api_services()}
         at_start = {obj["metadata"]["name"] for obj in self._registry.list(API_SERVICES)}
         while True:
             self._work.clear()
             self.queue.take()
             try:
-                done = await self._settle(built_in, at_start)
+                done = await self._sync(built_in, at_start)
             except Exception:
-                # Something odd in one object must not end the server for all others.
-                log.exception("cannot keep APIServices; trying again when they change")
+                # One malformed object must not crash the server.
+                log.exception("cannot sync APIServices; retrying when they change")
                 done = True
             if not done:
                 await asyncio.sleep(_RETRY_SECONDS)
@@ -65,30 +65,30 @@ class Registration:
             at_start = set()
             await self._work.wait()
 
-    async def _settle(self, built_in: Iterable[str], at_start: Iterable[str]) -> bool:
+    async def _sync(self, built_in: Iterable[str], at_start: Iterable[str]) -> bool:
         present = {obj["metadata"]["name"]: obj for obj in self._registry.list(API_SERVICES)}
         served = ((resource.group, resource.version) for resource in resources.ALL)
-        wanted = wanted_for([*self._definitions, *self._registry.list(_DEFINITIONS)], served)
+        wanted = desired_api_services([*self._definitions, *self._registry.list(_DEFINITIONS)], served)
         changes = next_changes(present, wanted, built_in, at_start)
         done = True
         for obj in changes.create:
-            done &= await self._tried(obj["metadata"]["name"], self._registry.create(API_SERVICES, obj))
+            done &= await self._try_write(obj["metadata"]["name"], self._registry.create(API_SERVICES, obj))
         for obj in changes.update:
-            done &= await self._tried(obj["metadata"]["name"], self._registry.update(API_SERVICES, obj))
+            done &= await self._try_write(obj["metadata"]["name"], self._registry.update(API_SERVICES, obj))
         for name in changes.delete:
-            done &= await self._tried(name, self._registry.delete(API_SERVICES, "", name))
+            done &= await self._try_write(name, self._registry.delete(API_SERVICES, "", name))
         for name, obj in present.items():
-            changed = None if backend_of(obj) else with_verdict(obj, LOCAL, dt.datetime.now(dt.UTC))
+            changed = None if backend_of(obj) else with_availability(obj, LOCAL, dt.datetime.now(dt.UTC))
             if changed is not None and name not in changes.delete:
-                done &= await self._tried(name, self._registry.update(API_SERVICES, changed, "status"))
+                done &= await self._try_write(name, self._registry.update(API_SERVICES, changed, "status"))
         return done
 
     @staticmethod
-    async def _tried(name: str, writing: Awaitable[object]) -> bool:
+    async def _try_write(name: str, writing: Awaitable[object]) -> bool:
         try:
             await writing
         except (AlreadyExists, Conflict, NotFound):
-            return True  # another apiserver was faster; its change brings the next look
+            return True  # another apiserver wrote first; its change triggers the next sync
         except (ApiError, StoreError, TimeoutError) as error:
             log.warning("APIService %s: %s", name, error)
             return False

@@ -1,5 +1,5 @@
 """
-One group version that another server serves: requests are passed on to it, with the user's identity in headers.
+Proxies the requests for one group version to an extension API server, with the user's identity in headers.
 
 Source: k8s.io/kube-aggregator, pkg/apiserver/handler_proxy.go; k8s.io/client-go, transport (SetAuthProxyHeaders).
 """
@@ -24,26 +24,26 @@ from cluster.machinery.status_errors import ApiError, BadRequest
 from cluster.net.server_verification import verifying_context
 
 DISCOVERY_SECONDS = 5.0
-"""A group that is slow to tell what it serves shall not keep clients from using the others."""
+"""Short, so that slow discovery of one group does not block clients from using the others."""
 REQUEST_SECONDS = 60.0
-_PAGE_LIMIT = 32 << 20
+_RESPONSE_LIMIT = 32 << 20
 _LONG_RUNNING = frozenset({"log", "exec", "attach", "portforward", "proxy"})
 _IDENTITY = ("x-remote-user", "x-remote-uid", "x-remote-group", "x-remote-extra-")
 _TOKEN = frozenset(string.ascii_letters + string.digits + "!#$&'*+-.^_`|~")
-ITSELF = UserInfo("system:kube-aggregator", ("system:masters",))
-"""Who asks when the apiserver wants to know something for itself."""
+AGGREGATOR_USER = UserInfo("system:kube-aggregator", ("system:masters",))
+"""The identity that the apiserver uses for its own requests."""
 
 
-Answer = tuple[int, CIMultiDict[str], bytes]
+RemoteResponse = tuple[int, CIMultiDict[str], bytes]
 """Status, headers and body."""
 
 
 class CannotConnectError(Exception):
-    """The APIService or our own files do not say how to connect."""
+    """The TLS configuration in the APIService or in local files is unusable, or the response is invalid."""
 
 
 def identity(user: UserInfo) -> dict[str, list[str]]:
-    """The user in headers. Names of extra values may hold anything, names of headers may not."""
+    """Return the user's identity headers. Extra keys are escaped, because header names allow few characters."""
     found = {"X-Remote-User": [user.name]}
     if user.uid:
         found["X-Remote-Uid"] = [user.uid]
@@ -59,7 +59,9 @@ def _escaped(key: str) -> str:
 
 
 class Remote:
-    """`available` is what the APIService's status says; requests are refused without it."""
+    """
+    A connection to an extension API server. Requests are rejected unless `available` (from the APIService) is set.
+    """
 
     def __init__(self, backend: Backend, options: Options, resolver: ServiceResolver) -> None:
         self.backend = backend
@@ -69,35 +71,35 @@ class Remote:
         self._tls: dict[bool, ssl.SSLContext] = {}
         self._session: aiohttp.ClientSession | None = None
 
-    # Requests of clients.
+    # Client requests.
 
     async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse:
         if not self.available:
-            return _refused("service unavailable")
+            return _unavailable("service unavailable")
         if ".." in found.path.split("/"):
-            # What is allowed was decided by this path; who stands behind us might read it as another one.
-            raise BadRequest(f"the path {found.path!r} holds a name that no object can have")
+            # The request was authorized for this path, but the backend might normalize it to a different one.
+            raise BadRequest(f"the path {found.path!r} contains an invalid object name")
         try:
             target = await self.target(request.rel_url.raw_path_qs)
         except (ApiError, CannotRouteError):
-            return _refused("service unavailable")
+            return _unavailable("service unavailable")
         except CannotConnectError as error:
             return responses.text(f"{error}\n", 500)
         onward = headers.onward(request.headers, request.remote or "")
         headers.with_only(onward, identity(user), _IDENTITY)
-        manner = Manner(_unreachable, _allotted(found), refuse_redirects=True, session=self._connections())
+        manner = Manner(_unreachable, _timeout(found), refuse_redirects=True, session=self._connections())
         return await forward(request, target, onward, manner)
 
-    # Requests of our own.
+    # The apiserver's own requests.
 
-    async def ask(self, path: str, wanted: Mapping[str, str], target: Target) -> Answer:
+    async def get(self, path: str, wanted: Mapping[str, str], target: Target) -> RemoteResponse:
         """
-        GET a page as the apiserver itself: (status, headers, body).
+        GET a path as the apiserver and return (status, headers, body).
 
-        Raises CannotConnectError (also for a body that is too long), aiohttp.ClientError, TimeoutError.
+        Raises CannotConnectError (also if the body is too large), aiohttp.ClientError or TimeoutError.
         """
         sent = CIMultiDict(wanted)
-        headers.with_only(sent, identity(ITSELF), _IDENTITY)
+        headers.with_only(sent, identity(AGGREGATOR_USER), _IDENTITY)
         async with self._connections().get(
             f"https://{target.authority}{path}",
             headers=sent,
@@ -113,13 +115,12 @@ class Remote:
 
     async def target(self, path: str, *, checked: bool = True) -> Target:
         """
-        Where a request goes now; never to this host itself, whatever a Service of type ExternalName says.
+        Resolve the target of a request. It is never this host, even with an ExternalName Service.
 
         Args:
-            checked: Whether the server's certificate has to be good. Whether it is there at all does not depend on
-                that.
+            checked: Whether to verify the server's certificate. Availability probes do not.
 
-        Raises NotFound, ServiceUnavailable, BadRequest, CannotRouteError, CannotConnectError.
+        Raises NotFound, ServiceUnavailable, BadRequest, CannotRouteError or CannotConnectError.
         """
         found = self._resolver.resolve(self.backend.namespace, self.backend.service, self.backend.port)
         host = await addresses.resolve(found.host)
@@ -149,8 +150,8 @@ class Remote:
             self._session = new_session()
         return self._session
 
-    def forget_certificate(self) -> None:
-        """The files changed: read them for the next connection."""
+    def reload_certificate(self) -> None:
+        """Reload the certificate files for the next connection."""
         self._tls.clear()
 
     async def close(self) -> None:
@@ -162,13 +163,13 @@ async def _limited(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
     size = 0
     async for chunk in content.iter_any():
         size += len(chunk)
-        if size > _PAGE_LIMIT:
-            raise CannotConnectError(f"the answer is longer than {_PAGE_LIMIT} bytes")
+        if size > _RESPONSE_LIMIT:
+            raise CannotConnectError(f"the response is larger than {_RESPONSE_LIMIT} bytes")
         yield chunk
 
 
-def _allotted(found: Route) -> float | None:
-    """Seconds for a request; watches and the like have no end."""
+def _timeout(found: Route) -> float | None:
+    """Return the request's timeout in seconds, or None for long-running requests."""
     if not found.resource and found.path.startswith("/api"):
         return DISCOVERY_SECONDS
     if found.verb == "watch" or found.subresource in _LONG_RUNNING:
@@ -176,9 +177,9 @@ def _allotted(found: Route) -> float | None:
     return REQUEST_SECONDS
 
 
-def _refused(text: str) -> web.Response:
+def _unavailable(text: str) -> web.Response:
     return responses.text(f"{text}\n", 503)
 
 
 def _unreachable(target: Target, why: str) -> web.Response:
-    return _refused(f"error trying to reach service: {why}")
+    return _unavailable(f"error trying to reach service: {why}")

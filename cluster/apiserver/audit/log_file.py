@@ -1,8 +1,8 @@
 """
-The audit log: one JSON line an event, in a file rotated by size, whose old parts go by age and number.
+The audit log file: one JSON line per event, rotated by size, with backups pruned by age and count.
 
-All of it blocks and runs in a thread; queue.py sees that there is only one at a time.
-Source: kube-apiserver's --audit-log-* flags; names of old parts as lumberjack gives them.
+All I/O is blocking and runs in a thread; queue.py ensures that only one write runs at a time.
+Source: kube-apiserver's --audit-log-* flags; backups are named as lumberjack names them.
 """
 
 import asyncio
@@ -29,9 +29,9 @@ class LogSettings:
     path: str
     """`-` is standard output."""
     max_age: int
-    """Days that old parts are kept; 0 for ever."""
+    """Days to keep rotated files; 0 keeps them forever."""
     max_backups: int
-    """How many old parts are kept; 0 for all."""
+    """The number of rotated files to keep; 0 keeps all."""
     max_size: int
     """Megabytes before the file is rotated; 0 for 100."""
     compress: bool
@@ -44,13 +44,13 @@ class LogFile:
         self._limit = settings.max_size * _MEGABYTE or _DEFAULT_SIZE
 
     def check(self) -> None:
-        """Raises OSError when the file cannot be written, before anybody relies on it."""
+        """Raise OSError if the file is not writable, so that the problem is found at startup."""
         if self._settings.path != "-":
             self._path.parent.mkdir(parents=True, exist_ok=True)
             os.close(self._open())
 
     async def deliver(self, events: Sequence[bytes]) -> None:
-        """Raises OSError, and then none of the events is in the file."""
+        """Append the events. If this raises OSError, none of them was written."""
         await asyncio.to_thread(self._write, events)
 
     def _write(self, events: Sequence[bytes]) -> None:
@@ -59,13 +59,13 @@ class LogFile:
             sys.stdout.buffer.write(data)
             sys.stdout.buffer.flush()
             return
-        # Opened for each batch: whoever moves the file away or removes it gets a new one.
+        # The file is opened for each batch, so it is recreated after being moved or deleted.
         if not self._append(data, self._limit):
             self._rotate()
             self._append(data)
 
     def _append(self, data: bytes, limit: int = 0) -> bool:
-        """False, and nothing written, where a file with something in it would get longer than that."""
+        """Append the data. Return False without writing if a non-empty file would exceed `limit`."""
         descriptor = self._open()
         try:
             size = os.fstat(descriptor).st_size
@@ -74,8 +74,8 @@ class LogFile:
             try:
                 _write_all(descriptor, data)
             except OSError:
-                with contextlib.suppress(OSError):  # a pipe or device cannot
-                    os.ftruncate(descriptor, size)  # no half line
+                with contextlib.suppress(OSError):  # pipes and devices cannot be truncated
+                    os.ftruncate(descriptor, size)  # remove the partial line
                 raise
         finally:
             os.close(descriptor)
@@ -103,7 +103,7 @@ class LogFile:
                 part.unlink(missing_ok=True)
 
     def _stamp(self, part: Path) -> dt.datetime | None:
-        """When it was rotated; None for a file of somebody else."""
+        """Return the rotation time from the file name, or None if the file is not a rotated audit log."""
         name = part.name.removesuffix(".gz").removesuffix(self._path.suffix)
         try:
             text = name.removeprefix(f"{self._path.stem}-").rpartition(".")[0]

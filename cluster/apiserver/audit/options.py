@@ -33,7 +33,7 @@ _DESTINATIONS = (
 
 
 def add_flags(parser: argparse.ArgumentParser, duration: Callable[[str], float], flag: Callable[[str], bool]) -> None:
-    """`duration` and `flag` read Go's durations and booleans."""
+    """Add the flags to the parser. `duration` and `flag` parse Go durations and booleans."""
     add = parser.add_argument
     add("--audit-policy-file", default="")
     add("--audit-webhook-config-file", default="")
@@ -59,7 +59,7 @@ def add_flags(parser: argparse.ArgumentParser, duration: Callable[[str], float],
 
 
 def take(values: dict[str, Any]) -> AuditOptions:
-    """Takes the audit flags out of the parsed ones. Raises ValueError for values that do not go together."""
+    """Remove the audit flags from `values` and return them as options. Raises ValueError for inconsistent values."""
     given = {name: values.pop(f"audit_{name}") for name in _DESTINATIONS}
     queues = {}
     for backend in ("log", "webhook"):
@@ -95,7 +95,7 @@ def _queue(backend: str, given: Mapping[str, Any]) -> QueueSettings:
     return QueueSettings(
         mode,
         given["batch-buffer-size"],
-        # Whoever waits is written together with all who wait then: one write, whatever the mode.
+        # In every mode, the events of all waiting requests are written together.
         max(given["batch-max-size"], 400) if backend == "log" or not batched else given["batch-max-size"],
         given["batch-max-wait"] if batched else 0.0,
         given["batch-throttle-qps"] if throttled else 0.0,

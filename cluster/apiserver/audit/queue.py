@@ -1,9 +1,8 @@
 """
-Events on their way to one backend: in order, delivered by one task, so that a slow disk or a dead webhook holds nobody
-up but those that have asked to wait for it.
+The event queue of one audit backend.
 
-Called by   recorder.py (`put`), the apiserver's start and end (`run`, `drain`).
-Not here    where they go: log_file.py, webhook.py.
+A single task delivers events in order, so a slow disk or an unreachable webhook delays requests only in the blocking
+modes. The backends are in log_file.py and webhook.py.
 Source: k8s.io/apiserver, plugin/pkg/audit/buffered and plugin/pkg/audit/truncate.
 """
 
@@ -22,31 +21,31 @@ log = logging.getLogger(__name__)
 
 BATCH, BLOCKING, STRICT = "batch", "blocking", "blocking-strict"
 MODES = (BATCH, BLOCKING, STRICT)
-_COMPLAIN_EVERY = 10.0
-"""Seconds between two messages about lost events."""
+_LOG_INTERVAL = 10.0
+"""The minimum number of seconds between log messages about lost events."""
 
 Deliver = Callable[[Sequence[bytes]], Awaitable[None]]
-"""Takes encoded events; raises OSError when they could not be delivered."""
+"""Delivers encoded events. Raises OSError on failure."""
 
 
 @dataclass(frozen=True, slots=True)
 class QueueSettings:
     mode: str
     buffer_size: int
-    """Events that may wait in batch mode; more are dropped and counted."""
+    """The number of events buffered in batch mode. Further events are dropped and counted."""
     max_batch: int
     max_wait: float
-    """Seconds that a batch waits to become full."""
+    """Seconds to wait for a batch to fill."""
     throttle_qps: float
-    """Batches a second on average; 0 for any number."""
+    """The average number of batches per second; 0 for no limit."""
     throttle_burst: int
     max_event_bytes: int
-    """Larger events lose their bodies; 0 for no limit."""
+    """Larger events are logged without their bodies; 0 for no limit."""
     max_batch_bytes: int
 
 
 class AuditQueue:
-    """`put` from the request, `run` in a task, `drain` when the server ends."""
+    """Buffers audit events. Requests call `put`, a task calls `run`, and shutdown calls `drain`."""
 
     def __init__(self, name: str, settings: QueueSettings, deliver: Deliver) -> None:
         self._name = name
@@ -56,7 +55,7 @@ class AuditQueue:
         self._filled = asyncio.Event()
         self._full = asyncio.Event()
         self._tokens, self._refilled = float(settings.throttle_burst), time.monotonic()
-        self._complained = 0.0
+        self._last_logged = 0.0
         self.delivered = 0
         self.lost = 0
 
@@ -65,15 +64,13 @@ class AuditQueue:
         return self._settings.mode == STRICT
 
     def put(self, event: Object) -> asyncio.Future[bool] | None:
-        """
-        Hand over an event. The result, in the blocking modes, is there to be awaited: False when it was lost.
-        """
-        data = self._fitted(event)
+        """Enqueue an event. In the blocking modes, return a future that resolves to False if the event was lost."""
+        data = self._encode(event)
         if data is None:
             return None
         blocking = self._settings.mode != BATCH
         if not blocking and len(self._waiting) >= self._settings.buffer_size:
-            self._lose(1, "audit buffer queue blocked")
+            self._record_lost(1, "audit buffer queue blocked")
             return None
         done = asyncio.get_running_loop().create_future() if blocking else None
         self._waiting.append((data, done))
@@ -83,7 +80,7 @@ class AuditQueue:
         return done
 
     async def run(self) -> None:
-        """For ever."""
+        """Deliver events until cancelled."""
         while True:
             await self._filled.wait()
             if self._settings.mode == BATCH and self._settings.max_wait:
@@ -92,7 +89,7 @@ class AuditQueue:
             await self._send(self._take())
 
     async def drain(self) -> None:
-        """Deliver what is left, without waiting for batches to fill. `run` has been cancelled."""
+        """Deliver the remaining events without waiting for full batches. Call this after cancelling `run`."""
         while self._waiting:
             await self._send(self._take())
 
@@ -101,10 +98,10 @@ class AuditQueue:
             async with asyncio.timeout(self._settings.max_wait):
                 await self._full.wait()
         except TimeoutError:
-            pass  # an incomplete batch has waited long enough
+            pass  # send the partial batch
 
     async def _until_allowed(self) -> None:
-        """A token bucket, one token a batch."""
+        """Wait for the rate limiter, a token bucket with one token per batch."""
         rate = self._settings.throttle_qps
         while rate:
             now = time.monotonic()
@@ -135,7 +132,7 @@ class AuditQueue:
             await self._deliver([data for data, _ in batch])
         except OSError as error:
             good = False
-            self._lose(len(batch), str(error) or type(error).__name__)
+            self._record_lost(len(batch), str(error) or type(error).__name__)
         except BaseException:
             for _, done in batch:
                 if done is not None and not done.done():
@@ -148,7 +145,7 @@ class AuditQueue:
             if done is not None and not done.done():
                 done.set_result(good)
 
-    def _fitted(self, event: Object) -> bytes | None:
+    def _encode(self, event: Object) -> bytes | None:
         data = orjson.dumps(event)
         limit = self._settings.max_event_bytes
         if not limit or len(data) <= limit:
@@ -158,13 +155,13 @@ class AuditQueue:
             kept["annotations"] = {**(event.get("annotations") or {}), "audit.k8s.io/truncated": "true"}
             data = orjson.dumps(kept)
         if len(data) > limit:
-            self._lose(1, "event is too large even after truncating")
+            self._record_lost(1, "event is too large even after truncating")
             return None
         return data
 
-    def _lose(self, number: int, why: str) -> None:
+    def _record_lost(self, number: int, why: str) -> None:
         self.lost += number
         now = time.monotonic()
-        if now - self._complained > _COMPLAIN_EVERY or not self._complained:
-            self._complained = now
+        if now - self._last_logged > _LOG_INTERVAL or not self._last_logged:
+            self._last_logged = now
             log.error("audit backend %s lost %d events, %d so far: %s", self._name, number, self.lost, why)

@@ -1,8 +1,8 @@
 """
-Writes down who asked for what and what came of it, around the whole handling of a request.
+Records audit events for each request, wrapping the request handler.
 
-Made only when there is a policy and a backend: without, requests do not pass here.
-Called by   server.py, which tells who asks (`begin`) before anything else is done for him.
+The recorder exists only if a policy and a backend are configured. The request handler calls `begin` immediately after
+authentication.
 Source: k8s.io/apiserver, pkg/endpoints/filters/audit.go and authn_audit.go.
 """
 
@@ -31,23 +31,21 @@ from cluster.store.backend import StoreError
 
 log = logging.getLogger(__name__)
 
-_ASKED = web.RequestKey("asked", Attributes)
+_ATTRIBUTES = web.RequestKey("asked", Attributes)
 DRAIN_SECONDS = 3.0
-"""How long the events that are left may take when the server ends."""
+"""Seconds allowed for delivering the remaining events at shutdown."""
 Handle = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
 class AuditedRequest(web.BaseRequest):
-    """
-    A request that tells its record when the answer's head goes out, which for a watch is long before its end.
-    """
+    """A request that notifies its audit record when the response headers are sent, long before a watch ends."""
 
     async def _prepare_hook(self, response: web.StreamResponse) -> None:
         trail = trail_of(self)
         if trail is None:
             return
         response.headers[HEADER] = trail.id
-        await trail.answer_begins(response.status)
+        await trail.response_started(response.status)
 
 
 def audited_request(message: Any, payload: Any, protocol: Any, writer: Any, task: Any) -> web.BaseRequest:
@@ -56,12 +54,12 @@ def audited_request(message: Any, payload: Any, protocol: Any, writer: Any, task
 
 
 class Recorder:
-    """`run` in a task; `close` when the server has ended."""
+    """Emits audit events. `run` needs a task; call `close` after the server has stopped."""
 
     @staticmethod
-    def remember(request: web.BaseRequest, asked: Attributes) -> None:
-        """What is asked, while it is not known by whom: for the record of those who are turned away."""
-        request[_ASKED] = asked
+    def remember(request: web.BaseRequest, attributes: Attributes) -> None:
+        """Save the request's attributes before authentication, so that a failed authentication can be audited."""
+        request[_ATTRIBUTES] = attributes
 
     def __init__(self, rules: policy.Policy, queues: list[AuditQueue], hook: webhook.AuditWebhook | None) -> None:
         self._policy = rules
@@ -71,7 +69,7 @@ class Recorder:
     request_factory = staticmethod(audited_request)
 
     def figures(self) -> dict[str, float]:
-        """For /metrics."""
+        """Return the counters for /metrics."""
         return {
             "apiserver_audit_event_total": sum(queue.delivered + queue.lost for queue in self._queues),
             "apiserver_audit_error_total": sum(queue.lost for queue in self._queues),
@@ -79,16 +77,16 @@ class Recorder:
 
     async def begin(self, request: web.BaseRequest, attributes: Attributes, *, long_running: bool) -> None:
         """
-        Who asks is known. From here on the request has a record, if the policy wants one.
+        Start the audit record of an authenticated request, if the policy requires one.
 
-        Raises InternalError when a strict backend cannot take it.
+        Raises InternalError if a blocking-strict backend cannot store the event.
         """
         decided = self._policy.decide(attributes)
         if decided.level == Level.NONE:
             return
         trail = Trail(request, decided, attributes)
         if long_running:
-            trail.on_start = functools.partial(self._tell_start, trail)
+            trail.on_start = functools.partial(self._emit_response_started, trail)
         request[KEY] = trail
         for queue, done in self._put(trail, Stage.REQUEST_RECEIVED):
             if not await done and queue.strict:
@@ -103,7 +101,7 @@ class Recorder:
             trail.decide(decision)
 
     def failed(self, request: web.BaseRequest, fault: Exception) -> None:
-        """Not a refusal and not the store's doing: a fault of our own."""
+        """Record an internal error. Storage errors and timeouts do not count."""
         trail = trail_of(request)
         if trail is not None and not isinstance(fault, StoreError | TimeoutError):
             trail.panic(type(fault).__name__)
@@ -113,11 +111,11 @@ class Recorder:
         return trail.annotations if trail is not None else {}
 
     async def handle(self, inner: Handle, request: web.BaseRequest) -> web.StreamResponse:
-        """`inner` and, whatever becomes of it, its record."""
+        """Call `inner` and emit the request's audit events, whatever the outcome."""
         try:
             response = await inner(request)
         except BaseException:
-            # The client or the server went away: there is nobody to answer, and a record all the same.
+            # The client disconnected or the server is stopping. There is no response, but the request is still audited.
             if (trail := trail_of(request)) is not None:
                 self._end(trail)
             raise
@@ -136,22 +134,22 @@ class Recorder:
                 await done
         return response
 
-    async def _tell_start(self, trail: Trail) -> None:
+    async def _emit_response_started(self, trail: Trail) -> None:
         for done in self.emit(trail, Stage.RESPONSE_STARTED):
             await done
 
     def emit(self, trail: Trail, stage: Stage) -> list[asyncio.Future[bool]]:
-        """The results are there to be awaited when a backend blocks."""
+        """Enqueue the event for a stage. Return the futures to await for blocking backends."""
         return [done for _, done in self._put(trail, stage)]
 
     async def run(self) -> None:
-        """For ever."""
+        """Deliver events until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             for queue in self._queues:
                 tasks.create_task(queue.run(), name="audit")
 
     async def close(self) -> None:
-        """Deliver what is left."""
+        """Deliver the remaining events and close the webhook."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(DRAIN_SECONDS):
                 for queue in self._queues:
@@ -180,18 +178,18 @@ class Recorder:
         return waiting
 
     def _unauthenticated(self, request: web.BaseRequest) -> Trail | None:
-        asked = request.get(_ASKED)
-        decided = self._policy.decide(asked, known=False) if asked is not None else None
-        if asked is None or decided is None or decided.level == Level.NONE:
+        attributes = request.get(_ATTRIBUTES)
+        decided = self._policy.decide(attributes, known=False) if attributes is not None else None
+        if attributes is None or decided is None or decided.level == Level.NONE:
             return None
-        trail = Trail(request, decided, asked, known=False)
+        trail = Trail(request, decided, attributes, known=False)
         request[KEY] = trail
         trail.fail(_attempted(request), 401)
         return trail
 
 
 def _attempted(request: web.BaseRequest) -> str:
-    """Which kinds of credentials were given."""
+    """Return the authentication failure message, which names the kinds of credentials provided."""
     methods = []
     authorization = request.headers.get("Authorization", "")
     scheme, _, rest = authorization.partition(" ")
@@ -214,9 +212,7 @@ def _attempted(request: web.BaseRequest) -> str:
 
 
 def build(options: AuditOptions) -> Recorder | None:
-    """
-    None without a policy or a backend. Raises OSError or ValueError for files that cannot be used.
-    """
+    """Return a recorder, or None without a policy or backend. Raises OSError or ValueError for unusable files."""
     if not options.policy_file:
         if options.log.path or options.webhook_config_file:
             log.warning("no --audit-policy-file is given: no audit events will be recorded")

@@ -1,8 +1,8 @@
 """
-What is written down about one request: an audit.k8s.io/v1 Event that grows from stage to stage.
+The audit record of one request: an audit.k8s.io/v1 Event that is extended at each stage.
 
-Made by recorder.py for requests that the policy wants. Who handles the request adds what only he knows through
-`trail_of`: the impersonated user, the authorizer's decision, annotations of admission.
+recorder.py creates it for requests that the policy selects. Handlers use `trail_of` to add the impersonated user, the
+authorization decision and admission annotations.
 Source: k8s.io/apiserver, pkg/audit/request.go and pkg/apis/audit/v1.
 """
 
@@ -30,21 +30,21 @@ _CLOSED_EARLY: Object = {"metadata": {}, "status": "Success", "message": "Connec
 
 
 class Trail:
-    """One request's record."""
+    """The audit record of one request."""
 
     def __init__(
         self, request: web.BaseRequest, decided: Decided, attributes: Attributes, *, known: bool = True
     ) -> None:
-        """`known` is false when nobody could be authenticated."""
+        """`known` is false if authentication failed."""
         self.id = request.headers.get(HEADER, "")[:_MAX_ID] or str(uuid.uuid4())
         self.decided = decided
         self.annotations: dict[str, str] = {}
         self.received = dt.datetime.now(dt.UTC)
         self.on_start: Callable[[], Awaitable[None]] | None = None
-        """Set for requests that run long: writes down that the answer has begun."""
+        """Set for long-running requests: emits the ResponseStarted event."""
         self.started = False
         self.panicked = ""
-        """Name of the fault that was our own; empty when there was none."""
+        """The exception type of an internal error, or an empty string."""
         self._request = request
         self._impersonated: UserInfo | None = None
         self._status: Object | None = None
@@ -74,19 +74,19 @@ class Trail:
         self.annotations["authorization.k8s.io/decision"] = "allow" if decision.allowed else "forbid"
         self.annotations["authorization.k8s.io/reason"] = decision.reason
 
-    async def answer_begins(self, status: int) -> None:
-        """The answer's head is about to be sent; told once, and only of what runs long."""
+    async def response_started(self, status: int) -> None:
+        """Emit ResponseStarted before the response headers are sent: once, and only for long-running requests."""
         if self.on_start is not None and not self.started:
             self.started = True
             self._status = {"metadata": {}, "code": status}
             await self.on_start()
 
     def fail(self, message: str, code: int) -> None:
-        """The answer's status when there is no answer to read it from."""
+        """Set the response status explicitly, when it cannot be read from a response."""
         self._status = {"metadata": {}, "message": message, "code": code}
 
     def panic(self, fault: str) -> None:
-        """A fault of our own; `fault` is its kind, never what it says."""
+        """Record an internal error by its exception type, never its message."""
         self.panicked = fault
         self._status = {
             "metadata": {},
@@ -97,7 +97,7 @@ class Trail:
         }
 
     def read_request(self) -> None:
-        """What the body says about the object; kept when the level asks for it. The body has been read before."""
+        """Record the object reference and, if the level requires it, the request body, which must already be read."""
         if self._reference is None or not self._request._read_bytes:
             return
         obj = _decoded(self._request._read_bytes, self._request.headers.get("Content-Type", ""))
@@ -108,10 +108,10 @@ class Trail:
                 if isinstance(metadata.get(key), str) and metadata[key]:
                     self._reference.setdefault(field, metadata[key])
         if self.decided.level >= Level.REQUEST and obj is not None:
-            self._objects["requestObject"] = self._shown(obj)
+            self._objects["requestObject"] = self._without_omitted_fields(obj)
 
     def read_response(self, response: web.StreamResponse) -> None:
-        """The answer's status and, when the level asks for it, the object in it."""
+        """Record the response status and, if the level requires it, the response body."""
         self._status = self._status or {"metadata": {}, "code": response.status}
         if not isinstance(response, web.Response) or not isinstance(response.body, bytes):
             return
@@ -124,10 +124,10 @@ class Trail:
             found = {field: obj[field] for field in _STATUS_FIELDS if field in obj}
             self._status = {"metadata": {}, **found, "code": response.status}
         if full and obj is not None:
-            self._objects["responseObject"] = self._shown(obj)
+            self._objects["responseObject"] = self._without_omitted_fields(obj)
 
     def event(self, stage: Stage, *, at: dt.datetime | None = None) -> Object:
-        """The record as of now."""
+        """Return the audit Event for the record's current state."""
         event: Object = {
             "kind": "Event",
             "apiVersion": "audit.k8s.io/v1",
@@ -152,7 +152,7 @@ class Trail:
             event["annotations"] = dict(sorted(self.annotations.items()))
         return event
 
-    def _shown(self, obj: Any) -> Any:
+    def _without_omitted_fields(self, obj: Any) -> Any:
         if self.decided.omit_managed_fields and isinstance(obj, dict):
             for one in (obj, *_parts(obj)):
                 if isinstance(one.get("metadata"), dict):
@@ -161,16 +161,16 @@ class Trail:
 
 
 KEY = web.RequestKey("audit", Trail)
-"""Under which a request carries its record."""
+"""The key under which a request stores its audit record."""
 
 
 def trail_of(request: web.BaseRequest) -> Trail | None:
-    """The record of this request; None when it is not written down."""
+    """Return the request's audit record, or None if the request is not audited."""
     return request.get(KEY)
 
 
 def source_addresses(request: web.BaseRequest) -> list[str]:
-    """Who passed the request on, the client first: what X-Forwarded-For and X-Real-Ip say, then the peer."""
+    """Return the source IPs, client first: from X-Forwarded-For, then X-Real-Ip, then the peer address."""
     found = []
     for text in ",".join(request.headers.getall("X-Forwarded-For", [])).split(","):
         found += _address(text)
@@ -182,7 +182,7 @@ def source_addresses(request: web.BaseRequest) -> list[str]:
 
 
 def _address(text: str) -> list[str]:
-    """Empty for what is no address: an identifier that means something to the proxy alone."""
+    """Return the IP address in a list, or an empty list if the string is not one (e.g. a proxy's own identifier)."""
     try:
         return [str(ipaddress.ip_address(text.strip()))]
     except ValueError:
@@ -190,7 +190,7 @@ def _address(text: str) -> list[str]:
 
 
 def _decoded(data: bytes, content_type: str) -> Any:
-    """JSON as it is, YAML and protobuf as JSON; None for what is neither."""
+    """Decode a JSON, YAML or protobuf body. Return None for anything else."""
     media = decode.media_type(content_type)
     try:
         if media.endswith("json"):
@@ -199,11 +199,11 @@ def _decoded(data: bytes, content_type: str) -> Any:
             return decode.decode_yaml(data)[0]
         return decode.decode_body(data, content_type).obj if media == decode.PROTOBUF else None
     except (ValueError, ApiError):
-        return None  # the request was refused for it; there is no object to show
+        return None  # the request was rejected as malformed, so there is no object to log
 
 
 def _parts(obj: Mapping[str, Any]) -> list[Object]:
-    """Items of a list, objects of a table's rows."""
+    """Return the items of a list, or the objects in a Table's rows."""
     items = [one for one in obj.get("items") or [] if isinstance(one, dict)]
     rows = [one.get("object") for one in obj.get("rows") or [] if isinstance(one, dict)]
     return [*items, *(one for one in rows if isinstance(one, dict))]

@@ -1,5 +1,5 @@
 """
-Audit events to a webhook: lists of events, posted again with growing pauses while it does not take them.
+Sends audit events to a webhook as EventLists, retrying with exponential backoff.
 
 Source: k8s.io/apiserver, plugin/pkg/audit/webhook.
 """
@@ -17,7 +17,7 @@ class AuditWebhook:
         self._initial_backoff = initial_backoff
 
     async def deliver(self, events: Sequence[bytes]) -> None:
-        """Raises WebhookError when the events were given up."""
+        """Post the events. Raises WebhookError if all retries fail."""
         await post_with_backoff(self._client, _HEAD + b",".join(events) + b"]}", initial=self._initial_backoff)
 
     async def close(self) -> None:

@@ -1,12 +1,9 @@
 """
-Who is asking? Client certificate, bearer token, front proxy, or nobody.
+Authenticates requests by client certificate, bearer token or front proxy headers, or as anonymous.
 
-One Authenticator a server. Its answer is a user, or None for 401: credentials were given and are no good, or none were
-given and anonymous requests are off. What TLS has verified (the chain) is not verified again, except which of our CAs
-signed it: the front proxy's CA vouches for proxies, never for users.
-
-Called by   the request pipeline, once a request; reviews (TokenReview).
-Not here    impersonation.py (acting as somebody else), authorization.py.
+Each server has one Authenticator, used for requests and TokenReviews. It returns a user, or None for 401: the
+credentials are invalid, or there are none and anonymous requests are disabled. TLS has already verified the certificate
+chain; this module checks only which CA signed it, because the front proxy CA authenticates proxies, never users.
 Source: kubernetes, pkg/kubeapiserver/authenticator.
 """
 
@@ -31,7 +28,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from cluster import text_file
 from cluster.api import resources
 from cluster.apiserver.authentication.service_account_tokens import TokenRejected, TokenVerifier
-from cluster.apiserver.authentication.token_cache import RecentTokens
+from cluster.apiserver.authentication.token_cache import TokenCache
 from cluster.apiserver.requests import ANONYMOUS, ObjectReader, UserInfo
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
@@ -46,12 +43,12 @@ BOOTSTRAP_TOKEN = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})")
 BOOTSTRAP_GROUP = "system:bootstrappers"
 WEBSOCKET_TOKEN_PREFIX = "base64url.bearer.authorization.k8s.io."  # noqa: S105
 CERTIFICATE_CACHE_SIZE = 4096
-# Our own private enterprise number's arc is not registered; upstream's OID for a user's uid in a certificate.
+# Upstream's OID for a user's UID in a certificate. Hanse has no private enterprise number of its own.
 UID_OID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 
 
 class Headers(Protocol):
-    """Request headers: names in any case, each with one or several values (multidict's shape)."""
+    """Request headers with case-insensitive names and multiple values, as in multidict."""
 
     def get(self, key: str, /) -> str | None: ...
 
@@ -62,11 +59,11 @@ class Headers(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class FrontProxySettings:
-    """Whom to believe when a proxy says who the user is (`--requestheader-*`)."""
+    """The settings for trusting a front proxy's identity headers (`--requestheader-*`)."""
 
     authorities: tuple[x509.Certificate, ...]
     allowed_names: tuple[str, ...] = ()
-    """Common names of proxies; empty allows any that the CA signed."""
+    """The allowed common names of proxies. If empty, any certificate signed by the CA is allowed."""
     username_headers: tuple[str, ...] = ("X-Remote-User",)
     group_headers: tuple[str, ...] = ("X-Remote-Group",)
     extra_prefixes: tuple[str, ...] = ("X-Remote-Extra-",)
@@ -80,19 +77,19 @@ class AuthenticatedToken:
 
 
 class TokenSource(Protocol):
-    """Somebody else who knows tokens: an OpenID issuer, a webhook."""
+    """An external token authenticator: an OIDC issuer or a webhook."""
 
     async def __call__(self, token: str, audiences: Sequence[str]) -> AuthenticatedToken | None:
-        """None for a token of nobody it knows. Raises TokenRejected for one that is no good."""
+        """Return None for an unrecognized token. Raises TokenRejected for a recognized but invalid one."""
 
 
 @dataclass(frozen=True, slots=True)
-class _KnownCertificate:
+class _CachedCertificate:
     not_before: float
     not_after: float
     user: UserInfo | None
     proxy_name: str | None
-    """Its common name when the front proxy's CA signed it."""
+    """The common name, if the front proxy CA signed the certificate."""
 
 
 class Authenticator:
@@ -112,24 +109,26 @@ class Authenticator:
         clock: Callable[[], float] = time.time,
     ) -> None:
         """
+        Create the authenticator.
+
         Args:
-            reader: Where bootstrap tokens are looked up.
-            client_authorities: CAs whose certificates name users (`--client-ca-file`).
-            static_tokens: From `load_token_file`; None when there is no such file.
+            reader: Used to look up bootstrap tokens.
+            client_authorities: The CAs for client certificates (`--client-ca-file`).
+            static_tokens: The result of `load_token_file`; None without a token file.
             service_accounts: Verifies ServiceAccount tokens.
-            audiences: The apiserver's own (`--api-audiences`).
+            audiences: The apiserver's audiences (`--api-audiences`).
             bootstrap_tokens: `--enable-bootstrap-token-auth`.
             anonymous: `--anonymous-auth`: a request without credentials is system:anonymous.
-            anonymous_paths: Paths open to anonymous requests although `anonymous` is off, e.g. /livez.
+            anonymous_paths: Paths that allow anonymous requests even if `anonymous` is off, e.g. /livez.
             front_proxy: `--requestheader-*`.
-            others: Asked in order for tokens that are not ours.
-            clock: Unix seconds.
+            others: External authenticators, tried in order for tokens that the built-in ones do not accept.
+            clock: Returns Unix time in seconds.
         """
         self._reader = reader
         self._client_authorities = tuple(client_authorities)
-        # Compared by digest, so that neither the time nor a core dump tells a token.
+        # Only digests are kept, so that neither timing nor a core dump reveals a token.
         self._static: dict[bytes, UserInfo] = {}
-        self._recent = RecentTokens(reader, clock)
+        self._recent = TokenCache(reader, clock)
         self.use_tokens(static_tokens or {})
         self._service_accounts = service_accounts
         self.audiences = tuple(audiences)
@@ -139,40 +138,40 @@ class Authenticator:
         self._front_proxy = front_proxy
         self._others = tuple(others)
         self._clock = clock
-        self._certificates: dict[bytes, _KnownCertificate] = {}
+        self._certificates: dict[bytes, _CachedCertificate] = {}
 
     def use_tokens(self, static_tokens: Mapping[str, UserInfo]) -> None:
-        """Another `--token-auth-file`; tokens that are not in it are no longer good."""
+        """Replace the static tokens (`--token-auth-file`). Tokens that were removed stop working."""
         self._static = {_digest(token): with_authenticated_group(user) for token, user in static_tokens.items()}
 
     def use_anonymous(self, paths: Sequence[str], *, everywhere: bool) -> None:
-        """Whom to let in without credentials from now on."""
+        """Replace the anonymous authentication settings."""
         self._anonymous, self._anonymous_paths = everywhere, frozenset(paths)
 
     def use_authorities(
         self, client_authorities: Sequence[x509.Certificate], front_proxy: FrontProxySettings | None
     ) -> None:
-        """Other CAs; certificates of those that are gone are no longer good, on open connections too."""
+        """Replace the CAs. Certificates from removed CAs stop working, even on open connections."""
         self._client_authorities = tuple(client_authorities)
         self._front_proxy = front_proxy
         self._certificates.clear()
 
-    def forget_tokens(self) -> None:
-        """Other ServiceAccount keys: every token is verified again."""
+    def clear_token_cache(self) -> None:
+        """Clear the token cache, so that every token is verified again after the ServiceAccount keys change."""
         self._recent.clear()
 
-    def recall(self, token: bytes | None, peer_certificate_der: bytes | None) -> UserInfo | None:
+    def cached_user(self, token: bytes | None, peer_certificate_der: bytes | None) -> UserInfo | None:
         """
-        The user, when it is known without looking anything up; None says nothing, `authenticate` decides then.
+        Return the user if no lookup is needed. None means that the caller must use `authenticate`.
 
         Args:
-            token: SHA-256 of the request's one bearer token, None without one.
+            token: The SHA-256 of the request's only bearer token, or None.
             peer_certificate_der: As for `authenticate`.
         """
         if peer_certificate_der is not None:
             known = self._certificate(peer_certificate_der)
             if known is not None:
-                # A front proxy speaks for others, by headers.
+                # A front proxy passes the user in headers.
                 return known.user if known.proxy_name is None else None
         if token is None:
             return None
@@ -182,12 +181,12 @@ class Authenticator:
         self, headers: Headers, peer_certificate_der: bytes | None = None, path: str = ""
     ) -> UserInfo | None:
         """
-        The user of one request, or None for 401.
+        Return the request's user, or None for 401.
 
         Args:
-            headers: The request's.
-            peer_certificate_der: The client's leaf, its chain verified by TLS against all our client CAs.
-            path: URL path, for what anonymous requests may see.
+            headers: The request headers.
+            peer_certificate_der: The client's leaf certificate, which TLS has verified against all client CAs.
+            path: The URL path, checked against the paths that allow anonymous requests.
         """
         known = self._certificate(peer_certificate_der) if peer_certificate_der else None
         if known is not None:
@@ -199,7 +198,7 @@ class Authenticator:
                 return known.user
         authorization = headers.getall("Authorization", [])
         if len(authorization) > 1:
-            return None  # two sets of credentials: whichever we took, somebody else might take the other
+            return None  # ambiguous credentials: another component might pick a different header
         token = _bearer_token(authorization[0] if authorization else "") or _websocket_token(headers)
         if token:
             try:
@@ -214,11 +213,11 @@ class Authenticator:
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> AuthenticatedToken | None:
         """
-        Whose token is it, for one of these audiences? None for a token that nobody knows.
+        Authenticate a token for one of the audiences. Return None if no authenticator recognizes it.
 
-        Raises TokenRejected for a ServiceAccount token that is expired, forged, revoked or for others.
+        Raises TokenRejected for a ServiceAccount token that is expired, forged, revoked or for another audience.
         """
-        # Tokens that carry no audience are for the apiserver itself.
+        # Tokens without an audience are valid only for the apiserver's audiences.
         own = tuple(a for a in audiences if a in self.audiences)
         digest = _digest(token)
         user = self._static.get(digest)
@@ -231,7 +230,8 @@ class Authenticator:
             except TokenRejected as error:
                 if not self._others:
                     raise
-                rejected = error  # another cluster may have the same issuer, and its tokens another judge
+                # another cluster may use the same issuer; an external authenticator may accept its tokens
+                rejected = error
             else:
                 if verified is not None:
                     user = with_authenticated_group(verified.user)
@@ -240,9 +240,9 @@ class Authenticator:
                     return AuthenticatedToken(user, verified.audiences)
         if self._bootstrap and (user := self._bootstrap_user(token)) is not None:
             return AuthenticatedToken(with_authenticated_group(user), own) if own or not audiences else None
-        for ask in self._others:
+        for source in self._others:
             try:
-                found = await ask(token, audiences)
+                found = await source(token, audiences)
             except TokenRejected as error:
                 rejected = rejected or error
                 continue
@@ -252,22 +252,22 @@ class Authenticator:
             raise rejected
         return None
 
-    def _certificate(self, der: bytes) -> _KnownCertificate | None:
-        """What a client certificate stands for now; None when expired or signed by no CA of ours."""
+    def _certificate(self, der: bytes) -> _CachedCertificate | None:
+        """Return the identity in a client certificate, or None if it is unreadable or outside its validity period."""
         digest = hashlib.sha256(der).digest()
         known = self._certificates.get(digest)
         if known is None:
             try:
-                known = self._examine(der, digest)
+                known = self._parse_certificate(der, digest)
             except ValueError as error:
-                log.info("client certificate cannot be read: %s", error)
+                log.info("cannot parse client certificate: %s", error)
                 return None
             if len(self._certificates) >= CERTIFICATE_CACHE_SIZE:
                 self._certificates.clear()
             self._certificates[digest] = known
         return known if known.not_before <= self._clock() < known.not_after else None
 
-    def _examine(self, der: bytes, digest: bytes) -> _KnownCertificate:
+    def _parse_certificate(self, der: bytes, digest: bytes) -> _CachedCertificate:
         certificate = x509.load_der_x509_certificate(der)
         for_clients = _allows_client_authentication(certificate)
         user = proxy_name = None
@@ -276,7 +276,7 @@ class Authenticator:
         proxy_authorities = self._front_proxy.authorities if self._front_proxy else ()
         if for_clients and is_signed_by_one_of(certificate, proxy_authorities):
             proxy_name = _common_name(certificate)
-        return _KnownCertificate(
+        return _CachedCertificate(
             certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp(), user, proxy_name
         )
 
@@ -304,20 +304,20 @@ class Authenticator:
             return None
         if not hmac.compare_digest(data.get("token-secret", "").encode(), token_secret.encode()):
             return None
-        if data.get("usage-bootstrap-authentication") != "true" or self._is_over(data.get("expiration", "")):
+        if data.get("usage-bootstrap-authentication") != "true" or self._is_expired(data.get("expiration", "")):
             return None
         groups = [group for group in data.get("auth-extra-groups", "").split(",") if group]
         if not all(group.startswith(BOOTSTRAP_GROUP + ":") for group in groups):
             return None
         return UserInfo(f"system:bootstrap:{token_id}", (BOOTSTRAP_GROUP, *groups))
 
-    def _is_over(self, expiration: str) -> bool:
+    def _is_expired(self, expiration: str) -> bool:
         if not expiration:
             return False
         try:
             return parse_time(expiration).timestamp() <= self._clock()
         except ValueError:
-            return True  # an end that cannot be read is taken as past
+            return True  # an unparsable expiration counts as expired
 
 
 def with_authenticated_group(user: UserInfo) -> UserInfo:
@@ -340,9 +340,10 @@ def extra_from_headers(headers: Headers, prefixes: Sequence[str]) -> dict[str, t
 
 def load_token_file(path: Path) -> dict[str, UserInfo]:
     """
-    Read `--token-auth-file`: CSV lines of token, user, uid and, quoted, groups. Blanks around them are no part of them.
+    Read `--token-auth-file`: CSV lines of token, user, uid and quoted groups. Surrounding whitespace is ignored.
 
-    Raises ValueError for a line with fewer than three columns or an empty token; it names the line, not the token.
+    Raises ValueError for a line with fewer than three columns or an empty token. The message names the line but not the
+    token.
     """
     tokens: dict[str, UserInfo] = {}
     rows = csv.reader(io.StringIO(text_file.read(path)), skipinitialspace=True)
@@ -350,7 +351,9 @@ def load_token_file(path: Path) -> dict[str, UserInfo]:
         if not any(row) or row[0].startswith("#"):
             continue
         if len(row) < 3 or not row[0] or not row[1]:
-            raise ValueError(f'{path}, line {rows.line_num}: {len(row)} columns; write token,user,uid,"group1,group2"')
+            raise ValueError(
+                f'{path}, line {rows.line_num}: {len(row)} columns; expected token,user,uid,"group1,group2"'
+            )
         groups = tuple(group.strip() for group in row[3].split(",") if group.strip()) if len(row) > 3 else ()
         tokens[row[0]] = UserInfo(row[1], groups, row[2])
     return tokens
@@ -362,7 +365,7 @@ def _bearer_token(authorization: str) -> str:
 
 
 def _websocket_token(headers: Headers) -> str:
-    """A browser cannot set Authorization on a websocket, so it sends the token as a subprotocol."""
+    """Return the token in the WebSocket subprotocol. Browsers cannot set Authorization on a WebSocket."""
     for value in headers.getall("Sec-WebSocket-Protocol", []):
         for protocol in value.split(","):
             encoded = protocol.strip()
@@ -371,7 +374,7 @@ def _websocket_token(headers: Headers) -> str:
                 try:
                     return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)).decode()
                 except (binascii.Error, ValueError):
-                    return text  # no base64: not a token anybody knows, so 401
+                    return text  # invalid base64 matches no token, which results in 401
     return ""
 
 
@@ -385,7 +388,7 @@ def _decoded(secret: Object) -> dict[str, str]:
         try:
             decoded[key] = base64.b64decode(value).decode()
         except (binascii.Error, ValueError):
-            continue  # a binary value is none of those that a bootstrap token has
+            continue  # bootstrap tokens have no binary values
     return decoded
 
 

@@ -1,7 +1,7 @@
 """
-Acting as somebody else: the Impersonate-* headers, each value allowed by the authorizer.
+User impersonation through the Impersonate-* headers. The authorizer must allow each impersonated value.
 
-Called by   the request pipeline, after authentication and before authorization of the request itself.
+This runs after authentication and before the request itself is authorized.
 Source: kubernetes, staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation.
 """
 
@@ -25,13 +25,13 @@ AUTHENTICATION_GROUP = "authentication.k8s.io"
 
 async def impersonated(user: UserInfo, headers: Headers, authorizer: Authorizer) -> UserInfo:
     """
-    The user that the request is to be handled as: `user` itself without Impersonate headers.
+    Return the effective user of the request, which is `user` if there are no Impersonate headers.
 
     Raises:
-        Forbidden: `user` may not impersonate one of the named users, groups, uids or extras.
-        InternalError: Groups, uid or extras are given without a user (upstream answers 500, so do we).
+        Forbidden: `user` may not impersonate one of the users, groups, UIDs or extras.
+        InternalError: Groups, a UID or extras are given without a user (upstream also returns 500).
     """
-    if not _asked_for(headers):
+    if not _has_impersonation_headers(headers):
         return user
     name = headers.get(USER_HEADER) or ""
     groups = tuple(headers.getall(GROUP_HEADER, []))
@@ -57,8 +57,8 @@ async def impersonated(user: UserInfo, headers: Headers, authorizer: Authorizer)
     return UserInfo(name, _groups(name, groups, account), uid, extra)
 
 
-def _asked_for(headers: Headers) -> bool:
-    """Whether any of the headers may be there: one look at their names, for every request pays for it."""
+def _has_impersonation_headers(headers: Headers) -> bool:
+    """Return whether an Impersonate header may be present. This is a single scan, because it runs for every request."""
     return "impersonate-" in " ".join(headers.keys()).lower()
 
 
@@ -73,7 +73,7 @@ def _groups(name: str, groups: tuple[str, ...], account: tuple[str, str] | None)
 
 
 def _service_account(name: str) -> tuple[str, str] | None:
-    """(namespace, name) when the user name is a ServiceAccount's."""
+    """Return (namespace, name) if the user is a ServiceAccount, otherwise None."""
     parts = name.split(":")
     if len(parts) == 4 and parts[:2] == ["system", "serviceaccount"] and parts[2] and parts[3]:
         return parts[2], parts[3]
@@ -91,7 +91,7 @@ async def _require(
     namespace: str = "",
 ) -> None:
     version = "v1"
-    question = Attributes(user, "impersonate", group, version, resource, subresource, namespace, name)
-    decision = await authorizer.authorize(question)
+    attributes = Attributes(user, "impersonate", group, version, resource, subresource, namespace, name)
+    decision = await authorizer.authorize(attributes)
     if not decision.allowed:
-        raise refusal(question, decision.reason)
+        raise refusal(attributes, decision.reason)

@@ -1,5 +1,5 @@
 """
-Notes in a Secret on which day its endless token was last used, so that forgotten ones can be ended.
+Labels a legacy token's Secret with the date of its last use, so that unused tokens can be cleaned up.
 
 Source: kubernetes, pkg/serviceaccount/legacy.go.
 """
@@ -24,7 +24,7 @@ class LegacyTokenUse:
         self._clock = clock
 
     async def note(self, secret: Object) -> None:
-        """At most once a day and Secret. A write that fails is made up for by the next use."""
+        """Update the label, at most once per day and Secret. A failed write is retried at the next use."""
         today = datetime.datetime.fromtimestamp(self._clock(), datetime.UTC).date()
         noted = (secret["metadata"].get("labels") or {}).get(LAST_USED)
         if noted in (str(today), str(today + datetime.timedelta(days=1))):  # other apiservers' clocks may be ahead
@@ -34,4 +34,4 @@ class LegacyTokenUse:
         try:
             await self._writer.update(resources.SECRETS, changed)
         except ApiError as error:
-            log.info("the use of the token in secret %s was not noted: %s", key_of(secret), error)
+            log.info("cannot record the use of the token in secret %s: %s", key_of(secret), error)

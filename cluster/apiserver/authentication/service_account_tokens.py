@@ -1,11 +1,10 @@
 """
-ServiceAccount tokens: signed on request, verified on use, published as OpenID keys.
+Issues and verifies ServiceAccount tokens, and publishes their OIDC discovery document.
 
-A token is a JWT (ES256, or RS256 with an RSA key) bound to its account and mostly to a pod too: it dies with either.
-Verification is the signature (kept by hash, it is the costly part), then the claims, then the bound objects, which are
-looked up each time.
+A token is a JWT (ES256, or RS256 with an RSA key) that is bound to its service account and usually to a Pod; deleting
+either invalidates it. Verification checks the signature (the expensive step, cached by token hash), then the claims,
+then the bound objects, which are looked up every time.
 
-Called by   authenticator.py (verify), the registry's serviceaccounts/token (sign), /openid/v1/jwks.
 Source: kubernetes, pkg/serviceaccount and pkg/registry/core/serviceaccount/storage/token.go.
 """
 
@@ -34,14 +33,14 @@ from cluster.pki.service_account_keys import VerificationKey
 DEFAULT_EXPIRATION = 3600  # seconds
 MIN_EXPIRATION = 600  # seconds
 MOUNTED_EXPIRATION = 3607
-"""Seconds that the admission plugin ServiceAccount asks for in Pods: by this number upstream knows such tokens."""
+"""The lifetime in seconds that the ServiceAccount admission plugin requests. Upstream identifies such tokens by it."""
 EXTENDED_EXPIRATION = 365 * 24 * 3600
-"""Seconds that a mounted token is good for in truth: programs of old read their token once and never again."""
+"""The actual lifetime in seconds of a mounted token, because legacy clients never reload their token."""
 MAX_EXPIRATION = 1 << 32  # seconds
 DELETION_LEEWAY = 60.0
-"""Seconds that a token goes on after its account's or pod's deletion was due, as upstream: shutdown hooks need it."""
+"""Seconds that a token stays valid after the deletionTimestamp of a bound object, as upstream, for shutdown hooks."""
 CLOCK_LEEWAY = 60.0
-"""Seconds by which another apiserver's clock may be ahead of ours."""
+"""The tolerated clock skew between apiservers, in seconds."""
 STALE_INTERVAL = 3600.0
 MAX_TOKEN_BYTES = 16 * 1024
 TOKEN_CACHE_SIZE = 10_000
@@ -55,12 +54,12 @@ log = logging.getLogger(__name__)
 
 
 class TokenRejected(Exception):
-    """The token is ours and no good. The text is for the server's log; a client sees 401 alone."""
+    """The token was recognized but is invalid. The message is logged; the client gets only 401."""
 
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
-    """An object that a token lives with, in the state in which it was seen."""
+    """An object that a token is bound to, at the version seen during verification."""
 
     resource: resources.Resource
     namespace: str
@@ -73,11 +72,11 @@ class Dependency:
 class VerifiedToken:
     user: UserInfo
     audiences: tuple[str, ...]
-    """Those of the wanted audiences that the token is for."""
+    """The requested audiences for which the token is valid."""
     expires: float
     """Unix seconds; infinity for a legacy token."""
     depends_on: tuple[Dependency, ...] = ()
-    """The verdict holds until one of these changes; empty when it holds for this moment only."""
+    """The result stays valid until one of these objects changes. If empty, the result must not be cached."""
 
 
 class TokenVerifier:
@@ -93,12 +92,14 @@ class TokenVerifier:
         clock: Callable[[], float] = time.time,
     ) -> None:
         """
+        Create the verifier.
+
         Args:
-            keys: Accepted keys, the signing one included.
-            issuers: Accepted `iss`, the first is the signer's.
-            reader: Where accounts, pods, nodes and secrets are looked up.
-            on_legacy_use: Told of the Secret whose token is used.
-            clock: Unix seconds.
+            keys: The accepted keys, including the signing key.
+            issuers: The accepted `iss` values. The first is used for signing.
+            reader: Used to look up service accounts, Pods, nodes and Secrets.
+            on_legacy_use: Called with the Secret whenever a legacy token is used.
+            clock: Returns Unix time in seconds.
         """
         self._keys = tuple(keys)
         self._issuers = frozenset(issuers)
@@ -106,19 +107,19 @@ class TokenVerifier:
         self._on_legacy_use = on_legacy_use
         self._clock = clock
         self._claims: dict[bytes, dict[str, Any]] = {}
-        self._told_stale: dict[str, float] = {}
+        self._last_stale_warning: dict[str, float] = {}
 
     def use_keys(self, keys: Sequence[VerificationKey]) -> None:
-        """Other keys; tokens that only a former one verifies are no longer good."""
+        """Replace the keys. Tokens signed with a removed key stop working."""
         self._keys = tuple(keys)
         self._claims.clear()
 
     async def verify(self, token: str, audiences: Sequence[str]) -> VerifiedToken | None:
         """
-        Check a token for one of the audiences.
+        Verify a token for one of the audiences.
 
-        Returns None when the token is none of ours (no JWT, another issuer); another authenticator may know it.
-        Raises TokenRejected when it is ours and forged, expired, for others, or bound to what is gone.
+        Return None if the token is not a JWT or has another issuer; another authenticator may accept it. Raises
+        TokenRejected if it is forged, expired, for another audience or bound to a deleted object.
         """
         digest = hashlib.sha256(token.encode("utf-8", "surrogateescape")).digest()
         claims = self._claims.get(digest)
@@ -137,19 +138,21 @@ class TokenVerifier:
         user = await self._check_objects(claims, bound)
         warn_after = claims[PRIVATE_CLAIM].get("warnafter")
         if _is_number(warn_after) and self._clock() > warn_after:
-            self._tell_stale(user.name, self._clock() - warn_after)
+            self._warn_stale(user.name, self._clock() - warn_after)
         return VerifiedToken(user, granted, expires, _dependencies(bound))
 
-    def _tell_stale(self, subject: str, seconds: float) -> None:
-        """Once an hour and account: its program does not read its token again, and will stand without one day."""
+    def _warn_stale(self, subject: str, seconds: float) -> None:
+        """
+        Warn, once per hour and account, about a client that does not reload its token and will fail when it expires.
+        """
         now = self._clock()
-        if now - self._told_stale.get(subject, 0.0) < STALE_INTERVAL:
+        if now - self._last_stale_warning.get(subject, 0.0) < STALE_INTERVAL:
             return
-        if len(self._told_stale) >= TOKEN_CACHE_SIZE:
-            self._told_stale.clear()
-        self._told_stale[subject] = now
+        if len(self._last_stale_warning) >= TOKEN_CACHE_SIZE:
+            self._last_stale_warning.clear()
+        self._last_stale_warning[subject] = now
         log.warning(
-            "a stale token is used, its program should read it anew: subject %s, %d s after the warning threshold",
+            "stale token in use, the client should reload it: subject %s, %d s after the warning threshold",
             subject,
             seconds,
         )
@@ -166,9 +169,9 @@ class TokenVerifier:
         if not isinstance(issuer, str) or (issuer not in self._issuers and issuer != LEGACY_ISSUER):
             return None
         if "crit" in header or header.get("b64") is False:
-            raise TokenRejected("the header asks for extensions that are not understood")
+            raise TokenRejected("the token header requires unsupported extensions")
         algorithm, key_id = header.get("alg"), header.get("kid")
-        # The key decides about the algorithm, never the token: no `none`, no HS256 with a public key as its secret.
+        # The key determines the algorithm, never the token. This rules out `none` and HS256 keyed with a public key.
         candidates = [key for key in self._keys if key.algorithm == algorithm]
         candidates = [key for key in candidates if key.key_id == key_id] or candidates
         for key in candidates:
@@ -181,13 +184,13 @@ class TokenVerifier:
                 )
             except jwt.PyJWTError:
                 continue
-        raise TokenRejected("the signature fits none of the ServiceAccount keys")
+        raise TokenRejected("the signature matches none of the ServiceAccount keys")
 
     def _check_times(self, claims: Mapping[str, Any]) -> float:
         now = self._clock()
         expires, not_before, issued = claims.get("exp"), claims.get("nbf", 0), claims.get("iat", 0)
         if not _is_number(expires) or not _is_number(not_before) or not _is_number(issued):
-            raise TokenRejected("the token says no valid exp, nbf or iat")
+            raise TokenRejected("the token has an invalid exp, nbf or iat claim")
         if now >= expires:
             raise TokenRejected("service account token has expired")
         if now + CLOCK_LEEWAY < not_before or now + CLOCK_LEEWAY < issued:
@@ -199,7 +202,7 @@ class TokenVerifier:
         if isinstance(given, str):
             given = [given]
         if not isinstance(given, list) or not all(isinstance(audience, str) for audience in given):
-            raise TokenRejected("the token names no audience")
+            raise TokenRejected("the token has no audience")
         granted = tuple(audience for audience in given if audience in wanted)
         if not granted:
             raise TokenRejected(f"token audiences {given!r} is invalid for the target audiences {list(wanted)!r}")
@@ -208,10 +211,10 @@ class TokenVerifier:
     async def _check_objects(
         self, claims: Mapping[str, Any], bound: list[tuple[resources.Resource, Object]]
     ) -> UserInfo:
-        """The token's user; what it is bound to is added to `bound`."""
+        """Check the bound objects, append them to `bound` and return the token's user."""
 
         async def require(resource: resources.Resource, namespace: str, name: str, uid: str, what: str) -> None:
-            bound.append((resource, await self._living(resource, namespace, name, uid, what)))
+            bound.append((resource, await self._require_object(resource, namespace, name, uid, what)))
 
         private = claims.get(PRIVATE_CLAIM)
         if not isinstance(private, dict):
@@ -240,28 +243,30 @@ class TokenVerifier:
             extra[EXTRA_PREFIX + "pod-name"] = (pod_name,)
             extra[EXTRA_PREFIX + "pod-uid"] = (pod_uid,)
         elif node_name:
-            # With a pod the node is information only: the pod's life ends with the node's.
+            # The node is checked only if there is no Pod, because a Pod does not outlive its node.
             await require(resources.NODES, "", node_name, node_uid, "node")
         return service_account_user(namespace, name, uid, extra)
 
-    async def _living(self, resource: resources.Resource, namespace: str, name: str, uid: str, what: str) -> Object:
-        """The object, of that very uid. The store is asked when the cache does not have it (yet)."""
+    async def _require_object(
+        self, resource: resources.Resource, namespace: str, name: str, uid: str, what: str
+    ) -> Object:
+        """Return the object, which must have this UID. Fall back to a consistent read on a cache miss."""
         found = self._reader.get(resource, namespace, name)
         if found is None or found["metadata"].get("uid") != uid:
             found = await self._reader.get_current(resource, namespace, name)
         if found is None:
-            raise TokenRejected(f"{what} {namespace}/{name} is gone")
+            raise TokenRejected(f"{what} {namespace}/{name} has been deleted")
         if found["metadata"].get("uid") != uid:
-            raise TokenRejected(f"{what} {namespace}/{name} is another one (UID {found['metadata'].get('uid')})")
+            raise TokenRejected(f"{what} {namespace}/{name} has been recreated (UID {found['metadata'].get('uid')})")
         deleted = found["metadata"].get("deletionTimestamp")
         if deleted and parse_time(deleted).timestamp() + DELETION_LEEWAY < self._clock():
             raise TokenRejected(f"{what} {namespace}/{name} is being deleted")
         return found
 
     async def _legacy(self, token: str, claims: Mapping[str, Any], wanted: Sequence[str]) -> VerifiedToken:
-        """A token without end, kept in a Secret of type kubernetes.io/service-account-token: dies with the Secret."""
+        """Verify a legacy token, which does not expire and is valid only while its token Secret exists."""
         if "aud" in claims or "exp" in claims:
-            raise TokenRejected("a token of the legacy issuer has no audience and no end")
+            raise TokenRejected("a legacy token must not have an audience or an expiration")
         namespace, name, uid, secret_name = (
             str(claims.get(CLAIM_PREFIX + field) or "")
             for field in ("namespace", "service-account.name", "service-account.uid", "secret.name")
@@ -269,11 +274,11 @@ class TokenVerifier:
         if not namespace or claims.get("sub") != f"system:serviceaccount:{namespace}:{name}":
             raise TokenRejected("the token's subject is not its service account")
         secret = self._reader.get(resources.SECRETS, namespace, secret_name)
-        if not _holds(secret, token):  # another apiserver may have written it this moment
+        if not _contains_token(secret, token):  # another apiserver may have just written the Secret
             secret = await self._reader.get_current(resources.SECRETS, namespace, secret_name)
-        if secret is None or secret["metadata"].get("deletionTimestamp") or not _holds(secret, token):
-            raise TokenRejected(f"secret {namespace}/{secret_name} does not hold this token (any more)")
-        await self._living(resources.SERVICE_ACCOUNTS, namespace, name, uid, "service account")
+        if secret is None or secret["metadata"].get("deletionTimestamp") or not _contains_token(secret, token):
+            raise TokenRejected(f"secret {namespace}/{secret_name} does not contain this token")
+        await self._require_object(resources.SERVICE_ACCOUNTS, namespace, name, uid, "service account")
         if self._on_legacy_use is not None:
             await self._on_legacy_use(secret)
         if (secret["metadata"].get("labels") or {}).get(INVALID_SINCE):
@@ -285,12 +290,12 @@ class TokenVerifier:
         return VerifiedToken(service_account_user(namespace, name, uid, {}), tuple(wanted), float("inf"))
 
 
-def _holds(secret: Object | None, token: str) -> bool:
+def _contains_token(secret: Object | None, token: str) -> bool:
     return base64.b64decode(((secret or {}).get("data") or {}).get("token") or "") == token.encode()
 
 
 class TokenIssuer:
-    """Signs what POST serviceaccounts/NAME/token asks for, and publishes the keys."""
+    """Issues tokens for POST serviceaccounts/NAME/token, and publishes the keys."""
 
     def __init__(
         self,
@@ -304,15 +309,16 @@ class TokenIssuer:
         clock: Callable[[], float] = time.time,
     ) -> None:
         """
+        Create the issuer.
+
         Args:
-            signing_key_pem: `sa.key`.
-            issuer: URL for `iss`.
-            audiences: The apiserver's own; a request without audiences gets them.
-            reader: Where the bound objects are looked up.
-            extend_expiration: Let tokens that are mounted in Pods live for a year, and say so when they are used
-                after the hour that their holder was told.
-            max_expiration: Seconds; longer requests are shortened to it.
-            clock: Unix seconds.
+            signing_key_pem: The contents of `sa.key`.
+            issuer: The URL for `iss`.
+            audiences: The apiserver's audiences, used for requests that specify none.
+            reader: Used to look up bound objects.
+            extend_expiration: Make mounted tokens valid for a year, and warn if they are used after their nominal hour.
+            max_expiration: The maximum lifetime in seconds. Longer requests are capped.
+            clock: Returns Unix time in seconds.
         """
         self.use_key(signing_key_pem)
         self.issuer = issuer
@@ -323,19 +329,19 @@ class TokenIssuer:
         self._clock = clock
 
     def use_key(self, signing_key_pem: bytes) -> None:
-        """Sign with this key from now on. Raises ValueError for what is no private key."""
+        """Replace the signing key. Raises ValueError if it is not a valid private key."""
         key = serialization.load_pem_private_key(signing_key_pem, password=None)
         self._verification = VerificationKey.from_public_key(key.public_key())
         self._key = key
 
     async def create_token(self, request: Object, namespace: str, name: str) -> Object:
         """
-        Answer a TokenRequest: the same object with `status.token` and `status.expirationTimestamp`.
+        Handle a TokenRequest: return it with `status.token` and `status.expirationTimestamp` set.
 
         Raises:
-            NotFound: No such account, pod, secret or node.
-            Invalid: The wanted lifetime is under ten minutes or absurd.
-            BadRequest, Conflict: The bound object is of a wrong kind, runs under another account, or has another uid.
+            NotFound: The service account, Pod, Secret or node does not exist.
+            Invalid: The requested lifetime is under ten minutes or over 2^32 seconds.
+            BadRequest, Conflict: The bound object has the wrong kind, service account or UID.
         """
         _check_names(request.get("metadata") or {}, namespace, name)
         account = await self._get(resources.SERVICE_ACCOUNTS, namespace, name)
@@ -343,7 +349,7 @@ class TokenIssuer:
         seconds = spec.get("expirationSeconds")
         seconds = DEFAULT_EXPIRATION if seconds is None else seconds
         _check_expiration(seconds)
-        # The answer says what is granted: not more than the limit.
+        # The response reports the granted lifetime, which is capped.
         seconds = min(seconds, self._max_expiration)
         audiences = list(spec.get("audiences") or self.audiences)
         private: Object = {
@@ -385,7 +391,7 @@ class TokenIssuer:
         }
 
     def openid_configuration(self, jwks_uri: str, keys: Sequence[VerificationKey]) -> Object:
-        """/.well-known/openid-configuration."""
+        """Return the document for /.well-known/openid-configuration."""
         return {
             "issuer": self.issuer,
             "jwks_uri": jwks_uri,
@@ -396,10 +402,11 @@ class TokenIssuer:
 
     def _sign(self, claims: Object) -> str:
         headers = {"kid": self._verification.key_id, "typ": None}
-        return jwt.encode(claims, self._key, algorithm=self._verification.algorithm, headers=headers)  # type: ignore[arg-type]  # from_public_key has refused other kinds of keys
+        # from_public_key rejects other key types
+        return jwt.encode(claims, self._key, algorithm=self._verification.algorithm, headers=headers)  # type: ignore[arg-type]
 
     async def _bound_object(self, reference: Object | None, namespace: str, account_name: str) -> Object:
-        """The private claims for a boundObjectRef."""
+        """Return the private claims for a boundObjectRef."""
         if not reference:
             return {}
         kind, api_version = reference.get("kind") or "", reference.get("apiVersion") or ""
@@ -452,7 +459,7 @@ def service_account_groups(namespace: str) -> tuple[str, ...]:
 
 
 def _check_names(metadata: Object, namespace: str, name: str) -> None:
-    """A request may name its account once more, but no other."""
+    """Check that the name and namespace in the body, if present, match the service account."""
     for field, wanted in (("name", name), ("namespace", namespace)):
         if (given := metadata.get(field) or wanted) != wanted:
             fault = f"must match the service account {field} if specified"
@@ -470,7 +477,7 @@ def _check_expiration(seconds: object) -> None:
 
 
 def _reference(private: Mapping[str, Any], field: str) -> tuple[str, str]:
-    """(name, uid) of a private claim; empty texts when it is absent or malformed."""
+    """Return (name, uid) from a private claim, with empty strings if it is absent or malformed."""
     reference = private.get(field)
     if not isinstance(reference, dict):
         return "", ""
@@ -479,7 +486,9 @@ def _reference(private: Mapping[str, Any], field: str) -> tuple[str, str]:
 
 
 def _dependencies(bound: Sequence[tuple[resources.Resource, Object]]) -> tuple[Dependency, ...]:
-    """Nothing when one of the objects is being deleted: then the passing of time alone ends the token."""
+    """
+    Return the token's dependencies, or none if an object is being deleted: the token then expires with time alone.
+    """
     if any(obj["metadata"].get("deletionTimestamp") for _, obj in bound):
         return ()
     return tuple(

@@ -1,7 +1,7 @@
 """
-Who else knows tokens: OpenID issuers and a webhook, made from the flags when there are any.
+Builds the external token authenticators (OIDC issuers and a webhook) from the flags.
 
-Called by   security.py at the start. What is not configured is not even imported.
+Authenticators that are not configured are not imported.
 """
 
 from collections.abc import Sequence
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 class TokenSources:
     def __init__(self, options: Options) -> None:
-        """Raises OSError or ValueError for files and flags that cannot be used."""
+        """Raises OSError or ValueError for invalid files or flags."""
         self._options = options
         self.settings = _settings(options)
         self.sources: list[TokenSource] = []
@@ -51,16 +51,16 @@ class TokenSources:
             self.sources.append(by_webhook)
 
     async def _by_issuer(self, token: str, audiences: Sequence[str]) -> AuthenticatedToken | None:
-        assert self.issuers is not None  # noqa: S101 - a source only when there are issuers
+        assert self.issuers is not None  # noqa: S101 - registered only if there are issuers
         user = await self.issuers.authenticate(token)
         if user is None:
             return None
-        # The issuer's audience has been checked; towards us it stands for the apiserver's own.
+        # The issuer's audience has been verified, so the token is valid for the apiserver's audiences.
         own = tuple(audience for audience in audiences if audience in self._options.api_audiences)
         return AuthenticatedToken(user, own) if own or not audiences else None
 
     def watch_file(self, files: FileChanges, authenticator: Authenticator) -> None:
-        """Take up a changed authentication configuration; a wrong one changes nothing."""
+        """Reload the authentication configuration when it changes. An invalid file is ignored."""
 
         def reload() -> None:
             settings = _settings(self._options)
@@ -79,7 +79,7 @@ class TokenSources:
 
 
 def anonymous(options: Options, settings: "AuthenticationSettings | None") -> tuple[tuple[str, ...], bool]:
-    """(paths that are open without credentials, whether all are). Raises ValueError when it is said twice."""
+    """Return (paths that allow anonymous requests, whether all do). Raises ValueError if both flag and file set it."""
     if settings is None or settings.anonymous is None:
         return (), bool(options.anonymous_auth)
     if options.anonymous_auth is not None:
@@ -92,11 +92,11 @@ def anonymous(options: Options, settings: "AuthenticationSettings | None") -> tu
 
 
 def _settings(options: Options) -> "AuthenticationSettings | None":
-    """None when nobody's tokens but our own are to be believed."""
+    """Return the authentication settings, or None if neither a configuration file nor OIDC flags are given."""
     access = options.access
     if not access.authentication_config and access.oidc == OidcFlags():
         return None
-    from cluster.apiserver.authentication.oidc import configuration  # for who has issuers
+    from cluster.apiserver.authentication.oidc import configuration  # imported only if OIDC is configured
 
     if access.authentication_config:
         return configuration.load(access.authentication_config, options.service_account_issuer)

@@ -1,7 +1,7 @@
 """
-Users of ServiceAccount tokens that were verified before, for as long as nothing that the token depends on has changed.
+Caches the users of verified ServiceAccount tokens until a bound object changes.
 
-Called by authenticator.py, which verifies in full whatever is not found here.
+authenticator.py fully verifies any token that is not in the cache.
 """
 
 from collections.abc import Callable
@@ -14,27 +14,27 @@ SIZE = 10_000
 
 
 @dataclass(frozen=True, slots=True)
-class _Recent:
+class _CachedToken:
     user: UserInfo
     expires: float
     depends_on: tuple[Dependency, ...]
 
 
-class RecentTokens:
+class TokenCache:
     def __init__(self, reader: ObjectReader, clock: Callable[[], float]) -> None:
         self._reader = reader
         self._clock = clock
-        self._recent: dict[bytes, _Recent] = {}
+        self._recent: dict[bytes, _CachedToken] = {}
 
     def keep(self, digest: bytes, user: UserInfo, verified: VerifiedToken) -> None:
         if not verified.depends_on:
             return
         if len(self._recent) >= SIZE:
             self._recent.clear()
-        self._recent[digest] = _Recent(user, verified.expires, verified.depends_on)
+        self._recent[digest] = _CachedToken(user, verified.expires, verified.depends_on)
 
     def find(self, digest: bytes) -> UserInfo | None:
-        """None when it has to be verified (again): unknown, expired, or an object it is bound to is another now."""
+        """Return the cached user, or None if the token is not cached, has expired or a bound object has changed."""
         known = self._recent.get(digest)
         if known is None:
             return None

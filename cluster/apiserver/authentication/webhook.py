@@ -1,7 +1,7 @@
 """
-Tokens that a webhook knows: a TokenReview is posted for each, and the answer is remembered for a while.
+Webhook token authentication: posts a TokenReview for each token and caches the result.
 
-Called by   cluster.apiserver.authentication.authenticator, after everybody else has been asked.
+This authenticator runs last.
 Source: k8s.io/apiserver, plugin/pkg/authenticator/token/webhook.
 """
 
@@ -22,9 +22,9 @@ from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
 
-FIRST_PAUSE = 0.5
-"""Seconds before the second try."""
-_REMEMBERED = 10_000
+INITIAL_BACKOFF = 0.5
+"""Seconds before the first retry."""
+_CACHE_SIZE = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,52 +41,54 @@ class TokenWebhook:
         version: str,
         ttl: float,
         own_audiences: Sequence[str],
-        first_pause: float = FIRST_PAUSE,
+        initial_backoff: float = INITIAL_BACKOFF,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         """
+        Create the authenticator.
+
         Args:
             version: `v1` or `v1beta1`.
-            ttl: Seconds that an answer is good for; 0 asks every time.
-            own_audiences: What a webhook that names no audiences is taken to mean.
+            ttl: Seconds to cache a result; 0 disables caching.
+            own_audiences: The audiences assumed if the webhook returns none.
         """
         self._client = client
         self._version = f"authentication.k8s.io/{version}"
         self._ttl = ttl
         self._own = tuple(own_audiences)
-        self.first_pause = first_pause
+        self.initial_backoff = initial_backoff
         self._clock = clock
-        self._answers: dict[bytes, tuple[float, ReviewedToken | None]] = {}
-        self._asking: dict[bytes, asyncio.Task[ReviewedToken | None]] = {}
+        self._cache: dict[bytes, tuple[float, ReviewedToken | None]] = {}
+        self._pending: dict[bytes, asyncio.Task[ReviewedToken | None]] = {}
 
     async def authenticate(self, token: str, audiences: Sequence[str]) -> ReviewedToken | None:
-        """None for a token that it does not know. Raises TokenRejected when it does not answer."""
+        """Return None if the webhook does not authenticate the token. Raises TokenRejected if the webhook fails."""
         digest = hashlib.sha256(orjson.dumps([token, list(audiences)])).digest()
-        known = self._answers.get(digest)
+        known = self._cache.get(digest)
         if known is not None and self._clock() < known[0]:
             return known[1]
-        # All who come with this token at once wait for one answer.
-        asking = self._asking.get(digest)
-        if asking is None:
-            asking = self._asking[digest] = asyncio.create_task(self._ask(token, audiences), name="token-review")
-            asking.add_done_callback(functools.partial(self._answered, digest))
+        # Concurrent requests with the same token share one review.
+        pending = self._pending.get(digest)
+        if pending is None:
+            pending = self._pending[digest] = asyncio.create_task(self._review(token, audiences), name="token-review")
+            pending.add_done_callback(functools.partial(self._on_review_done, digest))
         try:
-            answer = await asyncio.shield(asking)
+            answer = await asyncio.shield(pending)
         except WebhookError as error:
             log.warning("the token webhook failed: %s", error)
             raise TokenRejected(f"the token webhook failed: {error}") from None
         if self._ttl:
-            if len(self._answers) >= _REMEMBERED:
-                self._answers.clear()
-            self._answers[digest] = (self._clock() + self._ttl, answer)
+            if len(self._cache) >= _CACHE_SIZE:
+                self._cache.clear()
+            self._cache[digest] = (self._clock() + self._ttl, answer)
         return answer
 
-    async def _ask(self, token: str, audiences: Sequence[str]) -> ReviewedToken | None:
+    async def _review(self, token: str, audiences: Sequence[str]) -> ReviewedToken | None:
         spec: Object = {"token": token}
         if audiences:
             spec["audiences"] = list(audiences)
         review = {"kind": "TokenReview", "apiVersion": self._version, "metadata": {}, "spec": spec}
-        answer = await post_with_backoff(self._client, orjson.dumps(review), initial=self.first_pause)
+        answer = await post_with_backoff(self._client, orjson.dumps(review), initial=self.initial_backoff)
         status = answer.get("status")
         if not isinstance(status, dict) or status.get("authenticated") is not True:
             return None
@@ -99,17 +101,17 @@ class TokenWebhook:
         granted = tuple(audience for audience in audiences if audience in given)
         return ReviewedToken(user, granted) if granted else None
 
-    def _answered(self, digest: bytes, task: asyncio.Task[ReviewedToken | None]) -> None:
-        del self._asking[digest]
+    def _on_review_done(self, digest: bytes, task: asyncio.Task[ReviewedToken | None]) -> None:
+        del self._pending[digest]
         if not task.cancelled():
-            task.exception()  # told to all who waited; if none did, to nobody
+            task.exception()  # mark the exception as retrieved; the waiters, if any, have received it
 
     async def close(self) -> None:
         await self._client.close()
 
 
 def _user(given: object) -> UserInfo | None:
-    """None for a user without a name, or one whose parts are no texts."""
+    """Parse the user. Return None if it has no name or contains values that are not strings."""
     if not isinstance(given, dict) or not isinstance(given.get("username"), str) or not given["username"]:
         return None
     groups, extra = given.get("groups") or [], given.get("extra") or {}

@@ -1,8 +1,7 @@
 """
-May this user do this? A chain of authorizers, asked in order; the first that allows or denies decides.
+The authorizer chain. Authorizers are tried in order, and the first one that allows or denies a request decides.
 
-Called by   the request pipeline once a request, impersonation and reviews once a question.
-Not here    who the user is (authentication/authenticator.py); what the object may look like (admission).
+The chain is used for requests, impersonation and access reviews.
 """
 
 import json
@@ -21,7 +20,7 @@ from cluster.machinery.status_errors import Forbidden, forbidden
 
 ABAC_VERSION = "abac.authorization.kubernetes.io/v1beta1"
 SUPER_GROUP = "system:masters"
-"""Its members may do everything, whatever the roles say: the way back in when every binding is lost."""
+"""Members of this group bypass authorization, so that access can be recovered if all bindings are lost."""
 
 MODES = ("Node", "RBAC", "ABAC", "Webhook", "AlwaysAllow", "AlwaysDeny")
 
@@ -87,10 +86,10 @@ class AbacAuthorizer:
 
 def load_abac_policies(path: Path) -> list[AbacPolicy]:
     """
-    Read an ABAC policy file: one JSON object a line, `#` starts a comment.
+    Read an ABAC policy file: one JSON object per line; `#` starts a comment.
 
     Raises:
-        ValueError: A line is no policy. The message has the file, the line's number and the reason.
+        ValueError: A line is not a valid policy. The message has the file, line number and reason.
     """
     policies = []
     for number, line in enumerate(text_file.read(path).split("\n"), 1):
@@ -100,7 +99,7 @@ def load_abac_policies(path: Path) -> list[AbacPolicy]:
         try:
             policies.append(_abac_policy(json.loads(text)))
         except ValueError as error:
-            raise ValueError(f"{path}, line {number}: {error}; write one abac v1beta1 Policy a line") from error
+            raise ValueError(f"{path}, line {number}: {error}; expected one ABAC v1beta1 Policy per line") from error
     return policies
 
 
@@ -115,50 +114,50 @@ _ABAC_FIELDS = {
 
 
 def _abac_policy(given: object) -> AbacPolicy:
-    """Raises ValueError. What is misspelt or of another type must not become a policy for more than was meant."""
+    """Parse a policy strictly, so that a typo cannot grant more than intended. Raises ValueError."""
     if not isinstance(given, dict) or given.get("kind") != "Policy":
         kind = given.get("kind") if isinstance(given, dict) else given
-        raise ValueError(f"kind is {kind!r}, wanted 'Policy'")
+        raise ValueError(f"kind is {kind!r}, expected 'Policy'")
     if given.get("apiVersion") != ABAC_VERSION:
-        raise ValueError(f"apiVersion is {given.get('apiVersion')!r}, wanted {ABAC_VERSION!r}")
+        raise ValueError(f"apiVersion is {given.get('apiVersion')!r}, expected {ABAC_VERSION!r}")
     spec = given.get("spec")
     if not isinstance(spec, dict):
-        raise ValueError("spec is no object")
+        raise ValueError("spec is not an object")
     if unknown := sorted(spec.keys() - _ABAC_FIELDS.keys() - {"readonly"}):
         raise ValueError(f"unknown field {unknown[0]!r}")
-    texts = {ours: spec.get(name, "") for name, ours in _ABAC_FIELDS.items()}
-    if wrong := [name for name, ours in _ABAC_FIELDS.items() if not isinstance(texts[ours], str)]:
-        raise ValueError(f"{wrong[0]} is {spec[wrong[0]]!r}, wanted a string")
+    strings = {attribute: spec.get(name, "") for name, attribute in _ABAC_FIELDS.items()}
+    if wrong := [name for name, attribute in _ABAC_FIELDS.items() if not isinstance(strings[attribute], str)]:
+        raise ValueError(f"{wrong[0]} is {spec[wrong[0]]!r}, expected a string")
     readonly = spec.get("readonly", False)
     if not isinstance(readonly, bool):
-        raise ValueError(f"readonly is {readonly!r}, wanted true or false")
-    return AbacPolicy(readonly=readonly, **texts)
+        raise ValueError(f"readonly is {readonly!r}, expected true or false")
+    return AbacPolicy(readonly=readonly, **strings)
 
 
 class UserAuthorizer(Protocol):
-    """Decides about some users alone, by more than their names and roles."""
+    """An authorizer for specific users that considers more than their names and roles."""
 
     def concerns(self, user: UserInfo) -> bool: ...
 
     async def authorize(self, attributes: Attributes) -> Decision:
-        """Asked about these users only."""
+        """Authorize a request. Called only for users that this authorizer handles."""
 
 
 class UnionAuthorizer:
-    """The chain that the server asks. system:masters is let through before any member of it."""
+    """The server's authorizer chain. Members of system:masters are allowed before any authorizer runs."""
 
     def __init__(self, named: Sequence[tuple[str, Authorizer]], first: UserAuthorizer | None = None) -> None:
-        """`named` are the members in order, each with its mode; `first` is asked before them."""
+        """`named` lists (mode, authorizer) in order. `first` runs before them."""
         self._named = tuple(named)
         self._first = first
         self._authorizers = tuple(authorizer for _, authorizer in named)
         self.rbac = next((one for one in self._authorizers if isinstance(one, RbacAuthorizer)), None)
-        """The RBAC member, for rule resolution and escalation checks; None when the mode is off."""
+        """The RBAC authorizer, for rule resolution and escalation checks. None if RBAC is disabled."""
         self.generation = 0
-        """Changes whenever the chain does."""
+        """Incremented whenever the chain changes."""
 
     def rearrange(self, modes: Sequence[str], webhooks: Sequence[Authorizer]) -> None:
-        """Another order and other webhooks; the members besides those stay."""
+        """Reorder the chain and replace its webhooks, keeping the other authorizers."""
         others = {mode: authorizer for mode, authorizer in self._named if mode != "Webhook"}
         remaining = iter(webhooks)
         self._named = tuple((mode, next(remaining) if mode == "Webhook" else others[mode]) for mode in modes)
@@ -183,9 +182,9 @@ class UnionAuthorizer:
 
     def allows_every_name(self, attributes: Attributes) -> bool:
         """
-        True when this is allowed whatever object it names, for as long as no RBAC object changes.
+        Return True if the request is allowed for any object name until an RBAC object changes.
 
-        False says nothing: `authorize` decides then.
+        False is not a denial: the caller must then use `authorize`.
         """
         if SUPER_GROUP in attributes.user.groups:
             return True
@@ -198,18 +197,18 @@ class UnionAuthorizer:
                         return True
                 case NodeAuthorizer():
                     if authorizer.node_name(attributes.user) is not None:
-                        return False  # nodes see what their Pods need, and those come and go
+                        return False  # a node's access depends on its Pods, which change
                 case AlwaysAllow():
                     return True
                 case _:
-                    return False  # others may deny, or look at more than is known here
+                    return False  # other authorizers may deny, or use additional attributes
         return False
 
     def rules_for(self, user: UserInfo, namespace: str) -> tuple[list[PolicyRule], bool, str]:
         """
-        What the user may do in a namespace, as far as it can be listed: (rules, incomplete, error).
+        List the user's permissions in a namespace as (rules, incomplete, error), for SelfSubjectRulesReview.
 
-        Used by SelfSubjectRulesReview. The Node authorizer and ABAC cannot list, so nodes' answers are incomplete.
+        The Node, ABAC and webhook authorizers cannot list rules, which makes the result incomplete.
         """
         rules, errors = self.rbac.rules_for(user, namespace) if self.rbac else ([], [])
         incomplete = self._first is not None and self._first.concerns(user)
@@ -236,23 +235,23 @@ def build_authorizer(
     first: UserAuthorizer | None = None,
 ) -> UnionAuthorizer:
     """
-    The chain for `--authorization-mode` or a configuration, in the given order.
+    Build the chain for `--authorization-mode` or a configuration file, in the given order.
 
     Args:
-        modes: Of MODES.
-        reader: The watch cache; RBAC needs the four RBAC kinds there, Node needs pods and what hangs on them.
-        abac_policies: From `load_abac_policies`; needed by mode ABAC alone.
-        webhooks: One for each mode Webhook, in order.
-        first: Asked before all of them.
+        modes: Values from MODES.
+        reader: The watch cache. RBAC needs the four RBAC kinds; Node needs Pods and the objects they use.
+        abac_policies: The result of `load_abac_policies`; used only by the ABAC mode.
+        webhooks: One authorizer for each Webhook mode, in order.
+        first: An authorizer that runs before all others.
 
     Raises:
-        ValueError: A mode is unknown, given twice, or none is given.
+        ValueError: A mode is unknown or repeated, or there is no mode.
     """
     if not modes:
         raise ValueError("no authorization mode is given; use --authorization-mode=Node,RBAC")
-    alone = [mode for mode in modes if mode != "Webhook"]
-    if len(set(alone)) != len(alone) or modes.count("Webhook") > max(len(webhooks), 1):
-        raise ValueError(f"authorization modes {','.join(modes)} name one twice")
+    non_webhook = [mode for mode in modes if mode != "Webhook"]
+    if len(set(non_webhook)) != len(non_webhook) or modes.count("Webhook") > max(len(webhooks), 1):
+        raise ValueError(f"authorization modes {','.join(modes)} contain a duplicate")
     chain: list[tuple[str, Authorizer]] = []
     remaining = iter(webhooks)
     for mode in modes:
@@ -270,12 +269,12 @@ def build_authorizer(
             case "AlwaysDeny":
                 chain.append((mode, AlwaysDeny()))
             case _:
-                raise ValueError(f"authorization mode {mode!r} is unknown; there are {', '.join(MODES)}")
+                raise ValueError(f"authorization mode {mode!r} is unknown; valid modes: {', '.join(MODES)}")
     return UnionAuthorizer(chain, first)
 
 
 def refusal(attributes: Attributes, reason: str = "") -> Forbidden:
-    """The 403 for a decision that is not "allowed"; `reason` is the decision's."""
+    """Return the 403 error for a request that was not allowed. `reason` comes from the decision."""
     a = attributes
     user = quoted(a.user.name)
     if not a.is_resource:

@@ -1,5 +1,5 @@
 """
-Who is asked whether a user may, and in which order: the file of `--authorization-config`.
+Loads `--authorization-config`, which lists the authorizers in order.
 
 Source: k8s.io/apiserver, pkg/apis/apiserver/validation (ValidateAuthorizationConfiguration).
 """
@@ -35,13 +35,13 @@ class WebhookSettings:
 @dataclass(frozen=True, slots=True)
 class AuthorizerSettings:
     kind: str
-    """Of TYPES."""
+    """One of TYPES."""
     name: str
     webhook: WebhookSettings | None = None
 
 
 def load(path: str) -> tuple[AuthorizerSettings, ...]:
-    """Raises OSError, or ValueError with every fault of the file."""
+    """Load the file. Raises OSError, or ValueError listing all errors."""
     found, reading = read(path, "AuthorizationConfiguration", API_VERSIONS)
     reading.known(found, "", ("kind", "apiVersion", "authorizers"))
     listed = reading.objects(found.get("authorizers"), "authorizers")
@@ -92,13 +92,13 @@ def _webhook(reading: Reading, given: Fields, path: str) -> WebhookSettings:
     version = _choice(reading, given, path, "subjectAccessReviewVersion", ("v1", "v1beta1"))
     policy = _choice(reading, given, path, "failurePolicy", (NO_OPINION, DENY))
     conditions = _conditions(reading, given, path)
-    remembers_allowed = reading.flag(given.get("cacheAuthorizedRequests"), f"{path}.cacheAuthorizedRequests", True)
-    remembers_denied = reading.flag(given.get("cacheUnauthorizedRequests"), f"{path}.cacheUnauthorizedRequests", True)
+    cache_allowed = reading.flag(given.get("cacheAuthorizedRequests"), f"{path}.cacheAuthorizedRequests", True)
+    cache_denied = reading.flag(given.get("cacheUnauthorizedRequests"), f"{path}.cacheUnauthorizedRequests", True)
     return WebhookSettings(
         _kubeconfig(reading, given, f"{path}.connectionInfo"),
         timeout,
         AccessWebhookSettings(
-            version, allowed if remembers_allowed else 0.0, denied if remembers_denied else 0.0, policy, conditions
+            version, allowed if cache_allowed else 0.0, denied if cache_denied else 0.0, policy, conditions
         ),
     )
 
@@ -149,7 +149,7 @@ def _conditions(reading: Reading, given: Fields, path: str) -> tuple[str, ...]:
 
 
 def _check_expression(reading: Reading, expression: str, path: str) -> None:
-    from cluster.apiserver.authorization import webhook_conditions  # loads the engine, for who has conditions
+    from cluster.apiserver.authorization import webhook_conditions  # imports the CEL engine only if needed
 
     try:
         webhook_conditions.check(expression)

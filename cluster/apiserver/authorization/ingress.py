@@ -1,11 +1,8 @@
 """
-Which Secrets the ingress of the nodes may read: those that an Ingress or a Gateway of its classes names, one at a time.
+Lets the ingress controller read only the individual Secrets that Ingresses and Gateways of its classes reference.
 
-It runs on every node, with one name. So what holds for kubelets holds for it: who breaks into a node gets what the node
-needs, and not the Secrets of all.
-
-Called by   cluster.apiserver.authorization.node.
-Pairs with  cluster.ingress.secrets, which asks.
+The controller runs on every node under one user name. As with kubelets, a compromised node must not expose all Secrets.
+The Node authorizer delegates to this one; cluster.ingress.secrets is the client.
 """
 
 from collections.abc import Iterator
@@ -19,8 +16,8 @@ from cluster.apiserver.requests import Attributes, Decision, ObjectReader, UserI
 from cluster.machinery.objects import Key, Object
 
 DEFAULT_CERTIFICATE = Key("kube-system", "ingress-default-certificate")
-LOGINS = ("nginx.ingress.kubernetes.io/auth-secret", "nginx.ingress.kubernetes.io/auth-tls-secret")
-"""Annotations that name Secrets of the Ingress's own namespace; some say it."""
+AUTH_SECRET_ANNOTATIONS = ("nginx.ingress.kubernetes.io/auth-secret", "nginx.ingress.kubernetes.io/auth-tls-secret")
+"""Annotations that reference Secrets in the Ingress's namespace, optionally as `namespace/name`."""
 INGRESSES = resources.named("ingresses.networking.k8s.io")
 CLASSES = resources.named("ingressclasses.networking.k8s.io")
 
@@ -35,14 +32,14 @@ class IngressAuthorizer:
         return user.name == USER
 
     def authorize(self, a: Attributes) -> Decision:
-        """Allows Secrets alone: the rest of its rights is a role's."""
+        """Authorize access to Secrets. The controller's other permissions come from RBAC."""
         if (a.group, a.resource) != ("", "secrets"):
             return Decision(False)
         if a.verb not in ("get", "watch") or a.subresource or not a.name:
             return Decision(False, "can only get and watch individual resources of this type")
         if Key(a.namespace, a.name) in self._secrets():
             return Decision(True)
-        return Decision(False, "no Ingress or Gateway of the nodes' ingress names this Secret")
+        return Decision(False, "no Ingress or Gateway served by the ingress controller references this Secret")
 
     def _secrets(self) -> frozenset[Key]:
         versions = tuple(map(self._version, (INGRESSES, CLASSES, GATEWAYS, GATEWAY_CLASSES)))
@@ -51,35 +48,35 @@ class IngressAuthorizer:
             classes = {one["metadata"]["name"]: one for one in self._reader.list(CLASSES)}
             for ingress in self._reader.list(INGRESSES):
                 if is_ours(ingress, classes):
-                    found.update(_of_ingress(ingress))
+                    found.update(_ingress_secrets(ingress))
             if min(versions) >= 0:
-                ours = our_classes(self._reader.list(GATEWAY_CLASSES))
+                managed = our_classes(self._reader.list(GATEWAY_CLASSES))
                 for gateway in self._reader.list(GATEWAYS):
-                    if gateway["spec"]["gatewayClassName"] in ours:
-                        found.update(_of_gateway(gateway))
+                    if gateway["spec"]["gatewayClassName"] in managed:
+                        found.update(_gateway_secrets(gateway))
             self._named, self._versions = frozenset(found), versions
         return self._named
 
     def _version(self, kind: Resource) -> int:
-        """-1 as long as nobody has defined it."""
+        """Return the cache version of a kind, or -1 if its CRD is not installed."""
         try:
             return self._reader.version(kind)
         except KeyError:
             return -1
 
 
-def _of_ingress(ingress: Object) -> Iterator[Key]:
+def _ingress_secrets(ingress: Object) -> Iterator[Key]:
     metadata = ingress["metadata"]
     for entry in (ingress.get("spec") or {}).get("tls") or ():
         yield Key(metadata["namespace"], entry.get("secretName") or "")
-    for annotation in LOGINS:
+    for annotation in AUTH_SECRET_ANNOTATIONS:
         namespace, _, name = ((metadata.get("annotations") or {}).get(annotation) or "").rpartition("/")
         if namespace in ("", metadata["namespace"]):
             yield Key(metadata["namespace"], name)
 
 
-def _of_gateway(gateway: Object) -> Iterator[Key]:
-    """Whether a namespace lets others use its Secrets is judged by who shows them."""
+def _gateway_secrets(gateway: Object) -> Iterator[Key]:
+    """Yield the Secrets that a Gateway references. The ingress controller checks cross-namespace grants."""
     namespace = gateway["metadata"]["namespace"]
     for listener in (gateway.get("spec") or {}).get("listeners") or ():
         for reference in (listener.get("tls") or {}).get("certificateRefs") or ():

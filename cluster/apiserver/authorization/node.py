@@ -1,11 +1,10 @@
 """
-What a kubelet may do: its own Node and Lease, the pods bound to it, and only the objects that those pods use.
+The Node authorizer: a kubelet can access its own Node and Lease, its Pods, and the objects those Pods use.
 
-The relation is asked from the object's end: a Secret is readable by node n1 when a pod of n1 refers to it. The pod that
-proved a relation is remembered, so a kubelet that reads the same object again costs one look-up; no graph is kept.
+No graph is maintained. A Secret is readable by a node if a Pod on that node references it; that Pod is cached, so a
+repeated read costs one lookup. This module decides by object name, and cluster.apiserver.admission.node_restriction
+checks contents.
 
-Called by   cluster.apiserver.authorization.authorizer.
-Pairs with  cluster.apiserver.admission.node_restriction, which sees the objects and not only their names.
 Source: kubernetes, plugin/pkg/auth/authorizer/node.
 """
 
@@ -26,12 +25,12 @@ VOLUME_ATTACHMENTS = resources.named("volumeattachments.storage.k8s.io")
 RESOURCE_SLICES = resources.by_path("resource.k8s.io", "v1", "resourceslices")
 
 WITNESS_CACHE_SIZE = 50_000
-"""Proven relations kept; about 300 bytes each."""
+"""The number of cached node-to-object relations; about 300 bytes each."""
 
 _READ = ("get", "list", "watch")
 _OWN_OBJECT_VERBS = ("get", "create", "update", "patch", "delete")
 
-# Not subdivided by node: everything else a kubelet needs, as in the ClusterRole system:node.
+# The remaining kubelet permissions, which are not scoped to a node, as in the ClusterRole system:node.
 NODE_RULES = (
     PolicyRule(("create",), ("authentication.k8s.io",), ("tokenreviews",)),
     PolicyRule(("create",), ("authorization.k8s.io",), ("subjectaccessreviews", "localsubjectaccessreviews")),
@@ -45,7 +44,9 @@ NODE_RULES = (
 
 
 def node_name_of(user: UserInfo) -> str | None:
-    """The node a user is; empty for a member of system:nodes without a node's name, None for everybody else."""
+    """
+    Return the user's node name (empty if the name after the prefix is missing), or None if the user is not a node.
+    """
     if not user.name.startswith(NODE_USER_PREFIX) or NODE_GROUP not in user.groups:
         return None
     return user.name.removeprefix(NODE_USER_PREFIX)
@@ -63,25 +64,25 @@ class NodeAuthorizer:
     async def authorize(self, attributes: Attributes) -> Decision:
         node = node_name_of(attributes.user)
         if node is None:
-            return self._ingress.authorize(attributes) if self._ingress.concerns(attributes.user) else _no("")
+            return self._ingress.authorize(attributes) if self._ingress.concerns(attributes.user) else _no_opinion("")
         if not node:
-            return _no(f'unknown node for user "{attributes.user.name}"')
+            return _no_opinion(f'unknown node for user "{attributes.user.name}"')
         if attributes.is_resource:
-            special = self._special(node, attributes)
+            special = self._authorize_node_scoped(node, attributes)
             if special is not None:
                 return special
         if any(rule.allows(attributes) for rule in NODE_RULES):
             return Decision(True)
-        return _no("")
+        return _no_opinion("")
 
-    def _special(self, node: str, a: Attributes) -> Decision | None:
-        """The decision on resources that are divided by node; None for the others."""
+    def _authorize_node_scoped(self, node: str, a: Attributes) -> Decision | None:
+        """Authorize a node-scoped resource. Return None for other resources."""
         match (a.group, a.resource):
             case ("", "secrets" | "configmaps"):
                 return self._read_namespaced(node, a)
             case ("", "persistentvolumeclaims") if a.subresource == "status":
                 if a.verb not in ("update", "patch"):
-                    return _no("can only get/update/patch this type")
+                    return _no_opinion("can only get/update/patch this type")
                 return self._related(node, a)
             case (
                 ("", "persistentvolumeclaims" | "persistentvolumes")
@@ -106,33 +107,33 @@ class NodeAuthorizer:
 
     def _read_namespaced(self, node: str, a: Attributes) -> Decision:
         if a.verb not in _READ:
-            return _no("can only read resources of this type")
+            return _no_opinion("can only read resources of this type")
         if a.subresource:
-            return _no("cannot read subresource")
+            return _no_opinion("cannot read subresource")
         if not a.namespace:
-            return _no("can only read namespaced object of this type")
+            return _no_opinion("can only read namespaced object of this type")
         return self._related(node, a)
 
     def _get(self, node: str, a: Attributes) -> Decision:
         if a.verb != "get":
-            return _no("can only get individual resources of this type")
+            return _no_opinion("can only get individual resources of this type")
         if a.subresource:
-            return _no("cannot get subresource")
+            return _no_opinion("cannot get subresource")
         return self._related(node, a)
 
     def _service_account(self, node: str, a: Attributes) -> Decision:
-        # A kubelet reads the accounts of its pods to pull images with their credentials, and asks for their tokens.
+        # A kubelet reads its Pods' service accounts for image pull credentials, and requests their tokens.
         if a.verb == "get" and not a.subresource:
             return self._related(node, a)
         if a.verb != "create" or not a.name:
-            return _no("can only create tokens for individual service accounts")
+            return _no_opinion("can only create tokens for individual service accounts")
         if a.subresource != "token":
-            return _no("can only create token subresource of serviceaccount")
+            return _no_opinion("can only create token subresource of serviceaccount")
         return self._related(node, a)
 
     def _resource_slice(self, node: str, a: Attributes) -> Decision:
         if a.subresource:
-            return _no("cannot authorize ResourceSlice subresources")
+            return _no_opinion("cannot authorize ResourceSlice subresources")
         match a.verb:
             case "create":
                 return Decision(True)
@@ -141,9 +142,9 @@ class NodeAuthorizer:
             case "watch" | "list" | "deletecollection":
                 if _selects(a.field_selector, "nodeName", node):
                     return Decision(True)
-                return _no("can only list/watch/deletecollection resourceslices with nodeName field selector")
+                return _no_opinion("can only list/watch/deletecollection resourceslices with nodeName field selector")
             case _:
-                return _no(
+                return _no_opinion(
                     "only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch,"
                     " delete, deletecollection"
                 )
@@ -157,18 +158,18 @@ class NodeAuthorizer:
                     return Decision(True)
                 if a.name:
                     return self._related(node, a)
-                return _no("can only list/watch pods with spec.nodeName field selector")
+                return _no_opinion("can only list/watch pods with spec.nodeName field selector")
             case ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create"):
                 return Decision(True)
             case _:
-                return _no("")
+                return _no_opinion("")
 
     def _related(self, node: str, a: Attributes) -> Decision:
         if not a.name:
-            return _no("No Object name found")
+            return _no_opinion("No Object name found")
         if self._is_related(node, a):
             return Decision(True)
-        return _no(f"no relationship found between node '{node}' and this object")
+        return _no_opinion(f"no relationship found between node '{node}' and this object")
 
     def _is_related(self, node: str, a: Attributes) -> bool:
         match a.resource:
@@ -207,9 +208,9 @@ class NodeAuthorizer:
         )
 
     def _uses(self, node: str, resource: str, namespace: str, name: str) -> bool:
-        """Does a pod of the node refer to the object? The pod that proved it last time is asked first."""
-        question = (node, resource, namespace, name)
-        witness = self._witnesses.get(question)
+        """Return whether a Pod on the node references the object, checking the cached Pod first."""
+        key = (node, resource, namespace, name)
+        witness = self._witnesses.get(key)
         if witness is not None:
             pod = self._reader.get(resources.PODS, namespace, witness)
             if pod is not None and _refers(pod, node, resource, namespace, name):
@@ -218,7 +219,7 @@ class NodeAuthorizer:
             if _refers(pod, node, resource, namespace, name):
                 if len(self._witnesses) >= WITNESS_CACHE_SIZE:
                     self._witnesses.clear()
-                self._witnesses[question] = pod["metadata"]["name"]
+                self._witnesses[key] = pod["metadata"]["name"]
                 return True
         return False
 
@@ -230,7 +231,7 @@ def _refers(pod: Object, node: str, resource: str, namespace: str, name: str) ->
 
 
 def volume_secrets(volume: Object) -> set[tuple[str, str]]:
-    """(namespace, name) of the Secrets that a PersistentVolume's driver is given on a node."""
+    """Return (namespace, name) of the Secrets that a PersistentVolume's driver needs on a node."""
     spec = volume.get("spec") or {}
     claim_namespace = (spec.get("claimRef") or {}).get("namespace") or ""
     found: set[tuple[str, str]] = set()
@@ -251,21 +252,21 @@ def volume_secrets(volume: Object) -> set[tuple[str, str]]:
 
 def _lease(node: str, a: Attributes) -> Decision:
     if a.verb not in _OWN_OBJECT_VERBS:
-        return _no("can only get, create, update, patch, or delete a node lease")
+        return _no_opinion("can only get, create, update, patch, or delete a node lease")
     if a.namespace != NODE_LEASE_NAMESPACE:
-        return _no(f'can only access leases in the "{NODE_LEASE_NAMESPACE}" system namespace')
+        return _no_opinion(f'can only access leases in the "{NODE_LEASE_NAMESPACE}" system namespace')
     if a.verb != "create" and a.name != node:
-        return _no("can only access node lease with the same name as the requesting node")
+        return _no_opinion("can only access node lease with the same name as the requesting node")
     return Decision(True)
 
 
 def _csi_node(node: str, a: Attributes) -> Decision:
     if a.verb not in _OWN_OBJECT_VERBS:
-        return _no("can only get, create, update, patch, or delete a CSINode")
+        return _no_opinion("can only get, create, update, patch, or delete a CSINode")
     if a.subresource:
-        return _no("cannot authorize CSINode subresources")
+        return _no_opinion("cannot authorize CSINode subresources")
     if a.verb != "create" and a.name != node:
-        return _no("can only access CSINode with the same name as the requesting node")
+        return _no_opinion("can only access CSINode with the same name as the requesting node")
     return Decision(True)
 
 
@@ -277,10 +278,10 @@ def _node(node: str, a: Attributes) -> Decision:
             if a.name == node or _selects(a.field_selector, "metadata.name", node):
                 return Decision(True)
             if not a.name:
-                return _no(f"node '{node}' cannot read all nodes, only its own Node object")
-            return _no(f"node '{node}' cannot read '{a.name}', only its own Node object")
+                return _no_opinion(f"node '{node}' cannot read all nodes, only its own Node object")
+            return _no_opinion(f"node '{node}' cannot read '{a.name}', only its own Node object")
         case _:
-            return _no("")
+            return _no_opinion("")
 
 
 def _selects(field_selector: str, field: str, value: str) -> bool:
@@ -289,5 +290,5 @@ def _selects(field_selector: str, field: str, value: str) -> bool:
     )
 
 
-def _no(reason: str) -> Decision:
+def _no_opinion(reason: str) -> Decision:
     return Decision(False, reason)

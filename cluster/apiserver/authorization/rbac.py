@@ -1,10 +1,9 @@
 """
-Role-based access control: may this user do this, by the Roles bound to them?
+The role-based access control (RBAC) authorizer.
 
-Rules are compiled into an index by subject and kept until one of the four kinds changes; decisions are kept with it,
-so a repeated question costs one dictionary look-up. Reads the watch cache only, never the store.
+Rules are compiled into an index by subject. The index and the decisions are cached until an RBAC object changes, so a
+repeated check costs one dictionary lookup. Only the watch cache is read, never the store.
 
-Called by   authorizer.py (one member of the chain), rbac_escalation.py, reviews.
 Source: kubernetes, plugin/pkg/auth/authorizer/rbac and pkg/registry/rbac/validation.
 """
 
@@ -22,14 +21,14 @@ CLUSTER_ROLES = resources.named(f"clusterroles.{GROUP}")
 CLUSTER_ROLE_BINDINGS = resources.named(f"clusterrolebindings.{GROUP}")
 
 DECISION_CACHE_SIZE = 20_000
-"""Decisions kept between two changes of the roles; about 400 bytes each."""
+"""The number of cached decisions; about 400 bytes each."""
 
 SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 
 
 @dataclass(frozen=True, slots=True)
 class PolicyRule:
-    """One rule of a Role. A rule names resources or URLs, never both."""
+    """One rule of a Role. A rule applies to resources or to URLs, never both."""
 
     verbs: tuple[str, ...]
     api_groups: tuple[str, ...] = ()
@@ -87,15 +86,15 @@ def rules_of(role: Object) -> tuple[PolicyRule, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """What one binding gives to one of its subjects."""
+    """The rules that one binding grants to one of its subjects."""
 
     rules: tuple[PolicyRule, ...]
     reason: str
     """`RBAC: allowed by ClusterRoleBinding "x" of ClusterRole "y" to User "z"`."""
     error: str = ""
-    """Why the bound role has no rules: it does not exist."""
+    """The error message if the bound role does not exist."""
     order: int = 0
-    """Position of the binding, so that a user's grants can be told in one order."""
+    """The position of the binding, which gives a user's grants a stable order."""
 
 
 @dataclass(slots=True)
@@ -141,7 +140,7 @@ class RbacAuthorizer:
         return decision
 
     def allows_every_name(self, a: Attributes) -> bool:
-        """Whether a rule that is not limited to certain names allows it; `a.name` does not matter."""
+        """Return whether a rule without resourceNames allows the request. `a.name` is ignored."""
         self._refresh()
         return any(
             not rule.resource_names and rule.allows(a)
@@ -150,14 +149,14 @@ class RbacAuthorizer:
         )
 
     def rules_for(self, user: UserInfo, namespace: str) -> tuple[list[PolicyRule], list[str]]:
-        """Every rule that holds for the user there, and the errors met: (rules, errors)."""
+        """Return (rules, errors) for the user in the namespace."""
         self._refresh()
         rules: list[PolicyRule] = []
         errors: list[str] = []
         seen: set[int] = set()
         for grant in self._grants(user, namespace):
             if grant.order in seen:
-                continue  # two subjects of one binding match: its rules count once
+                continue  # two subjects of one binding match; its rules count once
             seen.add(grant.order)
             rules.extend(grant.rules)
             if grant.error:
@@ -165,7 +164,7 @@ class RbacAuthorizer:
         return rules, errors
 
     def rules_of_reference(self, role_ref: Object, namespace: str) -> tuple[PolicyRule, ...] | None:
-        """The rules that a `roleRef` stands for; None when the role does not exist."""
+        """Return the rules of a `roleRef`, or None if the role does not exist."""
         role = self._role(role_ref, namespace)
         return None if role is None else rules_of(role)
 
@@ -194,7 +193,7 @@ class RbacAuthorizer:
         if versions[:2] != self._versions[:2]:
             bindings = sorted(self._reader.list(CLUSTER_ROLE_BINDINGS), key=key_of)
             self._cluster = self._compile(bindings, "", start=0)
-        # Namespaces are compiled when somebody asks about them: most never are.
+        # Namespace indexes are built on demand, because most are never needed.
         self._namespaces = {}
         self._decisions = {}
         self._versions = versions
@@ -203,7 +202,7 @@ class RbacAuthorizer:
         index = self._namespaces.get(namespace)
         if index is None:
             bindings = sorted(self._reader.list(ROLE_BINDINGS, namespace), key=key_of)
-            # Negative positions keep them apart from the cluster's bindings.
+            # Negative positions distinguish these from ClusterRoleBindings.
             index = self._namespaces[namespace] = self._compile(bindings, namespace, start=-len(bindings) - 1)
         return index
 
@@ -233,7 +232,7 @@ class RbacAuthorizer:
 
 
 def subject_key(subject: Object, namespace: str) -> str:
-    """Whom a binding's subject means: a user's name or a group's. A ServiceAccount is a user."""
+    """Return the index key of a subject: a user or group name. A ServiceAccount is a user."""
     kind, name = subject.get("kind"), subject.get("name") or ""
     if kind == "Group":
         return "g:" + name
@@ -249,6 +248,6 @@ def describe_subject(subject: Object) -> str:
 
 
 def aggregate(errors: Sequence[str]) -> str:
-    """Several errors in one text, as upstream's aggregates print: one bare, more in brackets."""
+    """Format errors like upstream's aggregate errors: a single one as is, several in brackets."""
     distinct = list(dict.fromkeys(errors))
     return distinct[0] if len(distinct) == 1 else "[" + ", ".join(distinct) + "]"

@@ -1,7 +1,6 @@
 """
-Does somebody give away more than they have? Pure comparison of rules.
+Compares RBAC rules to detect privilege escalation. Pure functions.
 
-Called by   cluster.apiserver.admission.rbac_escalation.
 Source: kubernetes, staging/src/k8s.io/component-helpers/auth/rbac/validation.
 """
 
@@ -13,12 +12,12 @@ from cluster.apiserver.authorization.rbac import PolicyRule
 
 
 def missing_rules(held: Sequence[PolicyRule], given: Iterable[PolicyRule]) -> list[PolicyRule]:
-    """What of the given rules the held ones do not cover, broken down to single verbs, groups and resources."""
+    """Return the parts of `given` that `held` does not cover, split into single verbs, groups and resources."""
     return [part for rule in given for part in _parts(rule) if not any(_covers(own, part) for own in held)]
 
 
 def describe(rules: Iterable[PolicyRule]) -> str:
-    """One line a rule, joined where they differ in verbs alone; as upstream prints what is missing."""
+    """Format missing rules as upstream does: one per line, merging rules that differ only in their verbs."""
     merged: dict[PolicyRule, list[str]] = {}
     for rule in rules:
         without_verbs = PolicyRule((), rule.api_groups, rule.resources, rule.resource_names, rule.non_resource_urls)
@@ -53,7 +52,7 @@ def _covers(own: PolicyRule, part: PolicyRule) -> bool:
         return False
     if not _resource_covered(own.resources, part.resources[0]):
         return False
-    # A rule for every name covers one for some; one for some names covers only those.
+    # A rule without resourceNames covers all names; a rule with resourceNames covers only those.
     return not own.resource_names or (bool(part.resource_names) and part.resource_names[0] in own.resource_names)
 
 
@@ -80,5 +79,5 @@ def _compact(rule: PolicyRule) -> str:
 
 
 def go_strings(values: Sequence[str]) -> str:
-    """A list of texts as Go's %q prints it: `["a" "b"]`."""
+    """Format strings as Go's %q does: `["a" "b"]`."""
     return "[" + " ".join(json.dumps(value, ensure_ascii=False) for value in values) + "]"

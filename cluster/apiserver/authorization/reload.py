@@ -1,7 +1,7 @@
 """
-The chain of authorizers, made from the flags or from `--authorization-config`, and made anew when that file changes.
+Builds the authorizer chain from the flags or `--authorization-config`, and reloads it when that file changes.
 
-Called by   security.py at the start. Webhooks are imported only when there are any.
+The webhook code is imported only if webhooks are configured.
 """
 
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 class AuthorizerSources:
     def __init__(self, options: Options, reader: ObjectReader, first: UserAuthorizer | None = None) -> None:
-        """Raises OSError or ValueError for files and flags that cannot be used."""
+        """Raises OSError or ValueError for invalid files or flags."""
         self._options = options
         path = options.authorization_policy_file
         self._policies = load_abac_policies(Path(path)) if path else []
@@ -37,7 +37,7 @@ class AuthorizerSources:
             webhooks = [_webhook_of_flags(options.access)] if "Webhook" in kinds else []
         self._kinds = kinds
         self._webhooks = list(webhooks)
-        """All that were ever asked, to be closed at the end."""
+        """All webhooks created so far, to be closed at shutdown."""
         self.chain: UnionAuthorizer = build_authorizer(
             kinds, reader, abac_policies=self._policies, webhooks=webhooks, first=first
         )
@@ -49,7 +49,7 @@ class AuthorizerSources:
         return [one.kind for one in settings], _webhooks_of(settings)
 
     def watch_file(self, files: FileChanges) -> None:
-        """Take up changed webhooks and another order; which others are asked stays, as upstream."""
+        """Reload the webhooks and the order when the file changes. As upstream, the other authorizers cannot change."""
         path = self._options.access.authorization_config
 
         def reload() -> None:

@@ -1,7 +1,6 @@
 """
-An authorizer behind a webhook: a SubjectAccessReview is posted for each question, its answer kept for a while.
+Webhook authorization: posts a SubjectAccessReview for each request and caches the decision.
 
-Called by   cluster.apiserver.authorization.authorizer, as one member of the chain.
 Source: k8s.io/apiserver, plugin/pkg/authorizer/webhook and pkg/authorization/cel.
 """
 
@@ -21,24 +20,24 @@ from cluster.machinery.status_errors import BadRequest
 
 log = logging.getLogger(__name__)
 
-FIRST_PAUSE = 0.5
-"""Seconds before the second try."""
+INITIAL_BACKOFF = 0.5
+"""Seconds before the first retry."""
 NO_OPINION, DENY = "NoOpinion", "Deny"
-_REMEMBERED = 8192
-_MAX_REMEMBERED_BYTES = 10_000
-"""Of what the asker chooses; longer questions are not remembered, they may be meant to fill memory."""
+_CACHE_SIZE = 8192
+_MAX_CACHED_ATTRIBUTE_BYTES = 10_000
+"""Decisions are not cached if the client-controlled attributes are this large, to prevent memory exhaustion."""
 
 
 @dataclass(frozen=True, slots=True)
 class AccessWebhookSettings:
     version: str = "v1"
     allowed_ttl: float = 300.0
-    """Seconds that an answer is good for; 0 asks every time."""
+    """Seconds to cache a decision; 0 disables caching."""
     denied_ttl: float = 30.0
     failure_policy: str = NO_OPINION
-    """What it means that the webhook, or a condition, has no answer."""
+    """The decision if the webhook or a match condition fails."""
     conditions: tuple[str, ...] = ()
-    """Expressions over `request`, the review's spec, that must all be true for the webhook to be asked."""
+    """CEL expressions over `request` (the review's spec). The webhook is called only if all are true."""
 
 
 class AccessWebhook:
@@ -47,44 +46,44 @@ class AccessWebhook:
         client: KubeconfigWebhook,
         settings: AccessWebhookSettings,
         *,
-        first_pause: float = FIRST_PAUSE,
+        initial_backoff: float = INITIAL_BACKOFF,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._client = client
         self.settings = settings
-        self.first_pause = first_pause
+        self.initial_backoff = initial_backoff
         self._clock = clock
-        self._answers: dict[bytes, tuple[float, Decision]] = {}
+        self._cache: dict[bytes, tuple[float, Decision]] = {}
 
     async def authorize(self, attributes: Attributes) -> Decision:
         spec = review_spec(attributes, selectors=self.settings.version == "v1")
         if self.settings.conditions:
-            concerned = self._is_concerned(spec)
-            if isinstance(concerned, Decision):
-                return concerned
+            skipped = self._check_conditions(spec)
+            if isinstance(skipped, Decision):
+                return skipped
         encoded = orjson.dumps(spec, option=orjson.OPT_SORT_KEYS)
         digest = hashlib.sha256(encoded).digest()
-        known = self._answers.get(digest)
+        known = self._cache.get(digest)
         if known is not None and self._clock() < known[0]:
             return known[1]
         try:
-            decision = await self._ask(spec)
+            decision = await self._review(spec)
         except WebhookError as error:
             log.error("the authorization webhook failed: %s", error)
             return self._failed()
         ttl = self.settings.allowed_ttl if decision.allowed else self.settings.denied_ttl
-        if ttl and _chosen_bytes(attributes) < _MAX_REMEMBERED_BYTES:
-            if len(self._answers) >= _REMEMBERED:
-                self._answers.pop(next(iter(self._answers)))
-            self._answers[digest] = (self._clock() + ttl, decision)
+        if ttl and _client_controlled_bytes(attributes) < _MAX_CACHED_ATTRIBUTE_BYTES:
+            if len(self._cache) >= _CACHE_SIZE:
+                self._cache.pop(next(iter(self._cache)))
+            self._cache[digest] = (self._clock() + ttl, decision)
         return decision
 
     async def close(self) -> None:
         await self._client.close()
 
-    def _is_concerned(self, spec: Object) -> Decision | None:
-        """None when it is to be asked. One condition that is false is enough, whatever becomes of the others."""
-        from cluster.apiserver.authorization import webhook_conditions  # loads the engine, for who has conditions
+    def _check_conditions(self, spec: Object) -> Decision | None:
+        """Return None if the webhook must be called, otherwise the decision. A false condition overrides errors."""
+        from cluster.apiserver.authorization import webhook_conditions  # imports the CEL engine only if needed
 
         faults = []
         for expression in self.settings.conditions:
@@ -95,24 +94,24 @@ class AccessWebhook:
                 faults.append(str(error))
         if not faults:
             return None
-        log.error("the conditions of the authorization webhook have no value: %s", "; ".join(faults))
+        log.error("cannot evaluate the match conditions of the authorization webhook: %s", "; ".join(faults))
         return self._failed()
 
     def _failed(self) -> Decision:
         denies = self.settings.failure_policy == DENY
         return Decision(False, "the authorization webhook failed" if denies else "", denied=denies)
 
-    async def _ask(self, spec: Object) -> Decision:
+    async def _review(self, spec: Object) -> Decision:
         review = {
             "kind": "SubjectAccessReview",
             "apiVersion": f"authorization.k8s.io/{self.settings.version}",
             "metadata": {},
             "spec": spec if self.settings.version == "v1" else _as_v1beta1(spec),
         }
-        answer = await post_with_backoff(self._client, orjson.dumps(review), initial=self.first_pause)
+        answer = await post_with_backoff(self._client, orjson.dumps(review), initial=self.initial_backoff)
         status = answer.get("status")
         if not isinstance(status, dict):
-            raise WebhookError("the answer has no status", 500)
+            raise WebhookError("the response has no status", 500)
         allowed, denied = status.get("allowed") is True, status.get("denied") is True
         reason = status.get("reason")
         if allowed and denied:
@@ -121,34 +120,34 @@ class AccessWebhook:
 
 
 def review_spec(a: Attributes, *, selectors: bool = True) -> Object:
-    """What is asked, as a SubjectAccessReview's spec."""
+    """Return the SubjectAccessReview spec for the attributes."""
     spec: Object = {}
     if a.is_resource:
         given = {
             "namespace": a.namespace, "verb": a.verb, "group": a.group, "version": a.version, "resource": a.resource,
             "subresource": a.subresource, "name": a.name,
         }  # fmt: skip
-        asked: Object = {key: value for key, value in given.items() if value}
+        resource_attributes: Object = {key: value for key, value in given.items() if value}
         if selectors:
             for name, text in (("labelSelector", a.label_selector), ("fieldSelector", a.field_selector)):
                 if text and (requirements := _requirements(text)):
-                    asked[name] = {"requirements": requirements}
-        spec["resourceAttributes"] = asked
+                    resource_attributes[name] = {"requirements": requirements}
+        spec["resourceAttributes"] = resource_attributes
     else:
         spec["nonResourceAttributes"] = {"path": a.path, "verb": a.verb}
     user = a.user
-    people = {
+    identity = {
         "user": user.name,
         "groups": list(user.groups),
         "uid": user.uid,
         "extra": {key: list(values) for key, values in user.extra.items()},
     }
-    spec.update((key, value) for key, value in people.items() if value)
+    spec.update((key, value) for key, value in identity.items() if value)
     return spec
 
 
 def _requirements(text: str) -> list[Object]:
-    """Of a selector that can be read; nothing of another: who is asked must not take it for a narrower question."""
+    """Return a selector's requirements, or none if it cannot be parsed, so that the request never appears narrower."""
     names = {"in": "In", "notin": "NotIn", "exists": "Exists", "!": "DoesNotExist"}
     try:
         parsed = Selector.parse(text).requirements
@@ -166,11 +165,11 @@ def _requirements(text: str) -> list[Object]:
 
 
 def _as_v1beta1(spec: Object) -> Object:
-    """The older version calls the groups `group`."""
+    """Convert the spec to v1beta1, in which `groups` is named `group`."""
     return {("group" if key == "groups" else key): value for key, value in spec.items()}
 
 
-def _chosen_bytes(a: Attributes) -> int:
+def _client_controlled_bytes(a: Attributes) -> int:
     return sum(
         map(
             len,

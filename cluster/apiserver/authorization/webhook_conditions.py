@@ -1,5 +1,5 @@
 """
-Conditions under which an authorization webhook is asked: expressions over `request`, a SubjectAccessReview's spec.
+Match conditions of authorization webhooks: CEL expressions over `request`, a SubjectAccessReview spec.
 
 Source: k8s.io/apiserver, pkg/authorization/cel.
 """
@@ -14,7 +14,7 @@ _ENVIRONMENT = dynamic("request")
 
 
 def check(expression: str) -> None:
-    """Raises ValueError for what is no expression."""
+    """Raise ValueError if the expression does not compile."""
     try:
         _ENVIRONMENT.compile(expression)
     except CelError as error:
@@ -22,10 +22,10 @@ def check(expression: str) -> None:
 
 
 def value(expression: str, spec: Object) -> Any:
-    """Raises ValueError with the reason when it has none."""
+    """Evaluate the expression. Raises ValueError on failure."""
     request = {"user": "", "uid": "", "groups": [], "extra": {}, **spec}
     if "resourceAttributes" in spec:
-        # Absent texts are empty ones, as in upstream's type.
+        # Missing strings default to empty, as in upstream's type.
         names = ("namespace", "verb", "group", "version", "resource", "subresource", "name")
         request["resourceAttributes"] = {**dict.fromkeys(names, ""), **spec["resourceAttributes"]}
     try:

@@ -1,8 +1,4 @@
-"""
-`--encryption-provider-config`: what of the store is sealed, read at the start and again when the file changes.
-
-Called by   cluster.apiserver.app. The work is cluster.store.encryption's.
-"""
+"""Loads `--encryption-provider-config` at startup and reloads it on change. cluster.store.encryption encrypts."""
 
 import hashlib
 from pathlib import Path
@@ -16,18 +12,20 @@ _METRIC = "apiserver_encryption_config_controller_last_config_info"
 
 
 class EncryptionAtRest:
-    """The configuration in force. Raises OSError or ValueError for a file that is missing or wrong."""
+    """The active encryption configuration. Raises OSError or ValueError if the file is missing or invalid."""
 
     def __init__(self, options: Options) -> None:
         self._options = options
-        self._in_force = ""
+        self._active_hash = ""
         self.sealing: Sealing | None = None
-        """None without configuration."""
+        """None if encryption is not configured."""
         if options.encryption_provider_config:
             self.sealing = Sealing(self._read())
 
     def watch_file(self, files: FileChanges) -> None:
-        """With `--encryption-provider-config-automatic-reload`, take up a changed file; a wrong one changes nothing."""
+        """
+        Reload the file on change if `--encryption-provider-config-automatic-reload` is set. Ignore an invalid file.
+        """
         sealing = self.sealing
         if sealing is None or not self._options.encryption_provider_config_automatic_reload:
             return
@@ -36,20 +34,20 @@ class EncryptionAtRest:
 
     def lines(self) -> list[str]:
         """
-        For /metrics: which file is in force, by its SHA-256. Who rotates keys waits for that on every server.
+        Return the /metrics lines with the SHA-256 of the active file. Key rotation waits for it on every server.
 
-        Source: k8s.io/apiserver, pkg/server/options/encryptionconfig/metrics; upstream hashes with a prefix of its own.
+        Source: k8s.io/apiserver, pkg/server/options/encryptionconfig/metrics; upstream adds a prefix before hashing.
         """
-        if not self._in_force:
+        if not self._active_hash:
             return []
         options = self._options
         server = hashlib.sha256(f"{options.advertise_address}:{options.secure_port}".encode()).hexdigest()
-        labels = f'apiserver_id_hash="sha256:{server}",hash="sha256:{self._in_force}"'
+        labels = f'apiserver_id_hash="sha256:{server}",hash="sha256:{self._active_hash}"'
         return [f"# TYPE {_METRIC} gauge", f"{_METRIC}{{{labels}}} 1"]
 
     def _read(self) -> dict[str, Chain]:
         path = self._options.encryption_provider_config
         content = Path(path).read_bytes()
         chains = encryption_config.load(content, path)
-        self._in_force = hashlib.sha256(content).hexdigest()
+        self._active_hash = hashlib.sha256(content).hexdigest()
         return chains

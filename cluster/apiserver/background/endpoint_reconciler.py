@@ -1,8 +1,8 @@
 """
-The Service default/kubernetes and its endpoints: every apiserver that is alive, and none that is not.
+Maintains the Service default/kubernetes, whose endpoints are exactly the running apiservers.
 
-Each server says every few seconds under a key with a lease that it lives; whoever looks writes the endpoints from
-the keys that are there. A server that ends takes its key away; one that dies is forgotten with its lease.
+Each server renews a leased key every few seconds and writes the endpoints from the existing keys. A server deletes its
+key on shutdown; the key of a crashed server expires with its lease.
 Source: k8s.io/kubernetes, pkg/controlplane/reconcilers/lease.go.
 """
 
@@ -20,9 +20,9 @@ from cluster.store.object_store import ObjectStore
 
 log = logging.getLogger(__name__)
 
-PLACE = "masterleases"
+LEASE_PREFIX = "masterleases"
 INTERVAL, TTL = 8.0, 12
-"""Seconds; whoever dies is gone from the endpoints after at most TTL and the second that etcd takes to notice."""
+"""Seconds. A crashed server leaves the endpoints within TTL, plus one second for etcd to expire the lease."""
 RETRY = 1.0
 
 
@@ -33,45 +33,45 @@ class EndpointReconciler:
         self._address = address
         self._port = port
         self._service_address = service_address
-        self.someone_left = asyncio.Event()
-        """Set when a server's key is gone."""
+        self.server_removed = asyncio.Event()
+        """Set when a server's key is deleted."""
 
     async def run(self) -> None:
-        """For ever."""
+        """Reconcile until cancelled."""
         while True:
             pause = 0.0
             try:
                 await self.reconcile()
                 async with asyncio.timeout(INTERVAL):
                     while True:
-                        await self.someone_left.wait()
-                        self.someone_left.clear()
+                        await self.server_removed.wait()
+                        self.server_removed.clear()
                         await self._publish()
             except TimeoutError:
-                pass  # time to say again that this server lives
+                pass  # time to renew the lease
             except (ApiError, StoreError) as error:
-                log.warning("the endpoints of default/kubernetes are not up to date: %s", error)
+                log.warning("cannot update the endpoints of default/kubernetes: %s", error)
                 pause = RETRY
             await asyncio.sleep(pause)
 
     async def reconcile(self) -> None:
-        await self._store.keep(PLACE, self._address, TTL)
+        await self._store.keep(LEASE_PREFIX, self._address, TTL)
         await self._ensure(resources.SERVICES, self._service(), ("ports",))
         await self._publish()
 
     async def leave(self) -> None:
-        """This server answers no longer."""
-        await self._store.release(PLACE, self._address)
+        """Remove this server from the endpoints."""
+        await self._store.release(LEASE_PREFIX, self._address)
         await self._publish()
 
     async def _publish(self) -> None:
-        alive = sorted(await self._store.names(PLACE), key=ipaddress.ip_address)
+        alive = sorted(await self._store.names(LEASE_PREFIX), key=ipaddress.ip_address)
         if alive:
             await self._ensure(resources.ENDPOINTS, self._endpoints(alive), ())
             await self._ensure(resources.ENDPOINT_SLICES, self._slice(alive), ())
 
     async def _ensure(self, resource: resources.Resource, wanted: Object, spec_fields: tuple[str, ...]) -> None:
-        """Create it, or correct what differs; what others added to a Service's spec stays."""
+        """Create the object or correct it, keeping fields that others added to a Service's spec."""
         present = self._registry.get(resource, "default", "kubernetes")
         if present is None:
             try:

@@ -1,6 +1,4 @@
-"""
-Memory that was needed for a moment goes back to the system: start-up, and lists of many objects, leave gaps behind.
-"""
+"""Periodically returns free memory to the operating system. Startup and large lists leave the heap fragmented."""
 
 import asyncio
 import ctypes
@@ -8,18 +6,18 @@ import gc
 from collections.abc import Callable
 
 FIRST, INTERVAL = 5.0, 60.0
-"""Seconds after the start, and between two times."""
+"""Seconds until the first run, and between runs."""
 
 
 async def run(sweep: Callable[[], None]) -> None:
-    """For ever. `sweep` lets go of what was kept in case it is asked for again and was not."""
+    """Release memory until cancelled. `sweep` evicts unused cache entries."""
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     await asyncio.sleep(FIRST)
-    # What start-up made stays: full collections need not look at it again.
+    # Objects created at startup are permanent, so exclude them from garbage collection.
     gc.collect()
     gc.freeze()
     while True:
         sweep()
-        if trim is not None:  # this C library can
+        if trim is not None:  # not every C library has malloc_trim
             trim(0)
         await asyncio.sleep(INTERVAL)

@@ -1,8 +1,8 @@
 """
-ValidatingAdmissionPolicies say in their status which of their expressions do not fit the types they are about.
+Type-checks ValidatingAdmissionPolicies and reports the warnings in their status.
 
-Upstream's controller manager does this; here every apiserver does, because it knows the schemas of all kinds and the
-expressions' types already. Whoever comes later finds it said.
+Upstream does this in the controller manager. Here every apiserver does, because it already has the schemas and the type
+checker; only the first one to see a generation writes the status.
 Source: k8s.io/apiserver, pkg/admission/plugin/policy/validating/typechecking.go; k8s.io/kubernetes,
 pkg/controller/validatingadmissionpolicystatus.
 """
@@ -25,17 +25,17 @@ log = logging.getLogger(__name__)
 MANAGER = "validatingadmissionpolicy-status"
 RETRY = 5.0
 TYPE_LIMIT = 10
-"""Kinds that one policy is checked against, in the order of their names."""
+"""The maximum number of kinds that a policy is checked against, in name order."""
 
 
-class PolicyTypes:
+class PolicyTypeChecker:
     def __init__(self, registry: Registry, writer: Writer) -> None:
         self._registry = registry
         self._writer = writer
         self._changed = asyncio.Event()
 
     async def run(self) -> None:
-        """For ever: looks at each policy once a generation."""
+        """Check each generation of each policy once, until cancelled."""
         cache = self._registry.kind(VALIDATING).cache
         cache.subscribe(lambda change: self._changed.set(), self._changed.set)
         while True:
@@ -43,16 +43,21 @@ class PolicyTypes:
             pause = 0.0
             for policy in self._registry.list(VALIDATING):
                 try:
-                    await self._look_at(policy)
+                    await self._sync(policy)
                 except (ApiError, StoreError) as error:
-                    log.info("the status of %s %s waits: %s", VALIDATING.kind, policy["metadata"]["name"], error)
+                    log.info(
+                        "cannot update the status of %s %s, will retry: %s",
+                        VALIDATING.kind,
+                        policy["metadata"]["name"],
+                        error,
+                    )
                     pause = RETRY
             if pause:
                 await asyncio.sleep(pause)
             else:
                 await self._changed.wait()
 
-    async def _look_at(self, policy: Object) -> None:
+    async def _sync(self, policy: Object) -> None:
         metadata, generation = policy["metadata"], policy["metadata"].get("generation") or 0
         if (policy.get("status") or {}).get("observedGeneration") == generation:
             return
@@ -76,11 +81,11 @@ class PolicyTypes:
         try:
             await self._writer.update(kind, "", metadata["name"], make, context, subresource="status")
         except NotFound:
-            return  # deleted meanwhile
+            return  # the policy was deleted
 
 
 def warnings(policy: Object, served: Sequence[Resource]) -> list[Object]:
-    """`expressionWarnings` of a policy, whose validations are checked against every kind that its rules name."""
+    """Return the `expressionWarnings` from checking a policy's validations against each kind in its rules."""
     kinds = list(_kinds(policy, served))
     if not kinds:
         return []
@@ -97,7 +102,7 @@ def warnings(policy: Object, served: Sequence[Resource]) -> list[Object]:
 
 
 def _kinds(policy: Object, served: Sequence[Resource]) -> Iterator[Resource]:
-    """Those that the rules name without a wildcard, sorted."""
+    """Yield the resources that the rules name without wildcards, sorted."""
     named = {
         (group, version, plural)
         for rule in (policy["spec"].get("matchConstraints") or {}).get("resourceRules") or ()

@@ -1,6 +1,4 @@
-"""
-What the apiserver writes for itself once the store can be read, and takes back when it stops.
-"""
+"""Creates the apiserver's bootstrap objects once the store is readable, and determines the server's addresses."""
 
 import datetime
 import ipaddress
@@ -19,13 +17,13 @@ from cluster.apiserver.registry.registry import Registry
 
 
 def service_address(options: Options) -> str:
-    """First address of the service network: where the Service default/kubernetes is."""
+    """Return the first address of the service CIDR, which is the cluster IP of default/kubernetes."""
     network = ipaddress.ip_network(options.service_cluster_ip_range.split(",")[0])
     return str(network.network_address + 1)
 
 
 def advertise_address(options: Options) -> str:
-    """The address under which others reach this server: the flag's, or that of the default route."""
+    """Return the address to advertise: from the flags, or else the source address of the default route."""
     for address in (options.advertise_address, options.bind_address):
         if address and not (ipaddress.ip_address(address).is_unspecified or ipaddress.ip_address(address).is_loopback):
             return address
@@ -48,13 +46,13 @@ def _bootstrap_settings(options: Options, profile: Profile) -> BootstrapSettings
             "requestheader-group-headers": json.dumps(options.requestheader_group_headers),
             "requestheader-extra-headers-prefix": json.dumps(options.requestheader_extra_headers_prefix),
         }
-    notes_uses = bool(options.service_account_key_file) and not profile.only_stores
+    tracks_token_use = bool(options.service_account_key_file) and not profile.only_stores
     return BootstrapSettings(
         service_cidrs=() if profile.only_stores else tuple(options.service_cluster_ip_range.split(",")),
         client_ca=text_file.read(options.client_ca_file) if options.client_ca_file else "",
         request_header=request_header or None,
         namespaces=profile.namespaces,
-        token_uses_since=str(datetime.datetime.now(datetime.UTC).date()) if notes_uses else "",
+        token_uses_since=str(datetime.datetime.now(datetime.UTC).date()) if tracks_token_use else "",
     )
 
 
@@ -63,5 +61,5 @@ async def run(registry: Registry, options: Options, profile: Profile) -> None:
 
 
 async def publish_changed_authorities(registry: Registry, options: Options, profile: Profile) -> None:
-    """For extension apiservers: the CAs of clients and of the front proxy, as their files say now."""
+    """Publish the current client and front proxy CAs for extension API servers."""
     await publish_authorities(registry, registry, _bootstrap_settings(options, profile))

@@ -1,6 +1,4 @@
-"""
-What an apiserver does besides answering: it keeps its memory fed, its own objects right and its files fresh.
-"""
+"""The apiserver's background tasks: the watch cache, its built-in controllers, compaction and file reloading."""
 
 import asyncio
 import logging
@@ -11,8 +9,8 @@ from typing import TYPE_CHECKING
 from cluster.apiserver.aggregation.aggregator import Aggregator
 from cluster.apiserver.aggregation.registration import Registration
 from cluster.apiserver.background import memory_release, post_start_hooks
-from cluster.apiserver.background.endpoint_reconciler import PLACE, EndpointReconciler
-from cluster.apiserver.background.policy_type_checking import PolicyTypes
+from cluster.apiserver.background.endpoint_reconciler import LEASE_PREFIX, EndpointReconciler
+from cluster.apiserver.background.policy_type_checking import PolicyTypeChecker
 from cluster.apiserver.configuration.file_reload import FileChanges
 from cluster.apiserver.custom_resources.serving import CustomResources
 from cluster.apiserver.flags.options import Options
@@ -36,14 +34,14 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 LEAVE_SECONDS = 1.0
-PUBLISH_AGAIN_SECONDS = 5.0
+PUBLISH_RETRY_SECONDS = 5.0
 
 Job = Coroutine[None, None, None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackgroundTasks:
-    """`jobs` run for as long as the server does; `leave` once when it stops."""
+    """The server runs `jobs` for its lifetime and calls `leave` once at shutdown."""
 
     options: Options
     profile: Profile
@@ -62,19 +60,19 @@ class BackgroundTasks:
     files: FileChanges
     views: Views | None
     booted: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set once the server's own objects are there and can be read."""
+    """Set once the bootstrap objects exist and are in the watch cache."""
     etcd_files_changed: asyncio.Event = field(default_factory=asyncio.Event)
     authorities_changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def jobs(self, port: int) -> dict[str, Job]:
-        """By name, in the order in which they begin. `port` is where this server answers."""
+        """Return the jobs by name, in start order. `port` is the server's port."""
         jobs: dict[str, Job] = {
             "watch-cache": self.cache.run(),
             "boot": self._boot(),
             "endpoints": self._reconcile_endpoints(port),
             "service-repair": self._repair_services(),
             "flow-schemas": self._after_boot(FlowSchemaConditions(self.registry, self.writer)),
-            "policy-types": self._after_boot(PolicyTypes(self.registry, self.writer)),
+            "policy-types": self._after_boot(PolicyTypeChecker(self.registry, self.writer)),
             "custom-resources": self.custom.run(),
             "api-service-registration": self._after_boot(self.registration),
             "aggregator": self.aggregator.run(),
@@ -93,7 +91,7 @@ class BackgroundTasks:
         return jobs
 
     async def leave(self, port: int) -> None:
-        """Nothing of ours shall point at a server that is gone; if the store is gone too, the lease sees to it."""
+        """Remove this server from the endpoints. If the store is unreachable, the lease expires instead."""
         reconciler = self._endpoint_reconciler(port)
         if reconciler is None:
             return
@@ -101,7 +99,7 @@ class BackgroundTasks:
             async with asyncio.timeout(LEAVE_SECONDS):
                 await reconciler.leave()
         except (ApiError, StoreError, TimeoutError) as error:
-            log.warning("our endpoint stays until its lease ends: %s", error)
+            log.warning("cannot remove this server's endpoint; it remains until its lease expires: %s", error)
 
     def _compacted(self, revision: int) -> None:
         self.cache.compacted = revision
@@ -109,11 +107,11 @@ class BackgroundTasks:
     async def _boot(self) -> None:
         await self.cache.wait_ready()
         await post_start_hooks.run(self.registry, self.options, self.profile)
-        # Roles are read from memory: who is told that we are ready shall have what they allow.
+        # RBAC reads from the cache, so the bootstrap roles must be there before the server reports ready.
         await self.cache.catch_up()
         self.booted.set()
 
-    async def _after_boot(self, worker: FlowSchemaConditions | PolicyTypes | Registration) -> None:
+    async def _after_boot(self, worker: FlowSchemaConditions | PolicyTypeChecker | Registration) -> None:
         await self.booted.wait()
         await worker.run()
 
@@ -132,7 +130,7 @@ class BackgroundTasks:
         await self.booted.wait()
         reconciler = self._endpoint_reconciler(port)
         if reconciler is not None:
-            self.cache.on_gone(PLACE, reconciler.someone_left.set)
+            self.cache.on_gone(LEASE_PREFIX, reconciler.server_removed.set)
             await reconciler.run()
 
     async def _repair_services(self) -> None:
@@ -154,6 +152,6 @@ class BackgroundTasks:
             try:
                 await post_start_hooks.publish_changed_authorities(self.registry, self.options, self.profile)
             except (ApiError, StoreError, OSError) as error:
-                log.warning("changed CAs are not published for extension apiservers yet: %s", error)
-                await asyncio.sleep(PUBLISH_AGAIN_SECONDS)
+                log.warning("cannot publish the changed CAs for extension API servers, will retry: %s", error)
+                await asyncio.sleep(PUBLISH_RETRY_SECONDS)
                 self.authorities_changed.set()

@@ -1,8 +1,8 @@
 """
-Certificates, keys and tokens change while the server runs: rotated files are taken up without a restart.
+Reloads rotated certificates, keys and tokens without a restart.
 
-Files are looked at every few seconds, by identity, time and size. A file that cannot be used leaves what was loaded
-before in place and is tried again at every look, because certificate and key are seldom replaced in one instant.
+Files are polled every few seconds by inode, modification time and size. If a changed file is invalid, the previous
+contents stay in use and every poll retries, because a certificate and its key are rarely replaced atomically.
 """
 
 import asyncio
@@ -13,13 +13,13 @@ from collections.abc import Callable, Iterable
 log = logging.getLogger(__name__)
 
 INTERVAL = 5.0
-"""Seconds between two looks."""
+"""Seconds between polls."""
 
 State = tuple[int, int, int] | None
 
 
 def _state(path: str) -> State:
-    """None for a file that is not there."""
+    """Return (inode, modification time, size), or None if the file does not exist."""
     try:
         found = os.stat(path)
     except OSError:
@@ -29,9 +29,9 @@ def _state(path: str) -> State:
 
 class FileChanges:
     """
-    Make it before the files are read for the first time: what changes from then on is noticed.
+    Watches files for changes. Create it before the files are first read, so that no change is missed.
 
-    Register each group of files that belong together with `on_change`, then `run` in a task.
+    Register each group of related files with `on_change`, then start `run` in a task.
     """
 
     def __init__(self, paths: Iterable[str]) -> None:
@@ -39,20 +39,20 @@ class FileChanges:
         self._groups: list[_Group] = []
 
     def on_change(self, what: str, paths: Iterable[str], reload: Callable[[], None]) -> None:
-        """`reload` raises OSError or ValueError when the files cannot be used (yet)."""
+        """Call `reload` when a file changes. It must raise OSError or ValueError if the files are invalid."""
         named = tuple(path for path in paths if path)
         if named:
             self._groups.append(_Group(what, named, reload, [self._first.get(path, _state(path)) for path in named]))
 
-    def look(self) -> None:
+    def poll(self) -> None:
         for group in self._groups:
-            group.look()
+            group.poll()
 
     async def run(self) -> None:
-        """For ever."""
+        """Poll until cancelled."""
         while self._groups:
             await asyncio.sleep(INTERVAL)
-            self.look()
+            self.poll()
 
 
 class _Group:
@@ -61,18 +61,18 @@ class _Group:
         self._paths = paths
         self._reload = reload
         self._loaded = loaded
-        self._complained: list[State] = []
+        self._last_failed: list[State] = []
 
-    def look(self) -> None:
+    def poll(self) -> None:
         found = [_state(path) for path in self._paths]
         if found == self._loaded:
             return
         try:
             self._reload()
         except (OSError, ValueError) as error:
-            if found != self._complained:
-                self._complained = found
-                log.warning("%s changed and cannot be used, the former stays in use: %s", self._what, error)
+            if found != self._last_failed:
+                self._last_failed = found
+                log.warning("cannot reload %s, keeping the previous version: %s", self._what, error)
             return
         self._loaded = found
-        log.info("%s changed and was read again: %s", self._what, ", ".join(self._paths))
+        log.info("reloaded %s: %s", self._what, ", ".join(self._paths))

@@ -1,1 +1,1 @@
-"""CustomResourceDefinitions and the resources they make."""
+"""CustomResourceDefinitions and custom resources."""

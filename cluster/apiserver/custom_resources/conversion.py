@@ -1,7 +1,7 @@
 """
-Instances in another version than the stored one, converted by the definition's webhook.
+Converts custom resources between versions with the CRD's conversion webhook.
 
-An entry's conversion is remembered for a while, so that the many who watch or poll the same objects cost one call.
+Results are cached briefly, so that many clients that watch or poll the same objects cost one webhook call.
 """
 
 import asyncio
@@ -15,45 +15,45 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from cluster.store.encoding import Entry, encode_stored
 
-_SECONDS = 30.0
+_TIMEOUT_SECONDS = 30.0
 _BATCH_OBJECTS = 100
 _BATCH_BYTES = 2 << 20
-"""Of stored objects in one call: an answer of about that size stays below the client's limit."""
-_REMEMBERED_BYTES = 16 << 20
-_REMEMBER_SECONDS = 60.0
-"""A webhook that was repaired or upgraded is believed after this time, also for objects that have not changed."""
+"""The stored bytes per webhook call. A response of about this size stays below the webhook client's limit."""
+_CACHE_BYTES = 16 << 20
+_CACHE_SECONDS = 60.0
+"""After this time even unchanged objects are converted again, so that a fixed or upgraded webhook takes effect."""
 
 
 class Converter:
-    """For one generation of one definition."""
+    """The webhook converter for one generation of a CRD."""
 
     def __init__(self, client: WebhookClient, conversion: Object) -> None:
-        """`conversion` is the definition's spec.conversion, of strategy Webhook."""
+        """`conversion` is the CRD's spec.conversion, with strategy Webhook."""
         webhook = conversion.get("webhook") or {}
         self._client = client
         self._address = Address.of(webhook.get("clientConfig") or {})
         wanted = webhook.get("conversionReviewVersions") or ()
         self._version = next((v for v in wanted if v in conversion_review.SUPPORTED), "")
-        self._known: dict[tuple[str, int, str], tuple[float, Entry]] = {}
-        """By uid, revision and version, the oldest first: when it was converted, and what came out."""
-        self._known_bytes = 0
+        self._cache: dict[tuple[str, int, str], tuple[float, Entry]] = {}
+        """(uid, revision, version) -> (conversion time, result), oldest first."""
+        self._cache_bytes = 0
         self._sweep: asyncio.TimerHandle | None = None
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._failures = 0
-        self._why = ""
-        """What the last failure in turn was."""
+        self._last_error = ""
+        """The message of the last failure in `entries_serialized`."""
 
     async def objects(self, objects: Sequence[Object], api_version: str) -> list[Object]:
-        """All of them in `api_version`, in one call. Raises ApiError with code 500."""
+        """Convert the objects to `api_version` in one webhook call. Raises ApiError with code 500."""
         if not objects:
             return []
         what = f"conversion webhook for {objects[0]['apiVersion']}, Kind={objects[0]['kind']}"
         if not self._version:
-            raise _failed(f"{what} failed: none of the versions it understands is supported here")
+            raise _failed(f"{what} failed: none of its conversionReviewVersions is supported")
         uid = str(uuid.uuid4())
         review = conversion_review.request(self._version, uid, objects, api_version)
         try:
-            answer = await self._client.post(self._address, review, _SECONDS)
+            answer = await self._client.post(self._address, review, _TIMEOUT_SECONDS)
             return conversion_review.converted(answer, self._version, uid, objects, api_version)
         except CallError as error:
             raise _failed(f"{what} failed: {error}") from None
@@ -61,62 +61,63 @@ class Converter:
             raise _failed(f"{what} {error}") from None
 
     async def entries(self, entries: Sequence[Entry], api_version: str) -> list[Entry]:
-        """The same entries, in order, those in another version converted. Raises ApiError with code 500."""
-        shown = {entry: self._remembered(entry, api_version) for entry in entries}
-        for batch in _batches([entry for entry, found in shown.items() if found is None]):
+        """Return the entries in order, converted to `api_version` where needed. Raises ApiError with code 500."""
+        results = {entry: self._cached(entry, api_version) for entry in entries}
+        for batch in _batches([entry for entry, found in results.items() if found is None]):
             objects = await self.objects([_plain(entry) for entry in batch], api_version)
             for entry, obj in zip(batch, objects, strict=True):
-                shown[entry] = self._remember(entry, Entry(encode_stored(obj), entry.revision))
-        return [found for entry in entries if (found := shown[entry]) is not None]
+                results[entry] = self._add_to_cache(entry, Entry(encode_stored(obj), entry.revision))
+        return [found for entry in entries if (found := results[entry]) is not None]
 
-    async def entries_in_turn(self, entries: Sequence[Entry], api_version: str) -> list[Entry]:
-        """The same for watches: all of them want an event at the same moment, and the first one asks for all."""
+    async def entries_serialized(self, entries: Sequence[Entry], api_version: str) -> list[Entry]:
+        """Like `entries`, but one caller at a time, so that all watches of an event share one webhook call."""
         failures = self._failures
-        async with self._turn:
+        async with self._lock:
             if self._failures != failures:
-                raise _failed(self._why)  # it failed while we waited: not each of us shall wait for its timeout
+                # the webhook failed during the wait; do not make each watch wait for its timeout
+                raise _failed(self._last_error)
             try:
                 return await self.entries(entries, api_version)
             except ApiError as error:
                 self._failures += 1
-                self._why = error.message
+                self._last_error = error.message
                 raise
 
-    def _remembered(self, entry: Entry, api_version: str) -> Entry | None:
+    def _cached(self, entry: Entry, api_version: str) -> Entry | None:
         if entry.api_version == api_version:
             return entry
-        since, found = self._known.get((entry.uid, entry.revision, api_version), (0.0, None))
-        return found if time.monotonic() - since < _REMEMBER_SECONDS else None
+        since, found = self._cache.get((entry.uid, entry.revision, api_version), (0.0, None))
+        return found if time.monotonic() - since < _CACHE_SECONDS else None
 
-    def _remember(self, entry: Entry, made: Entry) -> Entry:
+    def _add_to_cache(self, entry: Entry, made: Entry) -> Entry:
         if not entry.revision:
-            return made  # it was never stored but comes from a dry run, and there may be several
+            return made  # dry-run results have no revision, so they cannot be cached
         key = entry.uid, entry.revision, made.api_version
         self._drop(key)
-        self._known[key] = time.monotonic(), made
-        self._known_bytes += len(made.item)
-        while self._known_bytes > _REMEMBERED_BYTES:
-            self._drop(next(iter(self._known)))
+        self._cache[key] = time.monotonic(), made
+        self._cache_bytes += len(made.item)
+        while self._cache_bytes > _CACHE_BYTES:
+            self._drop(next(iter(self._cache)))
         if self._sweep is None:
-            self._sweep = asyncio.get_running_loop().call_later(_REMEMBER_SECONDS, self._forget)
+            self._sweep = asyncio.get_running_loop().call_later(_CACHE_SECONDS, self._evict_expired)
         return made
 
     def _drop(self, key: tuple[str, int, str]) -> None:
-        _, found = self._known.pop(key, (0.0, None))
-        self._known_bytes -= len(found.item) if found is not None else 0
+        _, found = self._cache.pop(key, (0.0, None))
+        self._cache_bytes -= len(found.item) if found is not None else 0
 
-    def _forget(self) -> None:
-        """What is too old takes no memory either, also when nobody asks any more."""
+    def _evict_expired(self) -> None:
+        """Evict expired results, even if there are no more requests."""
         self._sweep = None
-        past = time.monotonic() - _REMEMBER_SECONDS
-        for key in [key for key, (since, _) in self._known.items() if since <= past]:
+        past = time.monotonic() - _CACHE_SECONDS
+        for key in [key for key, (since, _) in self._cache.items() if since <= past]:
             self._drop(key)
-        if self._known:
-            self._sweep = asyncio.get_running_loop().call_later(_REMEMBER_SECONDS, self._forget)
+        if self._cache:
+            self._sweep = asyncio.get_running_loop().call_later(_CACHE_SECONDS, self._evict_expired)
 
 
 def _plain(entry: Entry) -> Object:
-    """The object as it is stored: without the resourceVersion that reading adds."""
+    """Return the object as stored, without the resourceVersion that reading adds."""
     obj = entry.decode()
     obj["metadata"].pop("resourceVersion", None)
     return obj

@@ -1,6 +1,4 @@
-"""
-From a CustomResourceDefinition to the resources it serves. Pure.
-"""
+"""Derives the served resources from a CustomResourceDefinition. Pure functions."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -11,12 +9,12 @@ from cluster.apiserver.discovery.api_groups import version_priority
 from cluster.machinery.objects import Object
 
 _VERBS = frozenset({"create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"})
-_PART_VERBS = frozenset({"get", "patch", "update"})
+_SUBRESOURCE_VERBS = frozenset({"get", "patch", "update"})
 FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 
 
 def condition(definition: Object, name: str) -> Object:
-    """A condition of the status; empty when it is not there."""
+    """Return a status condition, or {} if it is absent."""
     conditions = (definition.get("status") or {}).get("conditions") or []
     return next((entry for entry in conditions if entry.get("type") == name), {})
 
@@ -26,12 +24,12 @@ def is_true(definition: Object, name: str) -> bool:
 
 
 def storage_version(definition: Object) -> str:
-    """The version's name that objects are stored in."""
+    """Return the name of the storage version."""
     return next((v["name"] for v in definition["spec"]["versions"] if v.get("storage")), "")
 
 
 def served(definition: Object) -> list[CustomResource]:
-    """A resource for each version that is served; none before the definition is established."""
+    """Return a resource for each served version, or none until the CRD is established."""
     if not is_true(definition, "Established"):
         return []
     spec = definition["spec"]
@@ -51,9 +49,9 @@ def _resource(
     parts = version.get("subresources") or {}
     subresources = []
     if parts.get("status") is not None:
-        subresources.append(Subresource("status", _PART_VERBS, names["kind"]))
+        subresources.append(Subresource("status", _SUBRESOURCE_VERBS, names["kind"]))
     if parts.get("scale") is not None:
-        subresources.append(Subresource("scale", _PART_VERBS, "autoscaling/v1/Scale"))
+        subresources.append(Subresource("scale", _SUBRESOURCE_VERBS, "autoscaling/v1/Scale"))
     schema = (version.get("schema") or {}).get("openAPIV3Schema") or {}
     return CustomResource(
         group=spec["group"],
@@ -72,13 +70,15 @@ def _resource(
         selectable=_selectable(version),
         all_selectable=selectable,
         scale=parts.get("scale"),
-        has_rules=any("x-kubernetes-validations" in part for part in parts_of(schema)),
+        has_rules=any("x-kubernetes-validations" in part for part in walk_schema(schema)),
         terminating=bool(definition["metadata"].get("deletionTimestamp")),
     )
 
 
 def _deprecation(spec: Mapping[str, Any], kind: str, version: Mapping[str, Any]) -> str:
-    """The definition's own words, or which version to use: the best that is newer, served and not deprecated itself."""
+    """
+    Return the CRD's deprecationWarning, or a default that suggests the best newer, served, non-deprecated version.
+    """
     if not version.get("deprecated"):
         return ""
     if text := version.get("deprecationWarning"):
@@ -90,10 +90,10 @@ def _deprecation(spec: Mapping[str, Any], kind: str, version: Mapping[str, Any])
     return f"{group}/{version['name']} {kind} is deprecated{advice}"
 
 
-def parts_of(schema: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
-    """A schema and all schemas of fields, items and values in it."""
+def walk_schema(schema: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    """Yield a schema and, recursively, the schemas of its properties, items and values."""
     yield schema
     inner = [*(schema.get("properties") or {}).values(), schema.get("items"), schema.get("additionalProperties")]
     for part in inner:
         if isinstance(part, dict):
-            yield from parts_of(part)
+            yield from walk_schema(part)

@@ -1,6 +1,4 @@
-"""
-Instances as they are read: in the version that is asked for, without what the schema does not know, with its defaults.
-"""
+"""Reads custom resources: converts them to the requested version, prunes unknown fields and applies defaults."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -18,15 +16,15 @@ from cluster.store.encoding import Entry
 if TYPE_CHECKING:
     from cluster.apiserver.custom_resources.conversion import Converter
 
-_REMEMBERED = 50_000
+_CACHE_SIZE = 50_000
 
 
 @dataclass(slots=True)
 class CustomKind(Kind):
     converter: "Converter | None" = None
-    """Versions differ in more than their name, and a webhook converts between them."""
+    """Set if the CRD uses a conversion webhook."""
     _as_stored: dict[str, int] = field(default_factory=dict)
-    """Revisions, by uid, of objects whose stored bytes are the answer: they need not be decoded again."""
+    """uid -> revision of objects whose stored bytes can be served as is, without decoding them again."""
 
     def whole(self, entry: Entry) -> bytes:
         resource = self.resource
@@ -34,9 +32,9 @@ class CustomKind(Kind):
             return self.prefix + entry.item[1:]
         obj = self.decode(entry)
         if self.converter is not None:
-            return orjson.dumps(obj)  # a webhook may answer differently about the same revision
+            return orjson.dumps(obj)  # not cached: a webhook may convert the same revision differently
         if obj == entry.decode():
-            if len(self._as_stored) >= _REMEMBERED:
+            if len(self._as_stored) >= _CACHE_SIZE:
                 self._as_stored.clear()
             self._as_stored[entry.uid] = entry.revision
         return orjson.dumps(obj)
@@ -58,9 +56,9 @@ class CustomKind(Kind):
 
     def _converted(self, obj: Object, version: str) -> Object:
         if self.converter is not None:
-            # Whoever serves clients has asked `converted` before; readers inside the server cannot wait for a webhook.
+            # Request handlers call `converted` first. Internal readers are synchronous and cannot call a webhook.
             what = f"conversion webhook for {obj['apiVersion']}, Kind={obj['kind']}"
-            why = f"the server's own readers cannot wait for it; refer to the stored version {obj['apiVersion']}"
+            why = f"internal readers cannot call webhooks; use the storage version {obj['apiVersion']}"
             raise ApiError(f"{what} failed: {why}", code=500, reason="")
         obj["apiVersion"] = version
         return obj

@@ -1,5 +1,5 @@
 """
-Which names a definition gets, and whether it is established: the status that the apiserver keeps on it. Pure.
+Computes a CRD's status: its accepted names and conditions. Pure functions.
 
 Source: k8s.io/apiextensions-apiserver, pkg/controller/status, establish and apiapproval.
 """
@@ -22,9 +22,9 @@ def is_protected(group: str) -> bool:
 
 def next_status(definition: Object, others: Iterable[Object], now: str, unenforced: Sequence[str] = ()) -> Object:
     """
-    The status a definition should have, given all other definitions. Equal to its present one when it is right.
+    Return the desired status of a CRD, given all other CRDs.
 
-    `unenforced` are rules that the server cannot evaluate: whoever relies on them has to know.
+    `unenforced` lists validation rules that the server cannot evaluate; they are reported in a condition.
     """
     status = copy_object(definition.get("status") or {})
     accepted, fault = _accept(definition, others)
@@ -34,7 +34,7 @@ def next_status(definition: Object, others: Iterable[Object], now: str, unenforc
         set_condition(changed, "NamesAccepted", "True", "NoConflicts", "no conflicts found", now)
     else:
         set_condition(changed, "NamesAccepted", "False", *fault, now)
-    # Once established, a resource stays so: its clients must not lose it to a later conflict of names.
+    # A CRD stays established, so that a later name conflict does not break its clients.
     if not is_true(changed, "Established"):
         if fault is None:
             text = "the initial names have been accepted"
@@ -42,7 +42,7 @@ def next_status(definition: Object, others: Iterable[Object], now: str, unenforc
         else:
             set_condition(changed, "Established", "False", "NotAccepted", "not all names are accepted", now)
     if is_protected(definition["spec"]["group"]):
-        _judge_approval(changed, now)
+        _set_approval_condition(changed, now)
     if unenforced:
         text = f"these rules are not evaluated: {'; '.join(unenforced)}"[:_MESSAGE_LIMIT]
         set_condition(changed, "ValidationRulesEnforced", "False", "UnsupportedExpressions", text, now)
@@ -54,7 +54,7 @@ def next_status(definition: Object, others: Iterable[Object], now: str, unenforc
 
 
 def _accept(definition: Object, others: Iterable[Object]) -> tuple[Object, tuple[str, str] | None]:
-    """Accepted names, and reason and message of the last conflict."""
+    """Return the accepted names, and the reason and message of the last conflict."""
     spec, present = definition["spec"], (definition.get("status") or {}).get("acceptedNames") or {}
     resources: set[str] = set()
     kinds: set[str] = set()
@@ -98,7 +98,7 @@ def _clash(wanted: Any, present: Any, taken: set[str]) -> str | None:
     return texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]"
 
 
-def _judge_approval(definition: Object, now: str) -> None:
+def _set_approval_condition(definition: Object, now: str) -> None:
     text = (definition["metadata"].get("annotations") or {}).get(APPROVAL) or ""
     if text.startswith("unapproved"):
         why = f"not approved: {text!r}".replace("'", '"')
@@ -114,7 +114,7 @@ def _judge_approval(definition: Object, now: str) -> None:
 
 
 def set_condition(definition: Object, name: str, status: str, reason: str, message: str, now: str) -> None:
-    """In place, and only when something else than the time differs."""
+    """Set a condition in place, unless only its time would change."""
     wanted = {"type": name, "status": status, "reason": reason, "message": message}
     found = condition(definition, name)
     if all(found.get(key) == value for key, value in wanted.items()):

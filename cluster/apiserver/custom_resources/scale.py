@@ -1,5 +1,5 @@
 """
-The Scale of a custom resource: its definition says at which paths replicas and selector are.
+The scale subresource of custom resources. The CRD specifies the paths of the replicas and the selector.
 
 Source: k8s.io/apiextensions-apiserver, pkg/registry/customresource/etcd.go.
 """
@@ -13,7 +13,7 @@ from cluster.machinery.status_errors import ApiError
 
 
 def scale_of(resource: CustomResource, obj: Object) -> Object:
-    """Raises ApiError (500) when there is no number of replicas."""
+    """Return the object's Scale. Raises ApiError (500) if the replicas field is missing or not an integer."""
     where = resource.scale or {}
     metadata = obj["metadata"]
     try:
@@ -38,7 +38,7 @@ def scale_of(resource: CustomResource, obj: Object) -> Object:
 
 
 def set_replicas(resource: CustomResource, obj: Object, replicas: int) -> None:
-    """In place."""
+    """Set the object's replicas in place."""
     *holders, last = paths.simple_names((resource.scale or {})["specReplicasPath"])
     inner: Any = obj
     for name in holders:

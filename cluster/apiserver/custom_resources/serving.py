@@ -1,8 +1,8 @@
 """
-Serves what definitions define: from the moment they are established until their instances are gone.
+Serves custom resources from the time their CRD is established until they have all been deleted.
 
-Every apiserver follows the definitions in its cache; each of them also keeps their status and removes instances of
-deleted ones. Two that do the same at once lose nothing: one's write fails and the next look finds it done.
+Every apiserver watches the CRDs, updates their status and deletes the custom resources of deleted CRDs. If two servers
+race, one write fails and the next sync finds the work done.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from cluster.api.custom_resource import CustomResource
 from cluster.api.resources import Resource
 from cluster.api.schema import schemas
 from cluster.apiserver.custom_resources import names
-from cluster.apiserver.custom_resources.definitions import FINALIZER, is_true, parts_of, served, storage_version
+from cluster.apiserver.custom_resources.definitions import FINALIZER, is_true, served, storage_version, walk_schema
 from cluster.apiserver.custom_resources.kind import CustomKind
 from cluster.apiserver.custom_resources.strategy import InstanceStrategy
 from cluster.apiserver.registry.generic import Writer
@@ -41,12 +41,12 @@ log = logging.getLogger(__name__)
 
 DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
 _RETRY_SECONDS = 1.0
-_LINGERING_SECONDS = 2.0
-"""How often instances are looked at that finalizers keep from going."""
+_FINALIZER_POLL_SECONDS = 2.0
+"""The interval for checking custom resources whose deletion is blocked by finalizers."""
 
 
 def _published(resource: CustomResource) -> Mapping[str, Any]:
-    """The schema as clients see it, with the fields that selectors may name."""
+    """Return the schema to publish, including the selectable fields."""
     if not resource.selectable:
         return resource.schema
     fields = [{"fieldPath": path.removeprefix(".")} for path in resource.selectable]
@@ -54,7 +54,7 @@ def _published(resource: CustomResource) -> Mapping[str, Any]:
 
 
 class CustomResources:
-    """`run` in a task. `resources` and `openapi` are what is served at the moment."""
+    """The CRD controller. `run` needs a task; `resources` and `openapi` describe what is currently served."""
 
     def __init__(
         self,
@@ -68,11 +68,13 @@ class CustomResources:
         reserved: Collection[str] = (),
     ) -> None:
         """
+        Create the controller.
+
         Args:
-            built_in: definitions, established, that are served and not stored.
-            others: resources that are no custom ones.
-            read_only: (group, plural) of built-in ones that can be got and listed and nothing else.
-            reserved: groups in which only the built-in definitions count.
+            built_in: Established CRDs that are served but not stored.
+            others: The resources that are not custom resources.
+            read_only: (group, plural) of built-in CRDs that support only get and list.
+            reserved: Groups in which only built-in CRDs are served.
         """
         self._others_served = others
         self._read_only = frozenset(read_only)
@@ -83,23 +85,23 @@ class CustomResources:
         self._writer = writer
         self._webhooks = webhooks
         self._serving: dict[str, tuple[bytes, list[CustomResource]]] = {}
-        """By the definition's name: what it was when its resources were set up, and these."""
+        """CRD name -> (the CRD state from which its resources were built, the resources)."""
         self._resources = others
         self._openapi: OpenApi | None = None
-        self._judged: dict[tuple[str, int], list[str]] = {}
-        """By uid and generation of a definition: its rules that cannot be evaluated here."""
+        self._unenforced_rules: dict[tuple[str, int], list[str]] = {}
+        """(CRD uid, generation) -> the validation rules that this server cannot evaluate."""
         self._work = asyncio.Event()
         definitions = registry.kind(DEFINITIONS).cache
         definitions.subscribe(self._on_change, self._on_reset)
 
     @property
     def resources(self) -> tuple[Resource, ...]:
-        """All that is served, built in or not."""
+        """All served resources, built-in and custom."""
         return self._resources
 
     @property
     def openapi(self) -> "OpenApi | None":
-        """Documents that describe custom resources too; None while there are none."""
+        """The OpenAPI documents including custom resources, or None if there are no custom resources."""
         custom = [resource for _, found in self._serving.values() for resource in found]
         if not custom:
             return None
@@ -110,14 +112,14 @@ class CustomResources:
             self._openapi = OpenApi(self._resources, published)
         return self._openapi
 
-    # Serving, from the cache's updates: nothing here waits.
+    # Serving. These methods are called synchronously from cache updates.
 
     def _on_change(self, change: Change) -> None:
         self._serve_definitions()
         self._work.set()
 
     def _on_reset(self) -> None:
-        # Not yet: the cache is in the middle of loading, and new kinds need to know the revision it gets to.
+        # Deferred, because the cache is still loading and new kinds need its final revision.
         asyncio.get_running_loop().call_soon(self._serve_definitions)
         self._work.set()
 
@@ -131,7 +133,7 @@ class CustomResources:
             self._withdraw(name)
             changed = True
         for name, definition in wanted.items():
-            # What decides over serving; other changes of a definition leave its resources alone.
+            # The fields that affect serving. Other changes to a CRD do not rebuild its resources.
             state = orjson.dumps(
                 [
                     definition["metadata"]["uid"],
@@ -147,7 +149,7 @@ class CustomResources:
             try:
                 self._serve(name, state, definition)
             except Exception:
-                # A definition that passed validation somewhere else must not stop the others from being served.
+                # A CRD that another server validated must not prevent the other CRDs from being served.
                 log.exception("cannot serve CustomResourceDefinition %s", name)
                 self._serving[name] = (state, [])
             changed = True
@@ -168,7 +170,7 @@ class CustomResources:
             where = place(resource, custom=True)
             cache = self._cache.register(where)
             for entry in cache.entries():
-                entry.fields = None  # which fields can be selected by may have changed
+                entry.fields = None  # the selectable fields may have changed
             kind = CustomKind(
                 resource=resource,
                 place=where,
@@ -186,7 +188,7 @@ class CustomResources:
         conversion = spec.get("conversion") or {}
         if conversion.get("strategy") != "Webhook":
             return None
-        from cluster.apiserver.custom_resources.conversion import Converter  # few definitions have one
+        from cluster.apiserver.custom_resources.conversion import Converter  # few CRDs use conversion webhooks
 
         return Converter(self._webhooks(), conversion)
 
@@ -198,65 +200,65 @@ class CustomResources:
             if kind is not None:
                 kind.cache.end_watches()
 
-    # Keeping definitions' status and removing what deleted ones leave.
+    # CRD status and finalization.
 
     async def run(self) -> None:
-        """For ever; what fails is tried again."""
+        """Sync the CRDs until cancelled, retrying failures."""
         await self._cache.wait_ready()
         while True:
             pause = None
             self._work.clear()
             for definition in self._registry.list(DEFINITIONS):
                 try:
-                    if await self._settle(definition):
-                        pause = _LINGERING_SECONDS
+                    if await self._sync(definition):
+                        pause = _FINALIZER_POLL_SECONDS
                 except (Conflict, NotFound):
-                    pause = pause or _RETRY_SECONDS  # somebody else was faster, or it is gone: the next look knows
+                    pause = pause or _RETRY_SECONDS  # another server wrote first, or the CRD was deleted
                 except (ApiError, StoreError, TimeoutError) as error:
                     log.warning("CustomResourceDefinition %s: %s", definition["metadata"]["name"], error)
                     pause = pause or _RETRY_SECONDS
                 except Exception:
-                    # Written past our validation, straight into the store: it must not end the server for all others.
-                    log.exception("CustomResourceDefinition %s cannot be handled", definition["metadata"]["name"])
+                    # The CRD was written directly to etcd and bypassed validation. It must not crash the server.
+                    log.exception("cannot sync CustomResourceDefinition %s", definition["metadata"]["name"])
             try:
                 async with asyncio.timeout(pause):
                     await self._work.wait()
             except TimeoutError:
                 continue
 
-    async def _settle(self, definition: Object) -> bool:
-        """Bring one definition a step further. Returns whether it has to be looked at again soon."""
+    async def _sync(self, definition: Object) -> bool:
+        """Sync one CRD. Return whether it must be synced again soon."""
         if definition["metadata"].get("deletionTimestamp"):
-            return await self._finish(definition)
+            return await self._finalize(definition)
         status = names.next_status(definition, self._others(definition), _now(), self._unenforced(definition))
         if status != definition.get("status"):
             await self._registry.update(DEFINITIONS, copy_object({**definition, "status": status}), "status")
         return False
 
     def _unenforced(self, definition: Object) -> list[str]:
-        """Rules of the definition that this server cannot evaluate."""
+        """Return the CRD's validation rules that this server cannot evaluate."""
         schemas_of = [
             version.get("schema", {}).get("openAPIV3Schema") or {} for version in definition["spec"]["versions"]
         ]
-        if not any("x-kubernetes-validations" in part for one in schemas_of for part in parts_of(one)):
+        if not any("x-kubernetes-validations" in part for one in schemas_of for part in walk_schema(one)):
             return []
         key = definition["metadata"]["uid"], definition["metadata"].get("generation", 0)
-        if key not in self._judged:
-            from cluster.api.structural_schema.cel_rules import unsupported  # few definitions have rules
+        if key not in self._unenforced_rules:
+            from cluster.api.structural_schema.cel_rules import unsupported  # few CRDs have validation rules
 
-            self._judged[key] = sorted({text for one in schemas_of for text in unsupported(one)})
-        return self._judged[key]
+            self._unenforced_rules[key] = sorted({text for one in schemas_of for text in unsupported(one)})
+        return self._unenforced_rules[key]
 
     def _others(self, definition: Object) -> Iterable[Object]:
         name = definition["metadata"]["name"]
         return [one for one in self._registry.list(DEFINITIONS) if one["metadata"]["name"] != name]
 
-    async def _finish(self, definition: Object) -> bool:
+    async def _finalize(self, definition: Object) -> bool:
         finalizers = definition["metadata"].get("finalizers") or []
         if FINALIZER not in finalizers:
             return False
         left = 0
-        # Also without a served version (never established, or all switched off) instances may lie in the store.
+        # Custom resources may be stored even if no version is served (never established, or all disabled).
         kind = self._storing_kind(definition)
         await self._cache.catch_up()
         for entry in list(kind.cache.entries()):
@@ -267,8 +269,8 @@ class CustomResources:
             except NotFound:
                 continue
         if left:
-            text = f"CustomResource deletion is in progress: {left} instances are kept by their finalizers"
-            await self._tell(definition, "InstanceDeletionInProgress", text)
+            text = f"CustomResource deletion is in progress: {left} instances are waiting for their finalizers"
+            await self._set_terminating(definition, "InstanceDeletionInProgress", text)
             return True
         ended = copy_object(definition)
         ended["metadata"]["finalizers"] = [one for one in finalizers if one != FINALIZER]
@@ -302,7 +304,7 @@ class CustomResources:
             converter=converter,
         )
 
-    async def _tell(self, definition: Object, reason: str, text: str) -> None:
+    async def _set_terminating(self, definition: Object, reason: str, text: str) -> None:
         changed = copy_object(definition)
         names.set_condition(changed, "Terminating", "True", reason, text, _now())
         if changed != definition:

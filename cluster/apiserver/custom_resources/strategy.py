@@ -1,5 +1,5 @@
 """
-How definitions and their instances go through the write path.
+The write strategies for CRDs and custom resources.
 
 Source: k8s.io/apiextensions-apiserver, pkg/registry/customresourcedefinition and pkg/registry/customresource.
 """
@@ -17,12 +17,12 @@ from cluster.machinery.timestamps import format_time
 
 
 class DefinitionStrategy(Strategy):
-    """A definition outlives its deletion until its instances are gone."""
+    """The strategy for CRDs. A deleted CRD remains until all its custom resources are deleted."""
 
     generation = True
 
     def __init__(self, resource: Resource, reserved: frozenset[str] = frozenset()) -> None:
-        """`reserved` are groups that the server serves by itself."""
+        """`reserved` lists the API groups that the server serves itself."""
         super().__init__(resource)
         self._reserved = reserved
 
@@ -37,7 +37,7 @@ class DefinitionStrategy(Strategy):
     async def begin_create(self, obj: Object, *, dry_run: bool) -> Undo | None:
         group = (obj.get("spec") or {}).get("group")
         if group in self._reserved:
-            why = f'Invalid value: "{group}": this server serves the group itself; choose another one'
+            why = f'Invalid value: "{group}": the group is reserved by this server'
             raise invalid(
                 self.resource.group,
                 self.resource.kind,
@@ -61,7 +61,7 @@ class DefinitionStrategy(Strategy):
         finalizers = metadata.get("finalizers") or []
         if FINALIZER not in finalizers:
             metadata["finalizers"] = [*finalizers, FINALIZER]
-        # Marking counts as a change of other kinds; here upstream does it past the counting.
+        # Marking an object for deletion increments its generation, except for CRDs, as upstream.
         if metadata.get("generation"):
             metadata["generation"] -= 1
         text = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon"
@@ -71,7 +71,7 @@ class DefinitionStrategy(Strategy):
 
 
 class InstanceStrategy(Strategy):
-    """A custom resource. Without a status subresource its status is content like the rest."""
+    """The strategy for custom resources. Without a status subresource, status is an ordinary field."""
 
     generation = True
     unconditional_update = False

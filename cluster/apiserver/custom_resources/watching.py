@@ -1,8 +1,4 @@
-"""
-Watches of instances that a webhook converts: events wait for their conversion, and stay in order.
-
-Everything else of a watch is as with other kinds; those never come here.
-"""
+"""Watches of custom resources that need webhook conversion. Events wait for their conversion and stay in order."""
 
 import asyncio
 import logging
@@ -21,8 +17,8 @@ from cluster.store.watch_cache import DELETED, Change
 log = logging.getLogger(__name__)
 
 _WAITING_LIMIT = 10_000
-"""Changes that may wait for a slow webhook; a watcher further behind has to begin again."""
-_AT_ONCE = 100
+"""The number of changes that can wait for a slow webhook. A watch that falls further behind must restart."""
+_BATCH_SIZE = 100
 
 
 class ConvertingStream(WatchStream):
@@ -44,17 +40,17 @@ class ConvertingStream(WatchStream):
             self._work = asyncio.create_task(self._convert(), name="converted-watch")
 
     def bookmark(self, revision: int) -> None:
-        # Events up to this revision may still wait; who resumed from it would miss them.
+        # Earlier events may still be pending, and a client that resumed from this bookmark would miss them.
         if not self._waiting:
             super().bookmark(revision)
 
     async def write_state(self, entries: list[Entry]) -> None:
         try:
-            shown = await self._shown(entries)
+            converted = await self._convert_entries(entries)
         except ApiError as error:
             self._fail(error)
             return
-        await super().write_state([entry for entry in shown if self._matches(entry)])
+        await super().write_state([entry for entry in converted if self._matches(entry)])
 
     def write_initial_end(self, revision: int) -> None:
         if not self.done.is_set():
@@ -67,14 +63,14 @@ class ConvertingStream(WatchStream):
 
     async def _convert(self) -> None:
         while self._waiting and not self.done.is_set():
-            changes = list(islice(self._waiting, _AT_ONCE))
+            changes = list(islice(self._waiting, _BATCH_SIZE))
             try:
                 ready = await self._converted(changes)
             except ApiError as error:
                 self._fail(error)
                 return
             except Exception:
-                log.exception("a watch of %s ends: its events cannot be converted", self._kind.place)
+                log.exception("closing a watch of %s: cannot convert its events", self._kind.place)
                 self._fail(InternalError("Internal error occurred: the events cannot be converted"))
                 return
             for change in ready:
@@ -82,28 +78,28 @@ class ConvertingStream(WatchStream):
                 super().deliver(change)
 
     async def _converted(self, changes: list[Change]) -> list[Change]:
-        """The changes with objects in the version that is watched."""
+        """Return the changes with their objects converted to the watched version."""
         wanted: list[Entry] = []
         for change in changes:
             if change.type != DELETED:
                 wanted.append(change.entry)
             if change.old is not None and (change.type == DELETED or self._matches is not everything):
                 wanted.append(change.old)
-        shown = dict(zip(wanted, await self._shown(wanted), strict=True))
+        converted = dict(zip(wanted, await self._convert_entries(wanted), strict=True))
         ready = []
         for change in changes:
-            old = shown.get(change.old) if change.old is not None else None
+            old = converted.get(change.old) if change.old is not None else None
             if change.type == DELETED and old is not None:
                 entry = old.at_revision(change.revision)
             else:
-                entry = shown[change.entry]
+                entry = converted[change.entry]
             ready.append(Change(change.type, entry, old))
         return ready
 
-    async def _shown(self, entries: Sequence[Entry]) -> list[Entry]:
+    async def _convert_entries(self, entries: Sequence[Entry]) -> list[Entry]:
         kind = self._kind
         if isinstance(kind, CustomKind) and kind.converter is not None:
-            return await kind.converter.entries_in_turn(entries, kind.resource.api_version)
+            return await kind.converter.entries_serialized(entries, kind.resource.api_version)
         return list(entries)
 
     def _fail(self, fault: ApiError) -> None:

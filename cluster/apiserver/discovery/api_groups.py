@@ -1,8 +1,8 @@
 """
-What is served here: /api and /apis, in the old form (a document a group version) and the aggregated one.
+API discovery at /api and /apis, in the legacy form (one document per group version) and the aggregated form.
 
-Built from the resources, CRDs' among them, whenever that list changes; answering is handing out bytes.
-Source: apiserver, pkg/endpoints/discovery; clients break on the media type's parameters (see `AGGREGATED`).
+The documents are rebuilt when the list of resources changes and are served as cached bytes.
+Source: apiserver, pkg/endpoints/discovery. Clients depend on the media type's parameters (see `AGGREGATED`).
 """
 
 import base64
@@ -21,50 +21,50 @@ from cluster.api.resources import Resource, Subresource
 from cluster.machinery.objects import Object
 
 AGGREGATED = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
-"""Content-Type of the aggregated form. Without its parameters a client takes the answer for the old form."""
+"""The Content-Type of aggregated discovery. Without its parameters, clients parse the response as legacy discovery."""
 JSON = "application/json"
 
 _PRIORITIES = Path(built_in.__file__).parent / "tables" / "bootstrap_api_services.json"
-_OF_CUSTOM = 1000, 100
-"""Group's and version's priority of what CustomResourceDefinitions define; larger ones come first."""
-_FIRST = 1 << 20, 1
-"""That of the API that tells which APIs there are."""
+_CUSTOM_PRIORITY = 1000, 100
+"""The group and version priority of custom resources. Higher priorities come first."""
+_HIGHEST_PRIORITY = 1 << 20, 1
+"""The group and version priority of apiregistration.k8s.io."""
 _CUSTOM_VERBS = ("delete", "deletecollection", "get", "list", "patch", "create", "update", "watch")
 _VERSION = re.compile(r"v(\d+)(?:(alpha|beta)(\d+))?")
 
 
 @dataclass(frozen=True, slots=True)
-class ServedElsewhere:
-    """One group version that another server serves behind this one."""
+class AggregatedGroupVersion:
+    """A group version that an extension API server serves."""
 
     group: str
     version: str
     group_priority: int
     version_priority: int
     resources: tuple[Object, ...] | None = None
-    """Entries of the aggregated form; None when nothing could be learned yet."""
+    """The aggregated discovery entries, or None if they have not been fetched yet."""
     current: bool = False
-    """False when the last attempt to learn them failed."""
+    """False if the last fetch failed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Document:
-    """One answer, ready to send."""
+    """An encoded response body with its ETag."""
 
     body: bytes
     etag: str
-    """With its quotes, as the header has it."""
+    """Quoted, as in the header."""
     content_type: str = JSON
 
     @staticmethod
     def of(content: Object, content_type: str = JSON) -> "Document":
         body = orjson.dumps(content)
-        # Content addressed, so that all apiservers of a cluster agree on it.
+        # The ETag is a content hash, so all apiservers of a cluster return the same one.
         return Document(body, f'"{hashlib.sha512(body).hexdigest().upper()}"', content_type)
 
 
 def wants_aggregated(accept: str) -> bool:
-    """Does the Accept header name the aggregated form before plain JSON?"""
+    """Return whether the Accept header prefers aggregated discovery to plain JSON."""
     for offer in accept.split(","):
         kind, *parameters = (part.strip() for part in offer.split(";"))
         if kind not in (JSON, "application/*", "*/*"):
@@ -79,7 +79,7 @@ def wants_aggregated(accept: str) -> bool:
 
 
 def version_priority(version: str) -> tuple[int, int, int, str]:
-    """Sort key: v2 before v1 before v1beta2 before v1alpha1; what is no Kubernetes version comes last, by name."""
+    """Return a sort key: v2, v1, v1beta2, v1alpha1, then non-Kubernetes versions by name."""
     match = _VERSION.fullmatch(version)
     if match is None:
         return 3, 0, 0, version
@@ -88,15 +88,17 @@ def version_priority(version: str) -> tuple[int, int, int, str]:
 
 
 class Discovery:
-    """All discovery documents for one list of resources; made anew when the list changes."""
+    """The discovery documents for one list of resources. A new instance is created when the list changes."""
 
     def __init__(
-        self, resources: Iterable[Resource], server_address: str = "", elsewhere: Iterable[ServedElsewhere] = ()
+        self, resources: Iterable[Resource], server_address: str = "", elsewhere: Iterable[AggregatedGroupVersion] = ()
     ) -> None:
         """
+        Index the resources by group and version.
+
         Args:
-            server_address: host:port that /api tells clients.
-            elsewhere: these replace what `resources` has of the same group and version.
+            server_address: The host:port that /api reports.
+            elsewhere: Aggregated group versions, which replace local resources of the same group and version.
         """
         self._server_address = server_address
         self._elsewhere = {(one.group, one.version): one for one in elsewhere}
@@ -109,7 +111,7 @@ class Discovery:
 
     def _priorities(self, group: str, version: str) -> tuple[int, int]:
         other = self._elsewhere.get((group, version))
-        return (other.group_priority, other.version_priority) if other else _priorities_here(group, version)
+        return (other.group_priority, other.version_priority) if other else _local_priorities(group, version)
 
     def _ordered_groups(self) -> list[str]:
         def rank(group: str) -> tuple[int, str]:
@@ -124,7 +126,7 @@ class Discovery:
 
     @functools.cached_property
     def root(self) -> Document:
-        """GET /: the paths there are."""
+        """GET /: the list of paths."""
         paths = [
             "/.well-known/openid-configuration",
             "/api",
@@ -168,14 +170,14 @@ class Discovery:
 
     @functools.cache  # noqa: B019  # a Discovery lives as long as its documents are served
     def group(self, name: str) -> Document | None:
-        """GET /apis/GROUP; None for one that is not served."""
+        """GET /apis/GROUP; None if the group is not served."""
         if not name or name not in self._groups:
             return None
         return Document.of({"kind": "APIGroup", "apiVersion": "v1", **self._group(name)})
 
     @functools.cache  # noqa: B019  # as above
     def group_version(self, group: str, version: str) -> Document | None:
-        """GET /api/v1 or /apis/GROUP/VERSION; None for one that is not served."""
+        """GET /api/v1 or /apis/GROUP/VERSION; None if the group version is not served."""
         found = self._groups.get(group, {}).get(version)
         if found is None:
             return None
@@ -221,10 +223,10 @@ def _built_in_priorities() -> dict[tuple[str, str], tuple[int, int]]:
     return {(row["group"], row["version"]): (row["groupPriorityMinimum"], row["versionPriority"]) for row in rows}
 
 
-def _priorities_here(group: str, version: str) -> tuple[int, int]:
+def _local_priorities(group: str, version: str) -> tuple[int, int]:
     if group == "apiregistration.k8s.io":
-        return _FIRST
-    return _built_in_priorities().get((group, version), _OF_CUSTOM)
+        return _HIGHEST_PRIORITY
+    return _built_in_priorities().get((group, version), _CUSTOM_PRIORITY)
 
 
 def _by_name(resources: Iterable[Resource]) -> list[Resource]:
@@ -236,7 +238,7 @@ def _is_custom(resource: Resource) -> bool:
 
 
 def _verbs(resource: Resource, verbs: frozenset[str]) -> list[str]:
-    """Sorted; for custom resources in the order upstream happens to have."""
+    """Return the verbs in sorted order, or for custom resources in upstream's order."""
     if _is_custom(resource) and len(verbs) > 3:
         return [verb for verb in _CUSTOM_VERBS if verb in verbs]
     return sorted(verbs)
@@ -247,7 +249,7 @@ def _subresources(resource: Resource) -> list[Subresource]:
 
 
 def _foreign_kind(subresource: Subresource) -> tuple[str, str, str]:
-    """Group, version and kind; the first two empty when they are the parent's."""
+    """Return the subresource's group, version and kind. Group and version are empty if they are the parent's."""
     version, _, kind = subresource.kind.rpartition("/")
     group, _, version = version.rpartition("/")
     return group, version, kind
@@ -289,7 +291,7 @@ def _names(resource: Resource) -> Object:
 
 
 def _storage_version_hash(resource: Resource) -> str:
-    """Tells clients when the stored version of a resource changes; eight bytes, as upstream."""
+    """Return the hash that changes with a resource's storage version: eight bytes, as upstream."""
     text = f"{resource.group}/{resource.version}/{resource.kind}"
     return base64.b64encode(hashlib.sha256(text.encode()).digest()[:8]).decode()
 
@@ -309,11 +311,13 @@ def _aggregated_entry(resource: Resource) -> Object:
     subresources = []
     for subresource in _subresources(resource):
         group, version, kind = _foreign_kind(subresource)
-        answers = {**own_kind, "kind": kind} if not version else {"group": group, "version": version, "kind": kind}
+        response_kind = (
+            {**own_kind, "kind": kind} if not version else {"group": group, "version": version, "kind": kind}
+        )
         subresources.append(
             {
                 "subresource": subresource.name,
-                "responseKind": answers,
+                "responseKind": response_kind,
                 "verbs": _verbs(resource, subresource.verbs),
             }
         )
@@ -324,7 +328,7 @@ def _aggregated_entry(resource: Resource) -> Object:
 
 @functools.lru_cache(maxsize=4)
 def documents(resources: tuple[Resource, ...], server_address: str = "") -> Discovery:
-    """The documents for this list of resources; the same ones as long as the list is the same."""
+    """Return the discovery documents, cached per list of resources."""
     return Discovery(resources, server_address)
 
 
@@ -332,10 +336,10 @@ def serve(
     path: str, accept: str, resources: tuple[Resource, ...], server_address: str = "", merged: Discovery | None = None
 ) -> Document | None:
     """
-    The answer to a GET of `/`, `/api…` or `/apis…`; None when nothing is there.
+    Return the document for a GET of `/`, `/api…` or `/apis…`, or None if there is none.
 
     Args:
-        merged: documents that describe what other servers serve too.
+        merged: Documents that include the extension API servers.
     """
     found = merged or documents(resources, server_address)
     parts = path.strip("/").split("/")

@@ -1,8 +1,8 @@
 """
-/openapi/v3 and /openapi/v2: what kubectl explains, validates and patches by.
+/openapi/v3 and /openapi/v2, which kubectl uses to explain, validate and patch objects.
 
-Documents are built when they are first asked for and kept as bytes; the definitions they are built from are read from
-the generated file each time and not kept (1.2 MB of text, eight times that as objects).
+Documents are built on first request and cached as bytes. The definitions are read from the generated file for each
+build and not cached (1.2 MB as text, eight times that as objects).
 """
 
 import functools
@@ -28,7 +28,7 @@ _DEFINITIONS = Path(api_schema.__file__).parent / "generated" / "openapi.json"
 _META = openapi_paths.META
 _SECURITY = {"BearerToken": {"description": "Bearer token", "type": "apiKey", "name": "authorization", "in": "header"}}
 _OLD_REFERENCE, _NEW_REFERENCE = "#/definitions/", "#/components/schemas/"
-# Version 2 has no words for these.
+# Keywords that OpenAPI v2 does not support.
 _PRESERVES = "x-kubernetes-preserve-unknown-fields"
 _NOT_IN_VERSION_2 = frozenset(
     {"allOf", "anyOf", "default", "not", "nullable", "oneOf", "x-kubernetes-embedded-resource"}
@@ -40,7 +40,7 @@ CustomSchemas = Mapping[tuple[str, str, str], Mapping[str, Any]]
 
 
 class OpenApi:
-    """All documents for one list of resources; made anew when the list changes."""
+    """The OpenAPI documents for one list of resources. A new instance is created when the list changes."""
 
     def __init__(self, resources: Iterable[Resource], custom: CustomSchemas | None = None) -> None:
         self._custom = dict(custom or {})
@@ -51,14 +51,14 @@ class OpenApi:
 
     @functools.cached_property
     def index(self) -> Document:
-        """GET /openapi/v3: where each group version's document is."""
+        """GET /openapi/v3: the URL of each group version's document."""
         paths = {
             path: {"serverRelativeURL": f"/openapi/v3/{path}?hash={self._hash(path)}"} for path in sorted(self._by_path)
         }
         return Document.of({"paths": paths})
 
     def document(self, path: str) -> Document | None:
-        """GET /openapi/v3/PATH, e.g. `api/v1`, `apis/apps/v1`; None for one that is not served."""
+        """GET /openapi/v3/PATH, e.g. `api/v1` or `apis/apps/v1`; None if the group version is not served."""
         if path not in self._by_path:
             return None
         found = self._documents.get(path)
@@ -95,7 +95,7 @@ class OpenApi:
 
     @functools.cache  # noqa: B019  # an OpenApi lives as long as its documents are served
     def _hash(self, path: str) -> str:
-        """Of what a document is made from, so that the index needs none of them built."""
+        """Hash a document's inputs, so that the index can be built without building the documents."""
         digest = hashlib.sha512(f"{VERSION} {_DEFINITIONS.stat().st_size} {_digest_of_definitions()}".encode())
         for resource in self._by_path[path]:
             kind = (resource.group, resource.version, resource.kind)
@@ -111,7 +111,7 @@ class OpenApi:
         for resource in self._by_path[path]:
             for operation in openapi_paths.operations(resource, names, custom=self._is_custom(resource)):
                 paths.setdefault(operation.path, {})[operation.method] = openapi_paths.version_3(operation)
-                used |= {name for name in (operation.answer, operation.body) if name}
+                used |= {name for name in (operation.response, operation.body) if name}
         schemas = {name: _for_version_3(definitions[name]) for name in sorted(_closure(used, definitions))}
         return {
             "openapi": "3.0.0",
@@ -146,7 +146,7 @@ def _digest_of_definitions() -> str:
 
 
 def _closure(names: Iterable[str], definitions: Mapping[str, Any]) -> set[str]:
-    """The definitions and all that they refer to."""
+    """Return the names of the definitions and of all that they reference, transitively."""
     found: set[str] = set()
     open_names = list(names)
     while open_names:
@@ -170,7 +170,7 @@ def _references(node: Any) -> Iterable[str]:
 
 
 def _for_version_3(node: Any) -> Any:
-    """References point elsewhere, and one that has a description of its own is wrapped: it may have no siblings."""
+    """Convert a schema to v3. A `$ref` cannot have siblings, so one with a description is wrapped in `allOf`."""
     if isinstance(node, list):
         return [_for_version_3(item) for item in node]
     if not isinstance(node, dict):
@@ -208,7 +208,7 @@ def _gvk(kind: tuple[str, str, str]) -> list[Object]:
 
 
 _SELECTABLE = "x-kubernetes-selectable-fields"
-_NUMBER_OR_TEXT = [{"type": "integer"}, {"type": "string"}]
+_INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
 _TYPE_META: Mapping[str, Object] = {
     "apiVersion": {"description": "APIVersion defines the version of this object's schema.", "type": "string"},
     "kind": {"description": "Kind is what this object is.", "type": "string"},
@@ -222,28 +222,30 @@ _EVERY_KIND: Mapping[str, Object] = {
 }
 
 
-def _custom_definition(kind: tuple[str, str, str], schema: Mapping[str, Any], *, second: bool = False) -> Object:
-    schema = _spelled_out(schema, second=second)
+def _custom_definition(kind: tuple[str, str, str], schema: Mapping[str, Any], *, for_v2: bool = False) -> Object:
+    schema = _expand_extensions(schema, for_v2=for_v2)
     properties = {**(schema.get("properties") or {}), **_EVERY_KIND}
     return {**schema, "type": "object", "properties": properties, "x-kubernetes-group-version-kind": _gvk(kind)}
 
 
-def _spelled_out(schema: Mapping[str, Any], *, second: bool) -> Object:
-    """With what the extensions of a structural schema mean, as far as the `second` version can say it."""
+def _expand_extensions(schema: Mapping[str, Any], *, for_v2: bool) -> Object:
+    """Expand the x-kubernetes extensions of a structural schema. With `for_v2`, use only OpenAPI v2 keywords."""
     found = dict(schema)
     if schema.get("properties"):
-        found["properties"] = {name: _spelled_out(part, second=second) for name, part in schema["properties"].items()}
+        found["properties"] = {
+            name: _expand_extensions(part, for_v2=for_v2) for name, part in schema["properties"].items()
+        }
     for key in ("items", "additionalProperties"):
         if isinstance(schema.get(key), Mapping):
-            found[key] = _spelled_out(schema[key], second=second)
+            found[key] = _expand_extensions(schema[key], for_v2=for_v2)
     first: Mapping[str, Any] = next(iter(schema.get("allOf") or ()), {})
-    either = schema.get("x-kubernetes-int-or-string") and not second
-    if either and _NUMBER_OR_TEXT not in (schema.get("anyOf"), first.get("anyOf")):
+    either = schema.get("x-kubernetes-int-or-string") and not for_v2
+    if either and _INT_OR_STRING not in (schema.get("anyOf"), first.get("anyOf")):
         if schema.get("anyOf"):
-            found["allOf"] = [{"anyOf": _NUMBER_OR_TEXT}, *(schema.get("allOf") or ())]
+            found["allOf"] = [{"anyOf": _INT_OR_STRING}, *(schema.get("allOf") or ())]
         else:
-            found["anyOf"] = _NUMBER_OR_TEXT
-    if schema.get("x-kubernetes-embedded-resource") and not (second and schema.get(_PRESERVES)):
+            found["anyOf"] = _INT_OR_STRING
+    if schema.get("x-kubernetes-embedded-resource") and not (for_v2 and schema.get(_PRESERVES)):
         found["properties"] = {**(found.get("properties") or {}), **_EVERY_KIND}
         required = schema.get("required") or []
         found["required"] = [*required, *(key for key in ("kind", "apiVersion") if key not in required)]
@@ -251,14 +253,14 @@ def _spelled_out(schema: Mapping[str, Any], *, second: bool) -> Object:
 
 
 def _custom_definition_2(kind: tuple[str, str, str], schema: Mapping[str, Any]) -> Object:
-    """Whoever knows the second version alone takes named fields for the only ones: then none may be named."""
+    """Return a CRD's v2 definition. v2 clients reject unlisted fields, so list none if unknown fields are preserved."""
     if schema.get(_PRESERVES):
         return {"type": "object", "x-kubernetes-group-version-kind": _gvk(kind), **_selectable(schema)}
-    return _custom_definition(kind, _said_in_version_2(schema), second=True)
+    return _custom_definition(kind, _reduce_to_version_2(schema), for_v2=True)
 
 
-def _said_in_version_2(schema: Mapping[str, Any]) -> Object:
-    """What the second version can say of a structural schema; source: apiextensions, pkg/controller/openapi/v2."""
+def _reduce_to_version_2(schema: Mapping[str, Any]) -> Object:
+    """Reduce a structural schema to what OpenAPI v2 can express. Source: apiextensions, pkg/controller/openapi/v2."""
     found = {
         key: value
         for key, value in schema.items()
@@ -280,10 +282,10 @@ def _said_in_version_2(schema: Mapping[str, Any]) -> Object:
         if not found["required"]:
             del found["required"]
     if fields:
-        found["properties"] = {name: _said_in_version_2(field) for name, field in fields.items()}
+        found["properties"] = {name: _reduce_to_version_2(field) for name, field in fields.items()}
     for key in ("items", "additionalProperties"):
         if isinstance(found.get(key), dict):
-            found[key] = _said_in_version_2(found[key])
+            found[key] = _reduce_to_version_2(found[key])
     return found
 
 
@@ -306,18 +308,18 @@ def _custom_list(kind: tuple[str, str, str], name: str, schema: Mapping[str, Any
 
 @functools.lru_cache(maxsize=2)
 def built_in_documents(resources: tuple[Resource, ...]) -> OpenApi:
-    """The documents for this list of resources; the same ones as long as the list is the same."""
+    """Return the OpenAPI documents, cached per list of resources."""
     return OpenApi(resources)
 
 
 def serve(path: str, accept: str, resources: tuple[Resource, ...], documents: OpenApi | None = None) -> Document | None:
     """
-    The answer to a GET of `/openapi/…`; None when nothing is there.
+    Return the document for a GET of `/openapi/…`, or None if there is none.
 
     Args:
-        documents: those that describe custom resources too; by default the built-in ones alone.
+        documents: Documents that include custom resources. The default covers only built-in resources.
 
-    Raises NotAcceptable for a client that wants protobuf and nothing else: openapi_protobuf makes that, of version 2.
+    Raises NotAcceptable if the client accepts only protobuf, which openapi_protobuf provides for v2.
     """
     if "protobuf" in accept and "json" not in accept and "*/*" not in accept:
         raise NotAcceptable("406: Not Acceptable\n\nAvailable representations: application/json", details={})

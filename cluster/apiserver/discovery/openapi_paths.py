@@ -1,8 +1,8 @@
 """
-The operations of a resource, as OpenAPI describes them: paths, parameters, bodies, answers.
+The OpenAPI operations of a resource: paths, parameters, request bodies and responses.
 
-One description, written twice: as version 3 (a document a group version) and as version 2 (one for everything).
-kubectl looks in a patch operation for its kind, for the query parameter `fieldValidation` and for the media types.
+Each operation is rendered for v3 (one document per group version) and v2 (a single document). kubectl reads the kind,
+the `fieldValidation` query parameter and the media types from the patch operation.
 """
 
 from collections.abc import Iterator, Mapping
@@ -16,28 +16,28 @@ META = "io.k8s.apimachinery.pkg.apis.meta.v1"
 STATUS = f"{META}.Status"
 DELETE_OPTIONS = f"{META}.DeleteOptions"
 PATCH = f"{META}.Patch"
-_ANSWER = "application/json"
+_RESPONSE_TYPE = "application/json"
 _PATCH_TYPES = ("application/apply-patch+yaml", "application/json-patch+json", "application/merge-patch+json")
 _STRATEGIC = "application/strategic-merge-patch+json"
 
 _PARAMETERS: Mapping[str, tuple[str, str]] = {
     "allowWatchBookmarks": ("boolean", "Send BOOKMARK events while watching."),
-    "continue": ("string", "Where to go on, from the previous page's metadata.continue."),
-    "dryRun": ("string", "All: do everything but store the result."),
-    "fieldManager": ("string", "Who becomes owner of the fields that this request changes."),
-    "fieldSelector": ("string", "Only objects whose fields match."),
-    "fieldValidation": ("string", "What to do about unknown and duplicate fields: Ignore, Warn or Strict."),
-    "force": ("boolean", "Apply: take fields over that other managers own."),
-    "gracePeriodSeconds": ("integer", "Seconds until the object is deleted; 0 is at once."),
-    "labelSelector": ("string", "Only objects whose labels match."),
-    "limit": ("integer", "At most so many objects a page."),
+    "continue": ("string", "The metadata.continue token from the previous page."),
+    "dryRun": ("string", "If set to All, process the request without persisting it."),
+    "fieldManager": ("string", "The name of the manager that owns the fields changed by this request."),
+    "fieldSelector": ("string", "Restrict the result to objects whose fields match."),
+    "fieldValidation": ("string", "How to handle unknown and duplicate fields: Ignore, Warn or Strict."),
+    "force": ("boolean", "For apply requests, take ownership of conflicting fields from other managers."),
+    "gracePeriodSeconds": ("integer", "Seconds until the object is deleted; 0 deletes it immediately."),
+    "labelSelector": ("string", "Restrict the result to objects whose labels match."),
+    "limit": ("integer", "The maximum number of objects per page."),
     "orphanDependents": ("boolean", "Deprecated: use propagationPolicy."),
-    "pretty": ("string", "Indent the answer when true."),
-    "propagationPolicy": ("string", "What happens to dependents: Orphan, Background or Foreground."),
-    "resourceVersion": ("string", "How old the answer may be."),
-    "resourceVersionMatch": ("string", "How resourceVersion is meant: Exact or NotOlderThan."),
-    "sendInitialEvents": ("boolean", "Begin a watch with all objects as they are."),
-    "timeoutSeconds": ("integer", "End of the list or watch at the latest."),
+    "pretty": ("string", "If true, indent the response."),
+    "propagationPolicy": ("string", "How dependents are garbage collected: Orphan, Background or Foreground."),
+    "resourceVersion": ("string", "A constraint on the resource version that the request is served from."),
+    "resourceVersionMatch": ("string", "How resourceVersion is applied: Exact or NotOlderThan."),
+    "sendInitialEvents": ("boolean", "Start the watch with events for the current state of all objects."),
+    "timeoutSeconds": ("integer", "The timeout for the list or watch call, in seconds."),
     "watch": ("boolean", "Stream changes instead of listing."),
 }
 _LIST = (
@@ -71,10 +71,10 @@ class Operation:
     operation_id: str
     tag: str
     kind: tuple[str, str, str]
-    """Group, version and kind it is about."""
+    """The group, version and kind of the operation."""
     parameters: tuple[str, ...]
-    answer: str
-    """Name of the definition that is answered; empty for plain text."""
+    response: str
+    """The name of the response's definition; empty for plain text."""
     body: str = ""
     body_types: tuple[str, ...] = ()
     codes: tuple[int, ...] = (200,)
@@ -86,7 +86,7 @@ class Operation:
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Definition names by kind; a kind without one is left out of the documents."""
+    """Definition names by kind. A kind without a definition is omitted from the documents."""
 
     by_kind: Mapping[tuple[str, str, str], str]
 
@@ -95,7 +95,7 @@ class Names:
 
 
 def operations(resource: Resource, names: Names, *, custom: bool) -> Iterator[Operation]:
-    """All operations of a resource and its subresources."""
+    """Yield all operations of a resource and its subresources."""
     definition = names.of(resource.group, resource.version, resource.kind)
     if definition:
         yield from _own_operations(resource, definition, custom=custom)
@@ -103,7 +103,7 @@ def operations(resource: Resource, names: Names, *, custom: bool) -> Iterator[Op
         yield from _subresource_operations(resource, subresource, names, custom=custom)
 
 
-def _group_words(resource: Resource) -> str:
+def _operation_id_prefix(resource: Resource) -> str:
     group = resource.group.partition(".")[0] or "core"
     return group[:1].upper() + group[1:] + resource.version[:1].upper() + resource.version[1:]
 
@@ -118,11 +118,11 @@ def _collection(resource: Resource) -> str:
 
 
 def _own_operations(resource: Resource, definition: str, *, custom: bool) -> Iterator[Operation]:
-    words, scope = _group_words(resource), "Namespaced" if resource.namespaced else ""
+    prefix, scope = _operation_id_prefix(resource), "Namespaced" if resource.namespaced else ""
     kind = (resource.group, resource.version, resource.kind)
     collection, tag = _collection(resource), _tag(resource)
     item = collection + "/{name}"
-    name = f"{words}{scope}{resource.kind}"
+    name = f"{prefix}{scope}{resource.kind}"
     patches = _PATCH_TYPES if custom else (*_PATCH_TYPES, _STRATEGIC)
     listed = f"{definition}List"
     available = {
@@ -144,7 +144,7 @@ def _own_operations(resource: Resource, definition: str, *, custom: bool) -> Ite
             collection,
             "delete",
             "deletecollection",
-            f"delete{words}Collection{scope}{resource.kind}",
+            f"delete{prefix}Collection{scope}{resource.kind}",
             tag,
             kind,
             _DELETE_ALL,
@@ -166,7 +166,7 @@ def _own_operations(resource: Resource, definition: str, *, custom: bool) -> Ite
     yield from (operation for verb, operation in available.items() if verb in resource.verbs)
     if resource.namespaced and "list" in resource.verbs:
         everywhere = f"{resource.root}/{resource.plural}"
-        identifier = f"list{words}{resource.kind}ForAllNamespaces"
+        identifier = f"list{prefix}{resource.kind}ForAllNamespaces"
         yield Operation(everywhere, "get", "list", identifier, tag, kind, _LIST, listed)
 
 
@@ -176,19 +176,21 @@ _CONNECT_METHODS = {"get": "get", "create": "post", "update": "put", "delete": "
 def _subresource_operations(
     resource: Resource, subresource: Subresource, names: Names, *, custom: bool
 ) -> Iterator[Operation]:
-    words, scope = _group_words(resource), "Namespaced" if resource.namespaced else ""
+    prefix, scope = _operation_id_prefix(resource), "Namespaced" if resource.namespaced else ""
     version, _, kind_name = subresource.kind.rpartition("/")
     group, _, version = version.rpartition("/") if version else (resource.group, "", resource.version)
     kind = (group, version, kind_name)
     path = _collection(resource) + "/{name}/" + subresource.name
     shown = "".join(part[:1].upper() + part[1:] for part in subresource.name.split("/"))
-    suffix = f"{words}{scope}{resource.kind}{shown}"
+    suffix = f"{prefix}{scope}{resource.kind}{shown}"
     tag, definition = _tag(resource), names.of(*kind)
     if not definition or subresource.name == "log":
         connects = subresource.name != "log"
         for verb in sorted(subresource.verbs):
             method = _CONNECT_METHODS[verb]
-            identifier = f"connect{words}{method.title()}{scope}{resource.kind}{shown}" if connects else f"read{suffix}"
+            identifier = (
+                f"connect{prefix}{method.title()}{scope}{resource.kind}{shown}" if connects else f"read{suffix}"
+            )
             yield Operation(path, method, "connect" if connects else "get", identifier, tag, kind, (), "")
         return
     patches = _PATCH_TYPES if custom else (*_PATCH_TYPES, _STRATEGIC)
@@ -221,16 +223,16 @@ def _gvk(kind: tuple[str, str, str]) -> Object:
     return {"group": kind[0], "kind": kind[2], "version": kind[1]}
 
 
-_PATH_TEXTS = {"name": "Name of the object.", "namespace": "Namespace of the object.", "path": "Path to pass on."}
+_PATH_DESCRIPTIONS = {"name": "Name of the object.", "namespace": "Namespace of the object.", "path": "Path to proxy."}
 
 
 def version_3(operation: Operation) -> Object:
-    """The operation in an OpenAPI 3 document."""
+    """Render the operation for OpenAPI v3."""
     parameters: list[Object] = [
         {
             "name": name,
             "in": "path",
-            "description": _PATH_TEXTS[name],
+            "description": _PATH_DESCRIPTIONS[name],
             "required": True,
             "schema": {"type": "string", "uniqueItems": True},
         }
@@ -240,8 +242,8 @@ def version_3(operation: Operation) -> Object:
         {"name": name, "in": "query", "description": text, "schema": {"type": kind, "uniqueItems": True}}
         for name, (kind, text) in ((name, _PARAMETERS[name]) for name in operation.parameters)
     ]
-    schema = {"$ref": f"#/components/schemas/{operation.answer}"} if operation.answer else {"type": "string"}
-    content = {_ANSWER if operation.answer else "*/*": {"schema": schema}}
+    schema = {"$ref": f"#/components/schemas/{operation.response}"} if operation.response else {"type": "string"}
+    content = {_RESPONSE_TYPE if operation.response else "*/*": {"schema": schema}}
     found: Object = {
         "tags": [operation.tag],
         "operationId": operation.operation_id,
@@ -264,9 +266,9 @@ def version_3(operation: Operation) -> Object:
 
 
 def version_2(operation: Operation) -> Object:
-    """The operation in the OpenAPI 2 document."""
+    """Render the operation for OpenAPI v2."""
     parameters: list[Object] = [
-        {"name": name, "in": "path", "description": _PATH_TEXTS[name], "required": True, "type": "string",
+        {"name": name, "in": "path", "description": _PATH_DESCRIPTIONS[name], "required": True, "type": "string",
          "uniqueItems": True}
         for name in operation.path_parameters
     ]  # fmt: skip
@@ -278,16 +280,16 @@ def version_2(operation: Operation) -> Object:
         required = {"required": True} if operation.method != "delete" else {}
         reference = {"$ref": f"#/definitions/{operation.body}"}
         parameters.append({"name": "body", "in": "body", **required, "schema": reference})
-    answer: Any = {"$ref": f"#/definitions/{operation.answer}"} if operation.answer else {"type": "string"}
+    response: Any = {"$ref": f"#/definitions/{operation.response}"} if operation.response else {"type": "string"}
     return {
         "tags": [operation.tag],
         "operationId": operation.operation_id,
         "consumes": list(operation.body_types) or ["*/*"],
-        "produces": [_ANSWER if operation.answer else "*/*"],
+        "produces": [_RESPONSE_TYPE if operation.response else "*/*"],
         "schemes": ["https"],
         "parameters": parameters,
         "responses": {
-            **{str(code): {"description": "OK", "schema": answer} for code in operation.codes},
+            **{str(code): {"description": "OK", "schema": response} for code in operation.codes},
             "401": {"description": "Unauthorized"},
         },
         "x-kubernetes-action": operation.action,

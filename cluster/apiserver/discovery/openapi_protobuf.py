@@ -1,8 +1,8 @@
 """
-/openapi/v2 as protobuf: kubectl's `explain --output=plaintext-openapiv2`, and clients of years ago, take no other form.
+Encodes /openapi/v2 as protobuf, which old clients and `kubectl explain --output=plaintext-openapiv2` require.
 
-Pure. The form of the whole API is smaller than its JSON; making it costs a tenth of what making that does.
-Source of messages and numbers: google/gnostic, openapiv2/OpenAPIv2.proto.
+Pure functions. For the full API, the protobuf is smaller than the JSON and takes a tenth of the time to build.
+Source of messages and field numbers: google/gnostic, openapiv2/OpenAPIv2.proto.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -30,7 +30,7 @@ def _varint(number: int) -> bytes:
 
 
 def _field(number: int, data: bytes) -> bytes:
-    """One length-delimited field."""
+    """Encode a length-delimited field."""
     return _varint(number << 3 | 2) + _varint(len(data)) + data
 
 
@@ -39,7 +39,7 @@ def _text(value: Any) -> bytes:
 
 
 def _any(value: Any) -> bytes:
-    """Any: the value as YAML, which JSON is."""
+    """Encode an `Any`, which holds its value as YAML. JSON is valid YAML."""
     return _field(2, orjson.dumps(value))
 
 
@@ -48,12 +48,12 @@ def _named(name: str, value: bytes) -> bytes:
 
 
 def _number(value: Any) -> bytes:
-    """Of integers and booleans; `_message` writes these without a length."""
+    """Encode an integer or boolean. `_message` writes these without a length."""
     return _varint(int(value))
 
 
 def _message(content: Any, fields: Fields, extensions: int = 0) -> bytes:
-    """`extensions`: number of the field that takes what begins with x-."""
+    """Encode a message. `extensions` is the field number for keys that start with x-."""
     out = []
     for key, value in content.items():
         known = fields.get(key)
@@ -102,7 +102,7 @@ _SCHEMA: Fields = {
 
 
 def _parameter(content: Any) -> bytes:
-    """A parameter where it is used: in the body, the query, the path or a header, each with numbers of its own."""
+    """Encode a parameter. Body, query, path and header parameters have different field numbers."""
     if "$ref" in content:
         return _field(2, _field(1, _text(content["$ref"])))
     place = content.get("in")
@@ -160,7 +160,7 @@ def _path_item(content: Any) -> bytes:
     return _message(content, _PATH_ITEM, 10)
 
 
-def _words(content: Iterable[str]) -> bytes:
+def _strings(content: Iterable[str]) -> bytes:
     return b"".join(_field(1, _text(word)) for word in content)
 
 
@@ -169,18 +169,18 @@ _DOCUMENT: Fields = {
     "info": (2, lambda content: _message(content, _INFO, 7)),
     "paths": (8, lambda content: _map(2, content, _path_item)),
     "definitions": (9, lambda content: _map(1, content, _schema)),
-    "security": (12, lambda content: _map(1, content, _words)),
+    "security": (12, lambda content: _map(1, content, _strings)),
     "securityDefinitions": (13, lambda content: _map(1, content, lambda key: _field(2, _message(key, _API_KEY, 5)))),
 }
 
 
 def encode(document: bytes) -> bytes:
-    """The JSON document as `openapi.v2.Document`."""
+    """Encode the JSON document as `openapi.v2.Document`."""
     return _message(orjson.loads(document), _DOCUMENT, 16)
 
 
 def is_wanted(accept: str) -> bool:
-    """Does the client name this form, and not JSON before it?"""
+    """Return whether the Accept header prefers protobuf to JSON."""
     for clause in accept.split(","):
         media = clause.partition(";")[0].strip()
         if media in ACCEPTED:

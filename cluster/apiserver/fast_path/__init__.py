@@ -1,1 +1,1 @@
-"""How requests come in: plain reads and writes are taken at the door, everything else goes on to aiohttp's handler."""
+"""The fast path serves simple reads and writes directly. All other requests go to the aiohttp handler."""

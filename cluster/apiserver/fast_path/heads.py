@@ -1,7 +1,7 @@
 """
-Request heads as bytes: which are plain enough to be answered at the door, and where requests end in a stream.
+Parses request heads to decide whether the fast path can serve them, and tracks request boundaries in a stream.
 
-Pure. Everything here is stricter than aiohttp's parser: what it does not take is no error, it is left to that parser.
+No I/O. This parser is stricter than aiohttp's. A request that it does not accept is not an error and goes to aiohttp.
 """
 
 import hashlib
@@ -13,8 +13,8 @@ from cluster.apiserver.negotiation import View, negotiate
 from cluster.machinery.status_errors import ApiError
 
 HEAD_LIMIT = 8190
-"""Bytes of a head that is looked at here."""
-KNOWN_HEADS = 1024
+"""The maximum size in bytes of a request head on the fast path."""
+HEADER_CACHE_SIZE = 1024
 _END = b"\r\n\r\n"
 _TARGET = re.compile(rb"GET (/[!\"$-~]*) HTTP/1\.1")
 _HEADER = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+):[ \t]*([\t -~]*?)[ \t]*")
@@ -22,22 +22,22 @@ _WRITE = re.compile(rb"(POST|PUT|PATCH|DELETE) (/[!\"$-~]*) HTTP/1\.1\r\n")
 _METHODS = (b"GET ", b"HEAD ", b"POST ", b"PUT ", b"PATCH ", b"DELETE ", b"OPTIONS ")
 _LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*([0-9]{1,10})[ \t]*(?=\r\n|$)")
 _LENGTH_LINE = re.compile(rb"\r\ncontent-length:[ \t]*([0-9]{1,7})[ \t]*(?=\r\n)", re.IGNORECASE)
-# What makes a request more than a plain one: an unknown body, another protocol, another user.
-_UNUSUAL = re.compile(
+# Headers that rule out the fast path: a body of unknown length, a protocol change or impersonation.
+_UNSUPPORTED_HEADERS = re.compile(
     rb"content-length|transfer-encoding|expect|upgrade|te|trailer|http2-settings|impersonate-.*|sec-websocket-.*"
 )
-_ONCE = frozenset([b"authorization", b"accept", b"host", b"connection", b"content-type", b"user-agent"])
+_SINGLE_VALUE_HEADERS = frozenset([b"authorization", b"accept", b"host", b"connection", b"content-type", b"user-agent"])
 _KEPT = ((b"accept", "Accept"), (b"content-type", "Content-Type"), (b"user-agent", "User-Agent"))
 
 
 @dataclass(frozen=True, slots=True)
-class Plain:
-    """What the header lines of a plain request say. `token` is the bearer token's SHA-256, None without one."""
+class ParsedHeaders:
+    """The parsed headers of a fast path request. `token` is the SHA-256 of the bearer token, or None."""
 
     token: bytes | None
     view: View
     headers: Mapping[str, str]
-    """Those that say what is sent and wanted, and by which program; without the token."""
+    """Accept, Content-Type and User-Agent. The token is not included."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,15 +47,15 @@ class WriteHead:
     method: str
     target: bytes
     block: bytes
-    """Header lines without the length: a client's are the same each time."""
+    """The header lines except Content-Length, which are the same for all requests of a client."""
     end: int
-    """Bytes up to the body."""
+    """The offset of the body."""
     length: int
-    """Bytes of the body."""
+    """The length of the body in bytes."""
 
 
 def split(data: bytes) -> tuple[bytes, bytes] | None:
-    """(target, header lines) when the data are exactly one head of a GET, else None."""
+    """Return (target, header lines) if the data is exactly the head of one GET request, otherwise None."""
     if len(data) > HEAD_LIMIT or not data.startswith(b"GET /") or data.find(_END) != len(data) - 4:
         return None
     line, _, block = data.partition(b"\r\n")
@@ -65,20 +65,20 @@ def split(data: bytes) -> tuple[bytes, bytes] | None:
 
 def split_write(data: bytes, limit: int) -> WriteHead | None:
     """
-    The head of one write, when the data are that and nothing behind its body; some of the body may be missing.
+    Parse the head of a write request. The body may be incomplete, but nothing may follow it.
 
     Args:
-        limit: the longest body that is looked at, in bytes.
+        limit: The maximum body size in bytes.
     """
     found = _WRITE.match(data)
     end = data.find(_END, 0, HEAD_LIMIT) + 4
     if found is None or end < 4:
         return None
     first = found.end() - 2
-    said = _LENGTH_LINE.search(data, first, end)
-    if said is not None:
-        length = int(said[1])
-        block = data[first + 2 : said.start() + 2] + data[said.end() + 2 : end]
+    content_length = _LENGTH_LINE.search(data, first, end)
+    if content_length is not None:
+        length = int(content_length[1])
+        block = data[first + 2 : content_length.start() + 2] + data[content_length.end() + 2 : end]
     elif found[1] == b"DELETE":
         length, block = 0, data[first + 2 : end]
     else:
@@ -88,8 +88,8 @@ def split_write(data: bytes, limit: int) -> WriteHead | None:
     return WriteHead(found[1].decode(), found[2], block, end, length)
 
 
-def read_headers(block: bytes) -> Plain | None:
-    """None for a block that is malformed, or asks for anything but a plain read in JSON."""
+def read_headers(block: bytes) -> ParsedHeaders | None:
+    """Parse the header lines. Return None if they are malformed or need more than a simple JSON request."""
     seen: dict[bytes, bytes] = {}
     lines = block.removesuffix(_END).split(b"\r\n")
     if len(lines) > 64:
@@ -99,7 +99,7 @@ def read_headers(block: bytes) -> Plain | None:
         if found is None:
             return None
         name = found[1].lower()
-        if _UNUSUAL.fullmatch(name) or (name in _ONCE and name in seen):
+        if _UNSUPPORTED_HEADERS.fullmatch(name) or (name in _SINGLE_VALUE_HEADERS and name in seen):
             return None
         seen[name] = found[2]
     if seen.get(b"connection", b"keep-alive").lower() != b"keep-alive":
@@ -116,47 +116,47 @@ def read_headers(block: bytes) -> Plain | None:
         return None
     if view.yaml:
         return None
-    return Plain(token, view, {name: seen[key].decode("ascii") for key, name in _KEPT if key in seen})
+    return ParsedHeaders(token, view, {name: seen[key].decode("ascii") for key, name in _KEPT if key in seen})
 
 
-class KnownHeaders:
-    """Header lines that were read before: a client's are the same each time. Kept by digest, for they hold tokens."""
+class HeaderCache:
+    """A cache of parsed headers, which repeat for each client. It is keyed by digest because headers contain tokens."""
 
     def __init__(self) -> None:
-        self._known: dict[bytes, Plain | None] = {}
+        self._cache: dict[bytes, ParsedHeaders | None] = {}
 
-    def read(self, block: bytes) -> Plain | None:
+    def read(self, block: bytes) -> ParsedHeaders | None:
         digest = hashlib.sha256(block).digest()
         try:
-            return self._known[digest]
+            return self._cache[digest]
         except KeyError:
-            if len(self._known) >= KNOWN_HEADS:
-                self._known.clear()
-            found = self._known[digest] = read_headers(block)
+            if len(self._cache) >= HEADER_CACHE_SIZE:
+                self._cache.clear()
+            found = self._cache[digest] = read_headers(block)
             return found
 
 
 class Boundary:
     """
-    Whether all that went to aiohttp's parser was whole requests, so that the next byte begins a new one.
+    Tracks whether aiohttp's parser has received only complete requests, so that the next byte starts a new one.
 
-    Only then may the door look at it: the middle of a request could look like the beginning of another.
+    Only then can the fast path inspect data: the middle of one request could resemble the start of another.
     """
 
     __slots__ = ("_rest", "known")
 
     def __init__(self) -> None:
         self._rest = 0
-        """Bytes of a body that are still to come."""
+        """The number of body bytes that are still expected."""
         self.known = True
-        """False once it cannot be told; it is never found out again."""
+        """False once the boundary has been lost. It is never recovered."""
 
     @property
     def reached(self) -> bool:
         return self.known and self._rest == 0
 
     def passed(self, data: bytes) -> None:
-        """These bytes went on to the parser."""
+        """Record that these bytes were passed to the parser."""
         if not self.known or not data:
             return
         if self._rest:
@@ -173,7 +173,7 @@ class Boundary:
 
 
 def body_length(head: bytes) -> int | None:
-    """Bytes of the body behind this head (without its empty line); None when it is not plainly told."""
+    """Return the body length for a head (without its blank line), or None if the length is ambiguous."""
     if not head.startswith(_METHODS) or not head.count(b"\n") == head.count(b"\r") == head.count(b"\r\n"):
         return None
     lines = head.lower()
@@ -181,8 +181,8 @@ def body_length(head: bytes) -> int | None:
         return None
     if b"\ntransfer-encoding" in lines:
         return None
-    said = lines.count(b"\ncontent-length")
-    if said == 0:
+    content_length = lines.count(b"\ncontent-length")
+    if content_length == 0:
         return 0
     found = _LENGTH.search(lines)
-    return int(found[1]) if said == 1 and found is not None else None
+    return int(found[1]) if content_length == 1 and found is not None else None

@@ -1,6 +1,4 @@
-"""
-Flags about who may in and what he may do, beyond what every server has: OpenID issuers, webhooks, configuration files.
-"""
+"""Optional authentication, authorization and admission flags: OIDC, webhooks and configuration files."""
 
 import argparse
 from collections.abc import Callable
@@ -19,7 +17,7 @@ class OidcFlags:
     groups_prefix: str = ""
     signing_algs: tuple[str, ...] = ("RS256",)
     required_claims: tuple[str, ...] = ()
-    """`key=value` each."""
+    """Each has the form `key=value`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +26,7 @@ class WebhookFlags:
     version: str
     """`v1` or `v1beta1`."""
     allowed_ttl: float
-    """Seconds that a good answer is remembered."""
+    """Seconds to cache a positive response."""
     denied_ttl: float
 
 
@@ -42,12 +40,12 @@ class AccessOptions:
     admission_config: str
 
 
-def _words(text: str) -> tuple[str, ...]:
+def _comma_list(text: str) -> tuple[str, ...]:
     return tuple(word for word in text.split(",") if word)
 
 
 def add_flags(parser: argparse.ArgumentParser, duration: Callable[[str], float]) -> None:
-    """`duration` reads Go's durations."""
+    """Add the flags to the parser. `duration` parses Go durations."""
     add = parser.add_argument
     for name in (
         "authentication-config", "authorization-config", "admission-control-config-file", "oidc-issuer-url",
@@ -56,7 +54,7 @@ def add_flags(parser: argparse.ArgumentParser, duration: Callable[[str], float])
     ):  # fmt: skip
         add(f"--{name}", default="")
     add("--oidc-username-claim", default="sub")
-    add("--oidc-signing-algs", type=_words, default=("RS256",))
+    add("--oidc-signing-algs", type=_comma_list, default=("RS256",))
     add("--oidc-required-claim", action="append", default=[])
     for webhook in ("authentication-token", "authorization"):
         add(f"--{webhook}-webhook-version", choices=("v1", "v1beta1"), default="v1beta1")
@@ -66,7 +64,7 @@ def add_flags(parser: argparse.ArgumentParser, duration: Callable[[str], float])
 
 
 def take(values: dict[str, Any]) -> AccessOptions:
-    """Takes these flags out of the parsed ones. Raises ValueError for those that do not go together."""
+    """Remove these flags from `values` and return them as options. Raises ValueError for conflicting flags."""
     pop = values.pop
     names = (
         "issuer_url",

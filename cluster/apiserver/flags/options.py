@@ -1,8 +1,7 @@
 """
-The apiserver's flags, under upstream's names.
+The apiserver's flags, with upstream's names.
 
-Unknown flags of upstream that change nothing here are accepted with a warning, so that a unit written for
-kube-apiserver starts.
+Unknown flags are accepted with a warning, so that a systemd unit written for kube-apiserver still starts.
 """
 
 import argparse
@@ -23,16 +22,16 @@ from cluster.process import flag_values
 class Options:
     etcd_servers: tuple[str, ...]
     """
-    etcd's members, or the one embedded store: embedded:///path/to/file.db, embedded://:memory:, with settings after
-    a `?` (see cluster.store.embedded.address).
+    The etcd endpoints, or a single embedded store: embedded:///path/to/file.db or embedded://:memory:, with optional
+    settings after a `?` (see cluster.store.embedded.address).
     """
     etcd_servers_file: str
-    """Names etcd's members while the server runs, as they come and go; see cluster.store.opening. Not upstream's."""
+    """A file that lists the etcd members and is reloaded on change; see cluster.store.opening. Not an upstream flag."""
     etcd_cafile: str
     etcd_certfile: str
     etcd_keyfile: str
     etcd_compaction_interval: float
-    """Seconds; 0 never compacts."""
+    """Seconds; 0 disables compaction."""
     encryption_provider_config: str
     encryption_provider_config_automatic_reload: bool
     bind_address: str
@@ -44,7 +43,7 @@ class Options:
     client_ca_file: str
     token_auth_file: str
     anonymous_auth: bool | None
-    """None when the flag was not given: off, unless the authentication configuration says something else."""
+    """None if the flag was not given, which means disabled unless the authentication configuration enables it."""
     enable_bootstrap_token_auth: bool
     authorization_mode: tuple[str, ...]
     authorization_policy_file: str
@@ -71,16 +70,16 @@ class Options:
     proxy_client_cert_file: str
     proxy_client_key_file: str
     prometheus_url: str
-    """Whose pages are served below /prometheus to who may read them; empty for nobody's. Not upstream's."""
+    """The Prometheus server to proxy at /prometheus for authorized users; empty to disable. Not an upstream flag."""
     enable_aggregator_routing: bool
-    """Services that the apiserver calls are dialled at a ready endpoint instead of their cluster IP."""
+    """Whether the apiserver connects to a ready endpoint of a Service instead of its cluster IP."""
     enable_admission_plugins: tuple[str, ...]
     disable_admission_plugins: tuple[str, ...]
     enable_priority_and_fairness: bool
     max_requests_inflight: int
     max_mutating_requests_inflight: int
     request_timeout: float
-    """Seconds for everything but watches and streams."""
+    """The timeout in seconds for all requests except watches and streams."""
     event_ttl: float
     endpoint_reconciler_type: str
     shutdown_delay_duration: float
@@ -89,7 +88,7 @@ class Options:
     verbosity: int
 
 
-def _words(text: str) -> tuple[str, ...]:
+def _comma_list(text: str) -> tuple[str, ...]:
     return tuple(word for word in text.split(",") if word)
 
 
@@ -133,7 +132,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
         "enable-admission-plugins": "",
         "disable-admission-plugins": os.environ.get(settings.UNNEEDED_PLUGINS_VARIABLE, ""),
     }.items():  # fmt: skip
-        add(f"--{name}", type=_words, default=_words(words))
+        add(f"--{name}", type=_comma_list, default=_comma_list(words))
     for name in ("service-account-key-file", "service-account-issuer"):
         add(f"--{name}", action="append", default=[])
     for name, flag in {
@@ -166,12 +165,12 @@ def _parser(program: str) -> argparse.ArgumentParser:
 
 
 def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
-    """Ends the process with a message when a flag is wrong or missing."""
+    """Parse the flags. Exit with a message if a flag is invalid or missing."""
     parser = _parser(program)
     given, unknown = parser.parse_known_args(argv)
     for word in unknown:
         if not word.startswith("--"):
-            parser.error(f"{word!r} is no flag; values are given as --flag=value")
+            parser.error(f"{word!r} is not a flag; pass values as --flag=value")
         sys.stderr.write(f"flag {word.partition('=')[0]} has no effect here\n")
     if not given.etcd_servers:
         parser.error(
@@ -179,10 +178,10 @@ def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
             "or without etcd --etcd-servers=embedded:///var/lib/hanse/store.db"
         )
     if bool(given.tls_cert_file) != bool(given.tls_private_key_file):
-        parser.error("--tls-cert-file and --tls-private-key-file go together")
+        parser.error("--tls-cert-file and --tls-private-key-file must be specified together")
     values = vars(given)
     for name in ("service_account_key_file", "service_account_issuer"):
-        # Upstream splits none; a file whose name has a comma is one.
+        # Upstream does not split these values, so an existing file with a comma in its name is kept intact.
         given_words = ([value] if os.path.exists(value) else value.split(",") for value in values[name])
         values[name] = tuple(word for words in given_words for word in words)
     if not values["api_audiences"]:
@@ -202,7 +201,7 @@ def parse(argv: list[str], program: str = "kube-apiserver") -> Options:
         given.authorization_mode = given.authorization_mode or ("AlwaysAllow",)
     if "AlwaysAllow" in given.authorization_mode:
         sys.stderr.write(
-            "--authorization-mode is AlwaysAllow: whoever is authenticated may do everything; "
-            "set --authorization-mode=Node,RBAC for more than a trial\n"
+            "--authorization-mode is AlwaysAllow: every authenticated user has full access; "
+            "set --authorization-mode=Node,RBAC for anything but testing\n"
         )
     return Options(**values)

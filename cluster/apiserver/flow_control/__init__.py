@@ -1,7 +1,7 @@
 """
-Priority and fairness: whose request runs now, whose waits, and whose is turned away.
+API Priority and Fairness: decides which requests run, wait or are rejected.
 
-`schemas` decide which flow a request belongs to, `limits` how many seats each priority level has, `level` who gets
-them in which order; `controller` keeps all of that in step with the FlowSchemas and PriorityLevelConfigurations.
+`schemas` classifies requests into flows, `limits` computes the seats of each priority level, and `level` queues and
+dispatches requests. `controller` keeps them in sync with the FlowSchemas and PriorityLevelConfigurations.
 Source: k8s.io/apiserver, pkg/util/flowcontrol.
 """

@@ -1,7 +1,7 @@
 """
-FlowSchemas say in their status whether the priority level that they name exists.
+Sets the Dangling condition of each FlowSchema, which reports whether its priority level exists.
 
-Every apiserver does this, as upstream's do; whoever comes later finds it said already.
+As upstream, every apiserver does this; only the first one needs to write.
 Source: k8s.io/apiserver, pkg/util/flowcontrol/apf_controller.go.
 """
 
@@ -25,7 +25,7 @@ RETRY = 5.0
 
 
 def dangling(level: str, *, exists: bool) -> Object:
-    """The condition, without its time."""
+    """Return the Dangling condition without its timestamp."""
     named = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}"'
     if exists:
         return {"type": "Dangling", "status": "False", "reason": "Found", "message": f"{named} and it exists"}
@@ -34,7 +34,7 @@ def dangling(level: str, *, exists: bool) -> Object:
 
 
 def missing_condition(schema: Object, *, exists: bool) -> Object | None:
-    """What the schema's status should say and does not."""
+    """Return the condition to write, or None if the FlowSchema's status is up to date."""
     wanted = dangling(schema["spec"]["priorityLevelConfiguration"]["name"], exists=exists)
     for found in (schema.get("status") or {}).get("conditions") or []:
         if found.get("type") == "Dangling":
@@ -52,7 +52,7 @@ class FlowSchemaConditions:
         self._changed = asyncio.Event()
 
     async def run(self) -> None:
-        """For ever: looks whenever a schema or a level changed."""
+        """Sync whenever a FlowSchema or priority level changes, until cancelled."""
         for resource in (FLOW_SCHEMAS, PRIORITY_LEVELS):
             cache = self._registry.kind(resource).cache
             cache.subscribe(lambda change: self._changed.set(), self._changed.set)
@@ -61,16 +61,16 @@ class FlowSchemaConditions:
             pause = 0.0
             for schema in self._registry.list(FLOW_SCHEMAS):
                 try:
-                    await self._look_at(schema)
+                    await self._sync(schema)
                 except (ApiError, StoreError) as error:
-                    log.info("the status of FlowSchema %s waits: %s", schema["metadata"]["name"], error)
+                    log.info("cannot update the status of FlowSchema %s: %s", schema["metadata"]["name"], error)
                     pause = RETRY
             if pause:
                 await asyncio.sleep(pause)
             else:
                 await self._changed.wait()
 
-    async def _look_at(self, schema: Object) -> None:
+    async def _sync(self, schema: Object) -> None:
         name = schema["metadata"]["name"]
         level = schema["spec"]["priorityLevelConfiguration"]["name"]
         exists = self._registry.get(PRIORITY_LEVELS, "", level) is not None

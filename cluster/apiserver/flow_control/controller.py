@@ -1,8 +1,8 @@
 """
-Priority and fairness as the server uses it: classify a request once, then ask for its seat.
+The server's entry point to API Priority and Fairness: classifies a request, then acquires its seats.
 
-The configuration is read from the cache whenever a FlowSchema or a PriorityLevelConfiguration changes; seats are lent
-and taken back every ten seconds by demand. Answers to "which flow is this?" are kept until then.
+The configuration is reloaded, and cached classifications are dropped, whenever a FlowSchema or
+PriorityLevelConfiguration changes. Seats are lent and reclaimed every ten seconds according to demand.
 """
 
 import asyncio
@@ -20,20 +20,20 @@ from cluster.apiserver.requests import Attributes
 from cluster.machinery.status_errors import TooManyRequests
 
 ADJUST_SECONDS = 10.0
-KNOWN_FLOWS = 8192
-OBJECTS_PER_SEAT, MOST_SEATS = 100, 10
-"""A list is as wide as what it has to go through; everything else is one seat wide."""
+FLOW_CACHE_SIZE = 8192
+OBJECTS_PER_SEAT, MAX_SEATS = 100, 10
+"""A list's seats depend on the number of objects it scans. Every other request takes one seat."""
 _WAIT_SHARE = 0.25
-"""Of a request's time, how much it may spend waiting for its seat."""
+"""The fraction of its timeout that a request can spend in a queue."""
 
 
 def list_width(kind: Kind, namespace: str) -> int:
-    """Seats of a list: by the number of objects that it goes through."""
-    return min(max(kind.cache.count(namespace) // OBJECTS_PER_SEAT, 1), MOST_SEATS)
+    """Return the seats for a list, based on the number of objects it scans."""
+    return min(max(kind.cache.count(namespace) // OBJECTS_PER_SEAT, 1), MAX_SEATS)
 
 
 class Flow:
-    """Where a kind of request queues. Valid as long as `FlowControl.generation` is what it was."""
+    """The classification of a request. It is valid until `FlowControl.generation` changes."""
 
     __slots__ = ("hash", "headers", "level", "lines")
 
@@ -44,13 +44,13 @@ class Flow:
             "X-Kubernetes-PF-FlowSchema-UID": schema_uid,
             "X-Kubernetes-PF-PriorityLevel-UID": level.settings.uid,
         }
-        """What the answer tells about it."""
+        """The response headers that identify the FlowSchema and priority level."""
         self.lines = "".join(f"{name}: {value}\r\n" for name, value in self.headers.items()).encode()
-        """The same as they go over the wire."""
+        """The same headers, encoded as HTTP header lines."""
 
 
 class FlowControl:
-    """`run` in a task."""
+    """The flow control state of the server. `run` needs a task."""
 
     def __init__(self, registry: Registry, server_seats: int, clock: Callable[[], float] = time.monotonic) -> None:
         self._registry = registry
@@ -60,56 +60,56 @@ class FlowControl:
         self._seats: dict[str, limits.Seats] = {}
         self._demand: dict[str, limits.Demand] = {}
         self._schemas: list[FlowSchema] = []
-        self._known: dict[tuple[object, ...], Flow] = {}
+        self._flow_cache: dict[tuple[object, ...], Flow] = {}
         self._stale = True
         self.generation = 0
         for resource in (FLOW_SCHEMAS, PRIORITY_LEVELS):
-            registry.kind(resource).cache.subscribe(lambda change: self._forget(), self._forget)
+            registry.kind(resource).cache.subscribe(lambda change: self._invalidate(), self._invalidate)
 
     async def run(self) -> None:
-        """For ever: lends seats to levels that need them, and takes them back."""
+        """Periodically lend and reclaim seats according to demand, until cancelled."""
         while True:
             await asyncio.sleep(ADJUST_SECONDS)
             self.adjust()
 
-    # Classifying.
+    # Classification.
 
-    def classify(self, asked: Attributes) -> Flow:
-        """The flow of a request; never fails, since the catch-all schema matches everything."""
+    def classify(self, attributes: Attributes) -> Flow:
+        """Return the request's flow. This never fails, because the catch-all schema matches everything."""
         if self._stale:
             self._configure()
-        user = asked.user
+        user = attributes.user
         key = (
-            user.name, user.groups, asked.verb, asked.group, asked.resource, asked.subresource, asked.namespace,
-            "" if asked.is_resource else asked.path,
+            user.name, user.groups, attributes.verb, attributes.group, attributes.resource, attributes.subresource, attributes.namespace,
+            "" if attributes.is_resource else attributes.path,
         )  # fmt: skip
-        found = self._known.get(key)
+        found = self._flow_cache.get(key)
         if found is None:
-            if len(self._known) >= KNOWN_FLOWS:
-                self._known.clear()
-            found = self._known[key] = self._find(asked)
+            if len(self._flow_cache) >= FLOW_CACHE_SIZE:
+                self._flow_cache.clear()
+            found = self._flow_cache[key] = self._find(attributes)
         return found
 
-    def _find(self, asked: Attributes) -> Flow:
-        schema = next((one for one in self._schemas if one.matches(asked)), schemas.CATCH_ALL)
-        told = f"{schema.name}\0{schema.flow_of(asked)}".encode()
-        number = int.from_bytes(hashlib.blake2b(told, digest_size=8).digest())
+    def _find(self, attributes: Attributes) -> Flow:
+        schema = next((one for one in self._schemas if one.matches(attributes)), schemas.CATCH_ALL)
+        flow_key = f"{schema.name}\0{schema.flow_of(attributes)}".encode()
+        number = int.from_bytes(hashlib.blake2b(flow_key, digest_size=8).digest())
         return Flow(self._levels[schema.level], number, schema.uid)
 
-    def width(self, asked: Attributes) -> int:
-        """Seats that the request takes."""
-        if asked.verb != "list":
+    def width(self, attributes: Attributes) -> int:
+        """Return the number of seats that the request takes."""
+        if attributes.verb != "list":
             return 1
-        kind = self._registry.find(asked.group, asked.version, asked.resource)
-        return 1 if kind is None or asked.name else list_width(kind, asked.namespace)
+        kind = self._registry.find(attributes.group, attributes.version, attributes.resource)
+        return 1 if kind is None or attributes.name else list_width(kind, attributes.namespace)
 
     # Seats.
 
     async def enter(self, flow: Flow, width: int, seconds: float) -> Seat:
         """
-        Wait for a seat, at most a part of the `seconds` that the request has.
+        Wait for a seat for a fraction of the request's timeout, `seconds`.
 
-        Raises TooManyRequests, at once or after waiting.
+        Raises TooManyRequests, either immediately or after waiting.
         """
         try:
             return await flow.level.wait(flow.hash, width, seconds * _WAIT_SHARE)
@@ -118,13 +118,13 @@ class FlowControl:
 
     # Configuration.
 
-    def _forget(self) -> None:
+    def _invalidate(self) -> None:
         self._stale = True
         self.generation += 1
 
     def _configure(self) -> None:
         self._stale = False
-        self._known.clear()
+        self._flow_cache.clear()
         settings = {one.name: one for one in map(limits.read_level, self._registry.list(PRIORITY_LEVELS))}
         for mandatory in (limits.EXEMPT, limits.CATCH_ALL):
             settings.setdefault(mandatory.name, mandatory)
@@ -133,17 +133,17 @@ class FlowControl:
                 self._levels[name].use(own)
             else:
                 self._levels[name] = Level(own, self._clock)
-        # Those who wait in a level that is gone get their seats yet; nobody new comes.
+        # A deleted level accepts no new requests, but still dispatches its queued ones.
         gone = [name for name in self._levels if name not in settings]
         for name in gone:
             if not self._levels[name].waiting and not self._levels[name].used:
                 del self._levels[name]
-        self._seats = limits.share_out(self._server_seats, list(settings.values()))
+        self._seats = limits.divide_seats(self._server_seats, list(settings.values()))
         self._schemas = schemas.in_order(map(schemas.read_schema, self._registry.list(FLOW_SCHEMAS)), settings)
         self._lend()
 
     def adjust(self) -> None:
-        """Once a period: what was wanted decides who lends and who borrows."""
+        """Recompute lending and borrowing from the demand of the last period."""
         for name, level in self._levels.items():
             average, deviation, high = level.take_demand()
             before = self._demand.get(name, limits.Demand()).smoothed
@@ -163,7 +163,7 @@ class FlowControl:
     # Metrics.
 
     def render(self) -> list[str]:
-        """Lines for /metrics."""
+        """Return the lines for /metrics."""
         rows: dict[str, list[str]] = {
             "apiserver_flowcontrol_nominal_limit_seats gauge": [],
             "apiserver_flowcontrol_current_limit_seats gauge": [],

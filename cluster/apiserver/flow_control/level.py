@@ -1,9 +1,9 @@
 """
-One priority level: its seats, and the queues of those who wait for one.
+A priority level: its seats and its request queues.
 
-Flows are dealt onto a few of the level's queues each, so that a greedy flow fills its own hand and leaves others'
-queues short. Seats go to the queue that has had the least service: start-time fair queuing, in seat-seconds.
-Nothing here waits but `wait`; all runs in one event loop.
+Shuffle sharding assigns each flow a hand of a few queues, so a heavy flow fills only its own queues. Seats go to the
+queue that has received the least service: start-time fair queuing, measured in seat-seconds. Only `wait` blocks, and
+everything runs in one event loop.
 """
 
 import asyncio
@@ -13,12 +13,12 @@ from dataclasses import dataclass
 
 from cluster.apiserver.flow_control.limits import LevelSettings
 
-GUESSED_SECONDS = 0.003
-"""How long a request is taken to run until it has."""
+ESTIMATED_SECONDS = 0.003
+"""The estimated duration of a request, used until it finishes."""
 
 
 class Rejected(Exception):
-    """No seat and no place to wait, or the wait was too long: concurrency-limit, queue-full or time-out."""
+    """The request was rejected. The reason is concurrency-limit, queue-full or time-out."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -31,7 +31,7 @@ class _Queue:
     def __init__(self) -> None:
         self.waiting: deque[_Waiter] = deque()
         self.start = 0.0
-        """Virtual time at which its next request begins."""
+        """The virtual start time of the queue's next request."""
 
     @property
     def seats(self) -> int:
@@ -41,11 +41,11 @@ class _Queue:
 @dataclass(slots=True, eq=False)
 class _Waiter:
     width: int
-    place: "asyncio.Future[Seat]"
+    future: "asyncio.Future[Seat]"
 
 
 class Seat:
-    """A request's right to run. `leave` gives it back, once."""
+    """The seats held by a running request. `leave` releases them and is idempotent."""
 
     __slots__ = ("_began", "_level", "_queue", "width")
 
@@ -67,12 +67,12 @@ class Level:
         self._virtual = 0.0
         self._queues: list[_Queue] = []
         self._busy: set[_Queue] = set()
-        """Queues in which somebody waits."""
+        """The non-empty queues."""
         self.limit = 1
         self.used = 0
-        """Seats taken."""
+        """The number of occupied seats."""
         self.waiting = 0
-        """Requests in queues."""
+        """The number of queued requests."""
         self._waiting_seats = 0
         self.dispatched = 0
         self.rejected = {"concurrency-limit": 0, "queue-full": 0, "time-out": 0}
@@ -82,7 +82,7 @@ class Level:
         self.use(settings)
 
     def use(self, settings: LevelSettings) -> None:
-        """Take up changed settings; who waits keeps the place."""
+        """Apply new settings. Queued requests keep their position."""
         self.settings = settings
         kept = [queue for queue in self._queues if queue.waiting]
         fresh = max(settings.queues - len(kept), 0)
@@ -94,16 +94,16 @@ class Level:
         self.limit = seats
         self._dispatch()
 
-    # Coming and going.
+    # Acquiring and releasing seats.
 
     def try_enter(self, width: int) -> Seat | None:
-        """A seat, if there is one and nobody waits for it."""
+        """Return a seat if one is free and no request is queued, otherwise None."""
         if not self.settings.exempt and (self.waiting or not self._fits(width)):
             return None
         return self._seat(None, width)
 
     async def wait(self, flow: int, width: int, seconds: float) -> Seat:
-        """A seat after at most `seconds`. `flow` is a hash of who asks. Raises Rejected."""
+        """Wait up to `seconds` for a seat. `flow` is the hash of the flow. Raises Rejected."""
         seat = self.try_enter(width)
         if seat is not None:
             return seat
@@ -113,29 +113,29 @@ class Level:
         if len(queue.waiting) >= self.settings.queue_length:
             raise self._reject("queue-full")
         waiter = _Waiter(width, asyncio.get_running_loop().create_future())
-        self._line_up(queue, waiter)
+        self._enqueue(queue, waiter)
         try:
             async with asyncio.timeout(seconds):
-                return await waiter.place
+                return await waiter.future
         except BaseException as error:
-            self._give_up(queue, waiter)
+            self._cancel(queue, waiter)
             if isinstance(error, TimeoutError):
                 raise self._reject("time-out") from None
             raise
 
     def left(self, width: int, queue: _Queue | None, began: float) -> None:
-        self._count()
+        self._sample_demand()
         self.used -= width
         if queue is not None:
-            queue.start += width * (self._clock() - began - GUESSED_SECONDS)
+            queue.start += width * (self._clock() - began - ESTIMATED_SECONDS)
         self._dispatch()
 
     def _fits(self, width: int) -> bool:
-        # What is wider than the whole level runs alone.
+        # A request that needs more seats than the level has runs alone.
         return self.used + width <= self.limit or (width > self.limit and self.used == 0)
 
     def _seat(self, queue: _Queue | None, width: int) -> Seat:
-        self._count()
+        self._sample_demand()
         self.used += width
         self.dispatched += 1
         return Seat(self, queue, width, self._clock())
@@ -145,7 +145,7 @@ class Level:
         return Rejected(reason)
 
     def _deal(self, flow: int) -> _Queue:
-        """The shortest queue of the flow's hand."""
+        """Return the shortest queue in the flow's hand."""
         cards = list(range(len(self._queues)))
         hand = []
         for _ in range(min(self.settings.hand_size, len(cards))):
@@ -154,8 +154,8 @@ class Level:
             hand.append(self._queues[cards.pop()])
         return min(hand, key=lambda queue: queue.seats)
 
-    def _line_up(self, queue: _Queue, waiter: _Waiter) -> None:
-        self._count()
+    def _enqueue(self, queue: _Queue, waiter: _Waiter) -> None:
+        self._sample_demand()
         if not queue.waiting:
             queue.start = max(queue.start, self._virtual)
             self._busy.add(queue)
@@ -164,16 +164,16 @@ class Level:
         self._waiting_seats += waiter.width
         self._dispatch()
 
-    def _give_up(self, queue: _Queue, waiter: _Waiter) -> None:
-        """Somebody stopped waiting, perhaps just when the seat came."""
+    def _cancel(self, queue: _Queue, waiter: _Waiter) -> None:
+        """Remove a cancelled waiter, releasing its seat if it has just been given one."""
         if waiter in queue.waiting:
-            self._count()
+            self._sample_demand()
             queue.waiting.remove(waiter)
-            self._gone(queue, waiter)
-        elif waiter.place.done() and not waiter.place.cancelled():
-            waiter.place.result().leave()
+            self._on_dequeued(queue, waiter)
+        elif waiter.future.done() and not waiter.future.cancelled():
+            waiter.future.result().leave()
 
-    def _gone(self, queue: _Queue, waiter: _Waiter) -> None:
+    def _on_dequeued(self, queue: _Queue, waiter: _Waiter) -> None:
         self.waiting -= 1
         self._waiting_seats -= waiter.width
         if not queue.waiting:
@@ -181,21 +181,21 @@ class Level:
 
     def _dispatch(self) -> None:
         while self._busy:
-            queue = min(self._busy, key=lambda one: one.start + one.waiting[0].width * GUESSED_SECONDS)
+            queue = min(self._busy, key=lambda one: one.start + one.waiting[0].width * ESTIMATED_SECONDS)
             waiter = queue.waiting[0]
-            if not waiter.place.done():
+            if not waiter.future.done():
                 if not self.settings.exempt and not self._fits(waiter.width):
                     return
                 self._virtual = max(self._virtual, queue.start)
-                queue.start += waiter.width * GUESSED_SECONDS
-                waiter.place.set_result(self._seat(queue, waiter.width))
+                queue.start += waiter.width * ESTIMATED_SECONDS
+                waiter.future.set_result(self._seat(queue, waiter.width))
             queue.waiting.popleft()
-            self._gone(queue, waiter)
+            self._on_dequeued(queue, waiter)
 
     # Demand.
 
-    def _count(self) -> None:
-        """Before seats or queues change: how many seats were wanted since the last change."""
+    def _sample_demand(self) -> None:
+        """Accumulate the seat demand since the last change. Call this before changing seats or queues."""
         now = self._clock()
         wanted = self.used + self._waiting_seats
         self._sum += wanted * (now - self._since)
@@ -204,8 +204,8 @@ class Level:
         self._since = now
 
     def take_demand(self) -> tuple[float, float, float]:
-        """Average, deviation and greatest number of seats wanted since this was last asked."""
-        self._count()
+        """Return the mean, standard deviation and maximum of the seat demand since the last call."""
+        self._sample_demand()
         seconds = max(self._since - self._window, 1e-9)
         average = self._sum / seconds
         deviation = max(self._squares / seconds - average * average, 0.0) ** 0.5

@@ -1,7 +1,7 @@
 """
-How many seats each priority level has: its share of the server's, less what others borrow, more what it borrows.
+Computes the seats of each priority level: its share of the server's, minus lent seats, plus borrowed seats.
 
-Pure. Source: k8s.io/apiserver, pkg/util/flowcontrol/apf_controller.go and conc_alloc.go.
+Pure functions. Source: k8s.io/apiserver, pkg/util/flowcontrol/apf_controller.go and conc_alloc.go.
 """
 
 import math
@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from cluster.machinery.objects import Object
 
 SMOOTHING = 0.977
-"""How much of yesterday's demand is remembered in each period: half of it after five minutes."""
+"""The weight of past demand in each period, which gives a half-life of five minutes."""
 
 
 @dataclass(frozen=True, slots=True)
 class LevelSettings:
-    """One PriorityLevelConfiguration. Without queues it rejects what finds no seat."""
+    """One PriorityLevelConfiguration. A level without queues rejects requests if no seat is free."""
 
     name: str
     uid: str
@@ -24,7 +24,7 @@ class LevelSettings:
     shares: int
     lendable_percent: int
     borrowing_percent: int | None
-    """Of the nominal seats, how many more it may take from others; None for all there are."""
+    """The borrowing limit as a percentage of the nominal seats; None for no limit."""
     queues: int = 0
     hand_size: int = 1
     queue_length: int = 0
@@ -35,7 +35,7 @@ CATCH_ALL = LevelSettings("catch-all", "", False, 5, 0, None)
 
 
 def read_level(obj: Object) -> LevelSettings:
-    """A stored, and so defaulted and valid, PriorityLevelConfiguration."""
+    """Parse a stored (and therefore defaulted and valid) PriorityLevelConfiguration."""
     metadata, spec = obj["metadata"], obj["spec"]
     exempt = spec["type"] == "Exempt"
     settings = spec.get("exempt" if exempt else "limited") or {}
@@ -55,31 +55,31 @@ def read_level(obj: Object) -> LevelSettings:
 
 @dataclass(frozen=True, slots=True)
 class Seats:
-    """What a level owns, and between which numbers lending and borrowing may move it."""
+    """A level's nominal seats, and its lower and upper bounds under lending and borrowing."""
 
     nominal: int
-    least: int
-    most: int
+    minimum: int
+    maximum: int
 
 
-def share_out(server: int, levels: Sequence[LevelSettings]) -> dict[str, Seats]:
-    """`server` seats in all, by the levels' shares."""
+def divide_seats(server: int, levels: Sequence[LevelSettings]) -> dict[str, Seats]:
+    """Divide the `server` seats among the levels according to their shares."""
     total = sum(level.shares for level in levels) or 1
     found = {}
     for level in levels:
         nominal = math.ceil(server * level.shares / total)
         lendable = round(nominal * level.lendable_percent / 100)
         if level.borrowing_percent is None:
-            most = max(server, nominal)
+            maximum = max(server, nominal)
         else:
-            most = nominal + round(nominal * level.borrowing_percent / 100)
-        found[level.name] = Seats(nominal, nominal - lendable, most)
+            maximum = nominal + round(nominal * level.borrowing_percent / 100)
+        found[level.name] = Seats(nominal, nominal - lendable, maximum)
     return found
 
 
 @dataclass(frozen=True, slots=True)
 class Demand:
-    """Seats that a level's requests, running or waiting, wanted in the last period."""
+    """The seat demand of a level's running and queued requests in the last period."""
 
     average: float = 0.0
     deviation: float = 0.0
@@ -88,7 +88,9 @@ class Demand:
 
     @staticmethod
     def after(average: float, deviation: float, high: float, before: float) -> "Demand":
-        """A rise is believed at once, a fall slowly. `before` is the last period's smoothed demand."""
+        """
+        Smooth the demand, so that it rises immediately and decays slowly. `before` is the previous smoothed value.
+        """
         envelope = min(average + deviation, high)
         return Demand(average, deviation, high, max(envelope, SMOOTHING * before + (1 - SMOOTHING) * envelope))
 
@@ -96,27 +98,31 @@ class Demand:
 def adjust(
     server: int, seats: Mapping[str, Seats], exempt: frozenset[str], demand: Mapping[str, Demand]
 ) -> dict[str, int]:
-    """The present limit of each level: nobody gets less than its least, and the rest goes where the demand is."""
-    least, target = {}, {}
+    """Return each level's current limit: at least its minimum, with the remaining seats allocated by demand."""
+    minimum, target = {}, {}
     for name, own in seats.items():
         wanted = demand.get(name, Demand())
-        least[name] = max(own.least, math.ceil(min(own.nominal, wanted.high) if name not in exempt else wanted.high))
-        target[name] = max(float(least[name]), wanted.smoothed)
+        minimum[name] = max(
+            own.minimum, math.ceil(min(own.nominal, wanted.high) if name not in exempt else wanted.high)
+        )
+        target[name] = max(float(minimum[name]), wanted.smoothed)
     limited = [name for name in seats if name not in exempt]
-    left = server - sum(least[name] for name in seats if name in exempt)
-    most = {name: max(seats[name].most, least[name]) for name in limited}
-    fraction = _fair_fraction(left, [(least[name], most[name], target[name]) for name in limited])
+    left = server - sum(minimum[name] for name in seats if name in exempt)
+    maximum = {name: max(seats[name].maximum, minimum[name]) for name in limited}
+    fraction = _fair_fraction(left, [(minimum[name], maximum[name], target[name]) for name in limited])
     return {
-        name: max(1, round(min(most[name], max(least[name], fraction * target[name])))) if name in most else least[name]
+        name: max(1, round(min(maximum[name], max(minimum[name], fraction * target[name]))))
+        if name in maximum
+        else minimum[name]
         for name in seats
     }
 
 
 def _fair_fraction(total: int, levels: Sequence[tuple[float, float, float]]) -> float:
-    """The number with which targets, kept between least and most, add up to `total`; the nearest where none does."""
+    """Return the factor for which the scaled, clamped targets add up to `total`, or come closest to it."""
 
     def used(fraction: float) -> float:
-        return sum(min(most, max(least, fraction * target)) for least, most, target in levels)
+        return sum(min(maximum, max(minimum, fraction * target)) for minimum, maximum, target in levels)
 
     low, high = 0.0, 1.0
     while used(high) < total and high < 1e9:

@@ -1,7 +1,7 @@
 """
-Which FlowSchema a request belongs to, and which flow of it.
+Matches requests to FlowSchemas and computes their flow distinguishers.
 
-Pure. Source: k8s.io/apiserver, pkg/util/flowcontrol/rule.go.
+Pure functions. Source: k8s.io/apiserver, pkg/util/flowcontrol/rule.go.
 """
 
 from collections.abc import Iterable
@@ -19,9 +19,9 @@ class Subjects:
     users: frozenset[str]
     groups: frozenset[str]
     accounts: frozenset[tuple[str, str]]
-    """namespace and name, `*` for all names of the namespace."""
+    """(namespace, name), where the name `*` matches all service accounts in the namespace."""
 
-    def hold(self, user: UserInfo) -> bool:
+    def include(self, user: UserInfo) -> bool:
         if ANY in self.users or user.name in self.users:
             return True
         if ANY in self.groups or not self.groups.isdisjoint(user.groups):
@@ -40,14 +40,14 @@ class ResourceRule:
     cluster_scope: bool
     namespaces: frozenset[str]
 
-    def matches(self, asked: Attributes) -> bool:
-        resource = f"{asked.resource}/{asked.subresource}" if asked.subresource else asked.resource
-        in_scope = _holds(self.namespaces, asked.namespace) if asked.namespace else self.cluster_scope
+    def matches(self, attributes: Attributes) -> bool:
+        resource = f"{attributes.resource}/{attributes.subresource}" if attributes.subresource else attributes.resource
+        in_scope = _includes(self.namespaces, attributes.namespace) if attributes.namespace else self.cluster_scope
         return (
             in_scope
-            and _holds(self.verbs, asked.verb)
-            and _holds(self.groups, asked.group)
-            and _holds(self.resources, resource)
+            and _includes(self.verbs, attributes.verb)
+            and _includes(self.groups, attributes.group)
+            and _includes(self.resources, resource)
         )
 
 
@@ -56,8 +56,10 @@ class PathRule:
     verbs: frozenset[str]
     paths: tuple[str, ...]
 
-    def matches(self, asked: Attributes) -> bool:
-        return _holds(self.verbs, asked.verb) and any(_path_matches(pattern, asked.path) for pattern in self.paths)
+    def matches(self, attributes: Attributes) -> bool:
+        return _includes(self.verbs, attributes.verb) and any(
+            _path_matches(pattern, attributes.path) for pattern in self.paths
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,11 +68,13 @@ class Rule:
     resources: tuple[ResourceRule, ...]
     paths: tuple[PathRule, ...]
 
-    def matches(self, asked: Attributes) -> bool:
-        if not self.subjects.hold(asked.user):
+    def matches(self, attributes: Attributes) -> bool:
+        if not self.subjects.include(attributes.user):
             return False
-        rules: tuple[ResourceRule, ...] | tuple[PathRule, ...] = self.resources if asked.is_resource else self.paths
-        return any(rule.matches(asked) for rule in rules)
+        rules: tuple[ResourceRule, ...] | tuple[PathRule, ...] = (
+            self.resources if attributes.is_resource else self.paths
+        )
+        return any(rule.matches(attributes) for rule in rules)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,22 +82,22 @@ class FlowSchema:
     name: str
     uid: str
     level: str
-    """Name of its PriorityLevelConfiguration."""
+    """The name of the PriorityLevelConfiguration."""
     precedence: int
     distinguisher: str
-    """ByUser, ByNamespace, or empty: all its requests are one flow."""
+    """ByUser, ByNamespace, or empty if all requests form one flow."""
     rules: tuple[Rule, ...]
 
-    def matches(self, asked: Attributes) -> bool:
-        return any(rule.matches(asked) for rule in self.rules)
+    def matches(self, attributes: Attributes) -> bool:
+        return any(rule.matches(attributes) for rule in self.rules)
 
-    def flow_of(self, asked: Attributes) -> str:
-        """What tells its flows apart."""
+    def flow_of(self, attributes: Attributes) -> str:
+        """Return the request's flow distinguisher."""
         match self.distinguisher:
             case "ByUser":
-                return asked.user.name
+                return attributes.user.name
             case "ByNamespace":
-                return asked.namespace
+                return attributes.namespace
             case _:
                 return ""
 
@@ -110,11 +114,11 @@ def _mandatory(name: str, group: str, precedence: int, distinguisher: str) -> Fl
 
 EXEMPT = _mandatory("exempt", "system:masters", 1, "")
 CATCH_ALL = _mandatory("catch-all", ANY, 10_000, "ByUser")
-"""These two hold even when nobody has written them yet, or somebody deleted them."""
+"""These two schemas apply even if their objects have not been created yet or have been deleted."""
 
 
 def read_schema(obj: Object) -> FlowSchema:
-    """A stored, and so defaulted and valid, FlowSchema."""
+    """Parse a stored (and therefore defaulted and valid) FlowSchema."""
     metadata, spec = obj["metadata"], obj["spec"]
     return FlowSchema(
         name=metadata["name"],
@@ -127,7 +131,7 @@ def read_schema(obj: Object) -> FlowSchema:
 
 
 def in_order(schemas: Iterable[FlowSchema], levels: Iterable[str]) -> list[FlowSchema]:
-    """As they are tried: lowest precedence first, then by name; those whose level is missing are left out."""
+    """Return the schemas in matching order (by precedence, then name), omitting those whose level does not exist."""
     known = set(levels)
     found = {schema.name: schema for schema in schemas if schema.level in known}
     for mandatory in (EXEMPT, CATCH_ALL):
@@ -165,8 +169,8 @@ def _rule(rule: Object) -> Rule:
     return Rule(Subjects(frozenset(users), frozenset(groups), frozenset(accounts)), resources, paths)
 
 
-def _holds(words: frozenset[str], word: str) -> bool:
-    return ANY in words or word in words
+def _includes(values: frozenset[str], value: str) -> bool:
+    return ANY in values or value in values
 
 
 def _path_matches(pattern: str, path: str) -> bool:

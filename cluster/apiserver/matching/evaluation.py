@@ -1,8 +1,8 @@
 """
-Runs expressions for a request without holding up the others.
+Evaluates CEL expressions for a request without blocking other requests.
 
-What takes more than a few milliseconds goes on in one thread of its own, and only so long; answers of the authorizer
-are asked for between two tries, since an expression cannot wait.
+An evaluation that takes more than a few milliseconds is restarted in a dedicated thread, with a time limit. Expressions
+cannot await, so authorizer decisions are fetched between attempts.
 """
 
 import asyncio
@@ -26,17 +26,17 @@ if TYPE_CHECKING:
 Result = TypeVar("Result")
 
 INLINE_SECONDS = 0.02
-"""Processor time that the event loop gives to one policy."""
+"""The CPU time that one policy can use in the event loop."""
 THREAD_SECONDS = 1.0
-"""Processor time of one policy in the thread. Upstream's limits of cost come first for what they measure well."""
+"""The CPU time that one policy can use in the thread. Upstream's cost limits normally trigger first."""
 OUT_OF_BUDGET = "validation failed due to running out of cost budget, no further validation rules will be run"
 
 
 class Evaluation:
-    """One try of evaluating the expressions of one policy: the time and the cost they may still take."""
+    """One attempt to evaluate a policy's expressions, with its remaining time and cost budget."""
 
     def __init__(self, known: dict[Question, Answer], budget: int, deadline: float, *, last: bool) -> None:
-        """`last`: running out of time is an error of the expression, no reason to go on elsewhere."""
+        """With `last`, a timeout is an expression error instead of a reason to retry in the thread."""
         self.known = known
         self._budget = budget
         self._deadline = deadline
@@ -44,11 +44,11 @@ class Evaluation:
 
     def value(self, program: "Program", variables: dict[str, Any], text: str = "") -> Any:
         """
-        What an expression gives; `text` is what its author wrote, if the program's is another.
+        Evaluate an expression. `text` is its source for error messages, if that differs from the program's.
 
         Raises:
-            CelError: It gives nothing; the text is complete.
-            OutOfBudgetError: Nor will any other of this policy.
+            CelError: The evaluation failed. The message includes the expression.
+            OutOfBudgetError: The policy's budget is exhausted, so its other expressions will fail too.
         """
         try:
             return self.spend(program, variables)
@@ -58,7 +58,7 @@ class Evaluation:
             raise CelError(f"expression '{text or program.expression}' resulted in error: {error}") from None
 
     def spend(self, program: "Program", variables: dict[str, Any]) -> Any:
-        """The same with the bare text, for a variable of another expression."""
+        """Like `value`, but without the expression in the error message. Used for variables."""
         if self._budget <= 0:
             raise OutOfBudgetError(OUT_OF_BUDGET)
         try:
@@ -68,36 +68,36 @@ class Evaluation:
                 raise _TooLongError from None
             raise
         except CostExceededError:
-            self._budget -= program.limit  # what it took until then is not known here; at most this
+            self._budget -= program.limit  # the actual cost is unknown, so charge the maximum
             raise
         self._budget -= cost
         return found
 
-    def part_of_match_conditions(self) -> "Evaluation":
-        """With the budget of matchConditions, which is one of their own."""
+    def for_match_conditions(self) -> "Evaluation":
+        """Return an evaluation with the separate budget for matchConditions."""
         return Evaluation(self.known, MATCH_CONDITIONS_BUDGET, self._deadline, last=self._last)
 
 
 class OutOfBudgetError(CostExceededError):
-    """The budget of the whole policy is spent."""
+    """The policy's cost budget is exhausted."""
 
 
 class _TooLongError(Exception):
-    """Not for the event loop."""
+    """The evaluation takes too long for the event loop."""
 
 
 Work = Callable[[Evaluation], Result]
-"""Evaluates everything from the start; has no effects, since it may be tried several times."""
+"""Runs a complete evaluation. It must have no side effects, because it may be retried."""
 
 
 @functools.cache
 def _thread() -> ThreadPoolExecutor:
-    """One, so that hostile policies stand in line."""
+    """Return the executor. It has a single thread, so that expensive policies queue up."""
     return ThreadPoolExecutor(1, "expressions")
 
 
 async def evaluate(work: Work[Result], budget: int, request: AdmissionRequest, authorizer: Authorizer | None) -> Result:
-    """`budget` is the cost of all expressions together. Raises what `work` raises."""
+    """Run `work` with a total cost `budget` for all its expressions. Exceptions from `work` propagate."""
     known: dict[Question, Answer] = {}
     inline = True
     while True:
@@ -107,7 +107,7 @@ async def evaluate(work: Work[Result], budget: int, request: AdmissionRequest, a
             run = functools.partial(_try, work, known, budget, THREAD_SECONDS, last=True)
             return await asyncio.get_running_loop().run_in_executor(_thread(), run)
         except NeedsDecision as needed:
-            known[needed.question] = await _answer(needed.question, request.user, authorizer)
+            known[needed.question] = await _authorize(needed.question, request.user, authorizer)
         except _TooLongError:
             inline = False
 
@@ -116,7 +116,7 @@ def _try(work: Work[Result], known: dict[Question, Answer], budget: int, seconds
     return work(Evaluation(known, budget, time.thread_time() + seconds, last=last))
 
 
-async def _answer(question: Question, user: UserInfo, authorizer: Authorizer | None) -> Answer:
+async def _authorize(question: Question, user: UserInfo, authorizer: Authorizer | None) -> Answer:
     if authorizer is None:
         return Answer(True)
     if question.account is not None:
@@ -145,7 +145,7 @@ async def _answer(question: Question, user: UserInfo, authorizer: Authorizer | N
 
 @dataclass(frozen=True, slots=True)
 class Inputs:
-    """What the expressions of a policy may look at."""
+    """The inputs of a policy's expressions."""
 
     request: AdmissionRequest
     request_value: Object
@@ -174,7 +174,7 @@ class Inputs:
 
 
 def namespace_value(namespace: Object) -> Object:
-    """The fields of a Namespace that expressions may see, times as times."""
+    """Return the Namespace fields that are visible to expressions, with times as CEL timestamps."""
     from cluster.api.cel.times import read_timestamp
 
     metadata = {key: value for key, value in namespace["metadata"].items() if key in _NAMESPACE_FIELDS}

@@ -1,8 +1,7 @@
 """
-matchConditions: expressions that say whether a webhook or a policy concerns a request at all.
+matchConditions: CEL expressions that decide whether a webhook or admission policy applies to a request.
 
-Used by the webhooks and by both kinds of admission policies. One `MatchConditions` is made for each generation of a
-configuration and asked for every request that its rules match.
+One `MatchConditions` is created per generation of a configuration and evaluated for each request that its rules match.
 Source: k8s.io/apiserver, pkg/admission/plugin/webhook/matchconditions/matcher.go.
 """
 
@@ -22,28 +21,28 @@ from cluster.machinery.objects import Object
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """What the conditions say about one request."""
+    """The result of the match conditions for one request."""
 
     matches: bool
     error: str = ""
-    """Set when an expression failed and the failure policy is Fail: the request is to be refused with this text."""
+    """The message with which to reject the request, if an expression failed under failure policy Fail."""
     failed_condition: str = ""
     """The name of the condition that was false."""
 
 
 class MatchConditions:
     """
-    The conditions of one webhook or policy, all of which must hold.
+    The match conditions of one webhook or policy, all of which must be true.
 
-    One that is false makes the request pass by, whatever the others do. Otherwise one that cannot be evaluated is an
-    error under failure policy Fail and makes the request pass by under Ignore.
+    If any condition is false, the webhook or policy is skipped. Otherwise, a condition that cannot be evaluated is an
+    error under failure policy Fail and causes a skip under Ignore.
     """
 
     def __init__(self, conditions: Sequence[Object], failure_policy: str, *, params: bool = False) -> None:
         """
-        Take the `matchConditions` of a configuration: entries with `name` and `expression`.
+        Store a configuration's `matchConditions`, which are entries with `name` and `expression`.
 
-        Nothing is compiled before the first request. `params`: whether expressions may use `params`.
+        They are compiled on first use. `params` specifies whether expressions can use `params`.
         """
         self._conditions = tuple((str(entry.get("name")), str(entry.get("expression"))) for entry in conditions)
         self._fails = failure_policy != "Ignore"
@@ -58,32 +57,32 @@ class MatchConditions:
         request: AdmissionRequest,
         authorizer: Authorizer | None,
         *,
-        seen_as: Resource | None = None,
+        matched_as: Resource | None = None,
         obj: Object | None = None,
         old: Object | None = None,
     ) -> Match:
         """
-        Judge one request.
+        Evaluate the conditions for one request.
 
         Args:
-            request: The write; its object may still change afterwards.
-            authorizer: For `authorizer.…` in expressions; None allows everything.
-            seen_as: The resource whose rule matched, when that is another version than the one asked for.
-            obj: The object in that version; `request.obj` when None.
-            old: Likewise for `oldObject`.
+            request: The admission request, whose object may still be mutated later.
+            authorizer: Backs `authorizer.…` in expressions; None allows everything.
+            seen_as: The resource that matched a rule, if its version differs from the requested one.
+            obj: The object in that version; defaults to `request.obj`.
+            old: The same for `oldObject`.
         """
         if not self._conditions:
             return Match(True)
-        inputs = Inputs(request, request_value(request, seen_as))
+        inputs = Inputs(request, request_value(request, matched_as))
         seen = {**({} if obj is None else {"object": obj}), **({} if old is None else {"oldObject": old})}
 
         def work(evaluation: Evaluation) -> Match:
-            return self.judge(evaluation, {**inputs.variables(evaluation.known), **seen})
+            return self.match(evaluation, {**inputs.variables(evaluation.known), **seen})
 
         return await evaluation.evaluate(work, MATCH_CONDITIONS_BUDGET, request, authorizer)
 
-    def judge(self, evaluation: Evaluation, variables: dict[str, Any]) -> Match:
-        """The same as part of evaluating a policy."""
+    def match(self, evaluation: Evaluation, variables: dict[str, Any]) -> Match:
+        """Evaluate the conditions within a running evaluation."""
         from cluster.api.cel.admission import environment
 
         errors: list[str] = []

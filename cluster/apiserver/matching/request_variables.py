@@ -1,5 +1,5 @@
 """
-What expressions see of a write: `request`, with the fields of an AdmissionRequest save the objects.
+Builds the CEL variable `request`, which has the fields of an AdmissionRequest except the objects.
 
 Source: k8s.io/apiserver, pkg/admission/plugin/cel/condition.go (CreateAdmissionRequest).
 """
@@ -10,15 +10,15 @@ from cluster.apiserver.requests import AdmissionRequest, UserInfo
 from cluster.machinery.objects import Object
 
 
-def request_value(request: AdmissionRequest, seen_as: Resource | None = None) -> Object:
-    """`seen_as` is the resource whose rule matched, when that is another version than the one asked for."""
-    shown = seen_as or request.resource
-    asked_kind = _asked_kind(request)
+def request_value(request: AdmissionRequest, matched_as: Resource | None = None) -> Object:
+    """Build `request`. `matched_as` is the resource that matched a rule, if its version differs from the requested one."""
+    resource = matched_as or request.resource
+    request_kind = _request_kind(request)
     value: Object = {
-        "kind": asked_kind if asked_kind != _kind(request.resource) else _kind(shown),
-        "resource": _resource(shown),
+        "kind": request_kind if request_kind != _kind(request.resource) else _kind(resource),
+        "resource": _resource(resource),
         "subResource": request.subresource,
-        "requestKind": asked_kind,
+        "requestKind": request_kind,
         "requestResource": _resource(request.resource),
         "requestSubResource": request.subresource,
         "name": request.name,
@@ -32,7 +32,7 @@ def request_value(request: AdmissionRequest, seen_as: Resource | None = None) ->
 
 
 def user_value(user: UserInfo) -> Object:
-    """An authentication.k8s.io UserInfo; what is empty is absent, as in JSON."""
+    """Return an authentication.k8s.io UserInfo without its empty fields, as in JSON."""
     value: Object = {
         "username": user.name,
         "uid": user.uid,
@@ -42,8 +42,8 @@ def user_value(user: UserInfo) -> Object:
     return {key: found for key, found in value.items() if found}
 
 
-def _asked_kind(request: AdmissionRequest) -> Object:
-    """That of the resource, save for subresources that have objects of their own: a Scale, a Binding."""
+def _request_kind(request: AdmissionRequest) -> Object:
+    """Return the resource's kind, or the subresource's if it has its own (Scale, Binding)."""
     obj = (request.obj or request.old) if request.subresource else None
     if not obj or "kind" not in obj or "apiVersion" not in obj:
         return _kind(request.resource)
@@ -52,7 +52,7 @@ def _asked_kind(request: AdmissionRequest) -> Object:
 
 
 def _options(request: AdmissionRequest) -> Object:
-    """Those of the operation that is done: a patch is an update, or with apply perhaps a create."""
+    """Return the options of the effective operation. A patch is an update, or a create if apply creates the object."""
     kind = {"CREATE": "CreateOptions", "UPDATE": "UpdateOptions", "DELETE": "DeleteOptions"}.get(request.operation)
     if kind is None:
         return {}

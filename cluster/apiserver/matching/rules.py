@@ -1,7 +1,6 @@
 """
-Which requests a webhook or a policy concerns: rules and selectors, as admissionregistration.k8s.io has them.
+The admissionregistration.k8s.io rules and selectors that match requests to webhooks and admission policies.
 
-Used by the webhooks and by both kinds of admission policies.
 Source: k8s.io/apiserver, pkg/admission/plugin/webhook/predicates/{rules,namespace,object}.
 """
 
@@ -28,7 +27,7 @@ _EXEMPT = frozenset(
 
 
 def is_exempt(request: AdmissionRequest) -> bool:
-    """What configures admission is admitted by none of it: a mistake could not be taken back."""
+    """Return whether the request is for admission configuration, which is exempt so that mistakes can be undone."""
     return request.resource.group == GROUP and request.resource.plural in _EXEMPT
 
 
@@ -37,7 +36,7 @@ def is_namespace(request: AdmissionRequest) -> bool:
 
 
 def namespace_of(request: AdmissionRequest) -> str:
-    """The namespace as webhooks and expressions see it: a Namespace is in itself."""
+    """Return the namespace as webhooks and expressions see it. For a Namespace, that is its own name."""
     return request.name if is_namespace(request) else request.namespace
 
 
@@ -47,7 +46,7 @@ class Rule:
     groups: frozenset[str]
     versions: frozenset[str]
     resources: tuple[tuple[str, str], ...]
-    """Plural and subresource; `*` for any of them."""
+    """(plural, subresource) pairs, where `*` matches any."""
     scope: str
     names: frozenset[str]
     """resourceNames; empty for all."""
@@ -64,9 +63,9 @@ class Rule:
             names=frozenset(rule.get("resourceNames") or ()),
         )
 
-    def matches(self, request: AdmissionRequest, seen_as: Resource | None = None) -> bool:
-        """`seen_as` is another version of the resource, to be judged in place of the one that was asked for."""
-        resource = seen_as or request.resource
+    def matches(self, request: AdmissionRequest, matched_as: Resource | None = None) -> bool:
+        """Return whether the rule matches. `matched_as` is another version of the resource to match instead."""
+        resource = matched_as or request.resource
         return (
             _has(self.operations, request.operation)
             and _has(self.groups, resource.group)
@@ -80,7 +79,7 @@ class Rule:
         )
 
     def _in_scope(self, request: AdmissionRequest) -> bool:
-        # A Namespace counts as an object of the cluster.
+        # A Namespace is cluster-scoped.
         namespaced = bool(request.namespace) and not is_namespace(request)
         return self.scope == "*" or (self.scope == "Namespaced") == namespaced
 
@@ -91,7 +90,7 @@ def _has(wanted: frozenset[str], value: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Selectors:
-    """Which objects are meant, by their own labels and by those of their namespace."""
+    """The namespaceSelector and objectSelector of a webhook, policy or binding."""
 
     namespaces: Selector
     objects: Selector
@@ -101,20 +100,20 @@ class Selectors:
         return cls(_selector(holder.get("namespaceSelector")), _selector(holder.get("objectSelector")))
 
     def match_object(self, request: AdmissionRequest) -> bool:
-        """The object before or after the change has the labels."""
+        """Return whether the object selector matches the old or the new object."""
         if self.objects.empty:
             return True
         return any(self._labelled(obj) for obj in (request.obj, request.old) if obj is not None)
 
     def _labelled(self, obj: Object) -> bool:
-        # Options of a CONNECT are no objects with labels; not even an empty set of them.
+        # CONNECT options cannot have labels, so they never match a selector.
         return "metadata" in obj and self.objects.matches(obj["metadata"].get("labels"))
 
     async def match_namespace(self, request: AdmissionRequest, reader: ObjectReader) -> bool:
         """
-        The namespace has the labels; what is in no namespace always matches.
+        Return whether the namespace selector matches. Cluster-scoped objects other than Namespaces always match.
 
-        Raises NotFound when there is no such namespace: what it would be like is not known.
+        Raises NotFound if the namespace does not exist.
         """
         if self.namespaces.empty:
             return True
@@ -125,7 +124,7 @@ class Selectors:
             return True
         name = namespace_of(request)
         found = reader.get(resources.NAMESPACES, "", name)
-        if found is None:  # made this very moment, perhaps
+        if found is None:  # the namespace may be too new for the cache
             found = await reader.get_current(resources.NAMESPACES, "", name)
         if found is None:
             raise not_found("", "namespaces", name)
@@ -133,7 +132,7 @@ class Selectors:
 
 
 def _selector(wanted: Object | None) -> Selector:
-    """None stands for everything here; one that is broken, for nothing (validation refuses it)."""
+    """Parse a selector. None matches everything; an invalid selector (which validation rejects) matches nothing."""
     try:
         return Selector() if wanted is None else selector_of(wanted)
     except ValueError:

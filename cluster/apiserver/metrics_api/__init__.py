@@ -1,1 +1,1 @@
-"""metrics.k8s.io: what nodes, Pods and containers use, for `kubectl top` and autoscalers."""
+"""metrics.k8s.io: the resource usage of nodes, Pods and containers, for `kubectl top` and autoscalers."""

@@ -1,7 +1,7 @@
 """
-NodeMetrics and PodMetrics: their definitions, and what they look like as a Table. Pure.
+The definitions and Table output of NodeMetrics and PodMetrics. Pure functions.
 
-Source of the shapes: k8s.io/metrics, v1beta1.
+Source of the schemas: k8s.io/metrics, v1beta1.
 """
 
 from collections.abc import Mapping, Sequence
@@ -17,7 +17,7 @@ VIEWS = frozenset({(GROUP, "pods"), (GROUP, "nodes")})
 _USAGE: Mapping[str, Any] = {"type": "object", "additionalProperties": {"x-kubernetes-int-or-string": True}}
 _MEASURED: Mapping[str, Any] = {
     "timestamp": {"type": "string", "format": "date-time"},
-    "window": {"type": "string", "description": "The time before the timestamp over which was measured."},
+    "window": {"type": "string", "description": "The length of the measurement interval that ends at the timestamp."},
 }
 _CONTAINERS: Mapping[str, Any] = {
     "type": "array",
@@ -26,7 +26,7 @@ _CONTAINERS: Mapping[str, Any] = {
 
 
 def definitions() -> tuple[Object, ...]:
-    """As the apiserver serves them."""
+    """Return the built-in CRDs for PodMetrics and NodeMetrics."""
     return (
         _definition("pods", "PodMetrics", "Namespaced", {**_MEASURED, "containers": _CONTAINERS}),
         _definition("nodes", "NodeMetrics", "Cluster", {**_MEASURED, "usage": _USAGE}),
@@ -34,7 +34,11 @@ def definitions() -> tuple[Object, ...]:
 
 
 def _definition(plural: str, kind: str, scope: str, properties: Mapping[str, Any]) -> Object:
-    schema = {"type": "object", "description": "What is used, as measured last.", "properties": dict(properties)}
+    schema = {
+        "type": "object",
+        "description": "The most recently measured resource usage.",
+        "properties": dict(properties),
+    }
     version = {"name": VERSION, "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
     names = {"plural": plural, "singular": "", "kind": kind, "listKind": f"{kind}List"}
     return established(
@@ -49,11 +53,11 @@ def _definition(plural: str, kind: str, scope: str, properties: Mapping[str, Any
 
 def table(items: Sequence[Object], metadata: Object, version: str, more: Sequence[tuple[Object, str]] = ()) -> Object:
     """
-    Metrics as a Table.
+    Render metrics as a Table.
 
     Args:
-        version: meta.k8s.io's.
-        more: columns behind the name, each with the label that fills it.
+        version: The meta.k8s.io version.
+        more: Additional columns after the name, each with the label that provides its value.
     """
     columns = [
         {"name": "Name", "type": "string", "format": "name", "description": "", "priority": 0},
@@ -80,7 +84,7 @@ def _row(item: Object, labels: Sequence[str]) -> Object:
 
 
 def _amount(value: object) -> Quantity:
-    """What cannot be read is nothing."""
+    """Parse a quantity, treating an invalid one as zero."""
     try:
         return Quantity.parse(value if isinstance(value, str | int | float) else "0")
     except QuantityError:

@@ -63,7 +63,7 @@ class Prometheus:
             self._tls = context
         return self._tls
 
-    def forget_certificate(self) -> None:
+    def reload_certificate(self) -> None:
         """The files changed: read them for the next connection."""
         self._tls = None
 

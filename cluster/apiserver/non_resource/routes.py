@@ -112,12 +112,14 @@ class PageServer:
         if not api_groups.wants_aggregated(accept) and "protobuf" not in accept:
             negotiate(accept, available="application/json, application/yaml")
         served = self._custom.resources
-        elsewhere = [attendant.served for attendant in self._aggregator.remote.values()]
+        elsewhere = [server.served for server in self._aggregator.remote.values()]
         if self._prometheus is not None:
             taken = {one.group for one in elsewhere}
             elsewhere += [
                 # Every series is a resource there: a list of them would be long, and nobody reads it.
-                api_groups.ServedElsewhere(group, version, *metric_answers.PRIORITIES, resources=(), current=True)
+                api_groups.AggregatedGroupVersion(
+                    group, version, *metric_answers.PRIORITIES, resources=(), current=True
+                )
                 for group, version in metric_answers.VERSIONS.items()
                 if group not in taken
             ]

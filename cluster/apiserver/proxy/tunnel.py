@@ -77,7 +77,7 @@ async def tunnel(
         from cluster.apiserver.audit.trail import trail_of  # tunnels are rare, and a server starts without
 
         if (trail := trail_of(request)) is not None:
-            await trail.answer_begins(code)
+            await trail.response_started(code)
         if code != 101:
             await _quote(transport, reader, head)
         else:

@@ -45,7 +45,7 @@ class KubeletProxy:
             context.load_cert_chain(self._options.kubelet_client_certificate, self._options.kubelet_client_key)
         return context
 
-    def forget_certificate(self) -> None:
+    def reload_certificate(self) -> None:
         """The files changed: read them at the next request."""
         self._tls = None
 

@@ -57,7 +57,9 @@ class Asking:
         seen = await self._seen(request, resource)
         if hook.conditions is None:
             return seen
-        match = await hook.conditions.evaluate(request, self._authorizer, seen_as=resource, obj=seen.obj, old=seen.old)
+        match = await hook.conditions.evaluate(
+            request, self._authorizer, matched_as=resource, obj=seen.obj, old=seen.old
+        )
         if match.error:
             raise refuse(request, match.error)
         if not match.matches:

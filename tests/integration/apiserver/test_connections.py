@@ -19,7 +19,7 @@ import pytest
 
 from cluster.apiserver.app import Apiserver
 from cluster.apiserver.fast_path import connection
-from cluster.apiserver.fast_path.plain_reads import PlainReads
+from cluster.apiserver.fast_path.reads import FastReads
 from cluster.pki.service_account_key import make_service_account_key
 from cluster.store.cacher import Cacher, Told
 from tests.integration.conftest import TOKEN, Api, server_options
@@ -92,15 +92,15 @@ async def leave(writer: asyncio.StreamWriter) -> None:
 def at_the_door(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Grows by the path's collection with every answer that the door gives."""
     answered: list[str] = []
-    answer = PlainReads.answer
+    answer = FastReads.answer
 
-    def noting(self: PlainReads, read: object) -> object:
+    def noting(self: FastReads, read: object) -> object:
         parts = answer(self, read)  # type: ignore[arg-type]
         if parts is not None:
             answered.append(read.reading.route.path)  # type: ignore[attr-defined]
         return parts
 
-    monkeypatch.setattr(PlainReads, "answer", noting)
+    monkeypatch.setattr(FastReads, "answer", noting)
     return answered
 
 

@@ -255,7 +255,7 @@ async def test_a_webhook_under_another_authority_is_not_believed(etcd_url: str, 
         async with serving(etcd_url, tmp_path, flag) as api:
             source = api.server.security.token_sources
             assert source.webhook is not None
-            source.webhook.first_pause = 0.001
+            source.webhook.initial_backoff = 0.001
             assert await who(api, "any") == "401"
         assert hook.asked == []
 

@@ -8,8 +8,8 @@ import re
 
 import pytest
 
-from cluster.apiserver.fast_path import connection, plain_writes
-from cluster.apiserver.fast_path.plain_writes import PlainWrites, Write
+from cluster.apiserver.fast_path import connection, writes
+from cluster.apiserver.fast_path.writes import FastWrites, WriteRequest
 from tests.integration.apiserver.test_connections import BEHIND, PATH, Answer, Wire, fill, wire
 from tests.integration.conftest import TOKEN, Api
 
@@ -20,15 +20,17 @@ MERGE = "application/merge-patch+json"
 def at_the_door(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Grows by the verb with every write that begins at the door."""
     begun: list[str] = []
-    start = PlainWrites.start
+    start = FastWrites.start
 
-    def noting(self: PlainWrites, write: Write, data: bytes, tell: plain_writes.Tell) -> "asyncio.Task[None] | None":
+    def noting(
+        self: FastWrites, write: WriteRequest, data: bytes, tell: writes.ResponseCallback
+    ) -> "asyncio.Task[None] | None":
         task = start(self, write, data, tell)
         if task is not None:
             begun.append(write.writing.route.verb)
         return task
 
-    monkeypatch.setattr(PlainWrites, "start", noting)
+    monkeypatch.setattr(FastWrites, "start", noting)
     return begun
 
 

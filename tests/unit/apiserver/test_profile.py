@@ -36,4 +36,4 @@ async def test_namespaces_of_a_profile_may_not_be_deleted() -> None:
     )
     await NamespaceLifecycle(Surroundings(store, store)).mutate(request)
     with pytest.raises(Forbidden, match="may not be deleted"):
-        await NamespaceLifecycle(Surroundings(store, store, kept_namespaces=profile().namespaces)).mutate(request)
+        await NamespaceLifecycle(Surroundings(store, store, protected_namespaces=profile().namespaces)).mutate(request)

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from cluster.apiserver.authentication.oidc.claims import Mapped
+from cluster.apiserver.authentication.oidc.claims import ClaimMapping
 from cluster.apiserver.authentication.oidc.configuration import IssuerSettings
 from cluster.apiserver.authentication.oidc.key_set import KeySet
 from cluster.apiserver.webhooks.client import Address, CallError, WebhookClient
@@ -83,7 +83,7 @@ class Nowhere:
 
 async def test_an_issuer_behind_a_proxy_is_asked_for_its_keys(elsewhere: Elsewhere) -> None:
     authority = AUTHORITY.certificate_pem.decode()
-    keys = KeySet(IssuerSettings(f"https://{HOST}", ("a",), Mapped("sub"), authority_pem=authority))
+    keys = KeySet(IssuerSettings(f"https://{HOST}", ("a",), ClaimMapping("sub"), authority_pem=authority))
     assert len(await keys.candidates("one")) == 1
     assert elsewhere.proxy.asked == [f"{HOST}:443"] * 2
 

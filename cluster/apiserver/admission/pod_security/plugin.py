@@ -1,4 +1,4 @@
-"""PodSecurity: the namespace's labels say which standard its pods must meet, and which they are warned about."""
+"""PodSecurity: enforces, audits and warns about the Pod Security Standards that a namespace's labels select."""
 
 from collections.abc import Mapping
 
@@ -13,7 +13,7 @@ from cluster.machinery.objects import Object
 LABEL_PREFIX = "pod-security.kubernetes.io/"
 MAX_REPORTED_PODS = 10
 
-# Resources with a pod template, and the way to it.
+# Resources that contain a Pod template, and the path to the template.
 TEMPLATES = {
     "replicationcontrollers": ("spec", "template"),
     "podtemplates": ("template",),
@@ -32,7 +32,7 @@ class PodSecurity(Plugin):
     resources = frozenset({"pods", "namespaces", *TEMPLATES})
 
     def __init__(self, around: Surroundings) -> None:
-        """Raises ValueError for a wrong configuration."""
+        """Raises ValueError if the configuration is invalid."""
         super().__init__(around)
         self._settings = settings_of(around.configurations.get(self.name))
 
@@ -85,7 +85,7 @@ class PodSecurity(Plugin):
         policy = self._policy(request.namespace)
         if found := _describe(policy["audit"], template):
             request.annotations[LABEL_PREFIX + "audit-violations"] = f"would violate PodSecurity {found}"
-        # Only warned about: the pods made from it are refused, and the controller reports that.
+        # Templates only cause warnings: the Pods created from them are rejected, and the controller reports that.
         if found := _describe(policy["warn"], template):
             request.warnings.append(f"would violate PodSecurity {found}")
 
@@ -97,7 +97,7 @@ class PodSecurity(Plugin):
             key = LABEL_PREFIX + mode
             level = labels.get(key)
             if level is not None and level not in LEVELS and level != old_labels.get(key):
-                # The path is upstream's: the label's key in brackets.
+                # As upstream, the field path has the label key in brackets.
                 faults.append(invalid(f"metadata.labels[{key}]", level, f"must be one of {', '.join(LEVELS)}"))
             version = labels.get(key + "-version")
             if version is not None and not _is_version(version) and version != old_labels.get(key + "-version"):
@@ -112,19 +112,19 @@ class PodSecurity(Plugin):
             self._report_existing(request, str(namespace["metadata"]["name"]), new)
 
     def _report_existing(self, request: AdmissionRequest, namespace: str, policy: tuple[str, str]) -> None:
-        """Tell whoever raises the level which pods would not be let in any more."""
-        by_fault: dict[str, list[str]] = {}
+        """Warn about existing Pods that violate the namespace's new enforce level."""
+        by_violation: dict[str, list[str]] = {}
         for pod in self.reader.list(resources.PODS, namespace):
             found = violations(policy[0], pod["metadata"], spec_of(pod))
             if found:
-                by_fault.setdefault(", ".join(v.reason for v in found), []).append(pod["metadata"]["name"])
-        if not by_fault:
+                by_violation.setdefault(", ".join(v.reason for v in found), []).append(pod["metadata"]["name"])
+        if not by_violation:
             return
         request.warnings.append(
             f'existing pods in namespace "{namespace}" violate the new PodSecurity enforce level'
             f' "{policy[0]}:{policy[1]}"'
         )
-        for fault, pods in sorted(by_fault.items())[:MAX_REPORTED_PODS]:
+        for fault, pods in sorted(by_violation.items())[:MAX_REPORTED_PODS]:
             first, more = sorted(pods)[0], len(pods) - 1
             others = "" if not more else f" (and {more} other pod{'' if more == 1 else 's'})"
             request.warnings.append(f"{first}{others}: {fault}")
@@ -135,7 +135,7 @@ class PodSecurity(Plugin):
 
 
 def policy_of(labels: Object, defaults: Mapping[str, Policy]) -> dict[str, Policy]:
-    """mode -> (level, version). A level nobody knows is taken as the strictest; none at all as the configured one."""
+    """Return mode -> (level, version). An unknown level means `restricted`; a missing one means the default."""
     policy = {}
     for mode in MODES:
         level = labels.get(LABEL_PREFIX + mode, defaults[mode][0])
@@ -145,7 +145,7 @@ def policy_of(labels: Object, defaults: Mapping[str, Policy]) -> dict[str, Polic
 
 
 def _describe(policy: tuple[str, str], pod: Object) -> str:
-    """`"restricted:latest": a (…), b (…)`, or empty for a pod that is fine."""
+    """Describe the violations as `"restricted:latest": a (…), b (…)`. Return an empty string if there are none."""
     level, version = policy
     found = violations(level, pod.get("metadata") or {}, pod.get("spec") or {})
     return f'"{level}:{version}": {", ".join(map(str, found))}' if found else ""

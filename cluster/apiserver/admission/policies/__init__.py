@@ -1,1 +1,1 @@
-"""ValidatingAdmissionPolicy and MutatingAdmissionPolicy: admission by expressions that live in the API."""
+"""ValidatingAdmissionPolicy and MutatingAdmissionPolicy: admission control with CEL expressions."""

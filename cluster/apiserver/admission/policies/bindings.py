@@ -1,5 +1,5 @@
 """
-The policies that are in force for a request: policy, binding and params that match it.
+Finds the policies, bindings and params that match a request.
 
 Source: k8s.io/apiserver, pkg/admission/plugin/policy/generic/policy_dispatcher.go.
 """
@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from cluster.api.resources import NAMESPACES, Resource
 from cluster.apiserver.admission.policies import params
-from cluster.apiserver.admission.policies.criteria import Criteria, seen_as
+from cluster.apiserver.admission.policies.criteria import Criteria, convert_request
 from cluster.apiserver.admission.policies.kinds import Kinds
 from cluster.apiserver.admission.policies.params import ConfigurationError
 from cluster.apiserver.admission.policies.programs import Policy, Programs
@@ -35,22 +35,22 @@ class Misconfigured:
 
     policy: Policy
     binding: Binding | None
-    why: str
+    message: str
 
 
 @dataclass(frozen=True, slots=True)
 class Invocation:
-    """One evaluation to be done."""
+    """One pending evaluation of a policy, with a binding and params."""
 
     policy: Policy
     binding: Binding
     params: Object | None
     resource: Resource
-    """The resource as which the policy sees the request."""
+    """The resource version in which the policy matched the request."""
 
 
 class BoundPolicies:
-    """All policies of one kind with their bindings, read again when one of them changes."""
+    """All policies of one kind with their bindings, reloaded when any of them changes."""
 
     def __init__(self, policies: Resource, bindings: Resource, reader: ObjectReader, kinds: Kinds) -> None:
         self._resources = policies, bindings
@@ -60,8 +60,8 @@ class BoundPolicies:
         self._versions: tuple[int, ...] = ()
         self._bound: list[tuple[Object, list[Binding]]] = []
 
-    def now(self) -> Sequence[tuple[Object, list[Binding]]]:
-        """By name. A policy without a binding has no effect."""
+    def current(self) -> Sequence[tuple[Object, list[Binding]]]:
+        """Return the policies that have bindings, sorted by name. An unbound policy has no effect."""
         versions = tuple(self._reader.version(resource) for resource in self._resources)
         if versions != self._versions:
             bindings: dict[str, list[Binding]] = {}
@@ -73,7 +73,7 @@ class BoundPolicies:
         return self._bound
 
     async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Invocation | Misconfigured]:
-        for obj, bindings in self.now():
+        for obj, bindings in self.current():
             policy = self._programs.of(obj)
             try:
                 resource = await policy.criteria.match(request, self._reader, self.kinds)
@@ -99,7 +99,7 @@ class BoundPolicies:
     async def _params(
         self, request: AdmissionRequest, binding: Binding, resource: Resource | None
     ) -> Sequence[Object | None]:
-        """None of them when the binding does not want the request."""
+        """Return the binding's params, or an empty sequence if the binding does not match the request."""
         if binding.criteria is not None:
             wanted = await binding.criteria.match(request, self._reader, self.kinds, all_when_empty=True)
             if wanted is None:
@@ -107,7 +107,7 @@ class BoundPolicies:
         return await params.collect(resource, binding.obj, request.namespace, self._reader)
 
     async def inputs(self, request: AdmissionRequest, invocation: Invocation) -> Inputs:
-        """Raises NotFound when the request's namespace does not exist."""
+        """Build the inputs of the expressions. Raises NotFound if the request's namespace does not exist."""
         namespace = None
         if request.namespace and not is_namespace(request):
             found = self._reader.get(NAMESPACES, "", request.namespace)
@@ -116,7 +116,7 @@ class BoundPolicies:
             if found is None:
                 raise not_found("", "namespaces", request.namespace)
             namespace = namespace_value(found)
-        seen = await seen_as(request, invocation.resource, self.kinds)
+        seen = await convert_request(request, invocation.resource, self.kinds)
         return Inputs(seen, request_value(request, invocation.resource), invocation.params, namespace)
 
 

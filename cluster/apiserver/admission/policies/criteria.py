@@ -1,5 +1,5 @@
 """
-Which requests a policy or a binding wants, and the request as they see it.
+Matches requests against the criteria of a policy or binding, and converts them to the matched version.
 
 Source: k8s.io/apiserver, pkg/admission/plugin/policy/matching/matching.go.
 """
@@ -36,9 +36,10 @@ class Criteria:
         self, request: AdmissionRequest, reader: ObjectReader, kinds: Kinds, *, all_when_empty: bool = False
     ) -> Resource | None:
         """
-        The resource as which the request is wanted, None when it is not.
+        Return the resource version in which the request matches, or None.
 
-        `all_when_empty`: no rules want everything, as in bindings. Raises NotFound for a namespace that is not there.
+        With `all_when_empty`, an empty rule list matches everything, as in bindings. Raises NotFound if the namespace
+        does not exist.
         """
         versions: Sequence[Resource] = (request.resource,)
         if self.equivalent:
@@ -53,8 +54,10 @@ class Criteria:
         return found if await self.selectors.match_namespace(request, reader) else None
 
 
-async def seen_as(request: AdmissionRequest, resource: Resource, kinds: Kinds) -> AdmissionRequest:
-    """The request with its objects in the version of `resource`; itself when that is the one asked for."""
+async def convert_request(request: AdmissionRequest, resource: Resource, kinds: Kinds) -> AdmissionRequest:
+    """
+    Return the request with its objects converted to the version of `resource`, or unchanged if it has that version.
+    """
     if resource is request.resource or request.subresource not in ("", "status"):
         return request
     obj, old = request.obj, request.old

@@ -1,6 +1,4 @@
-"""
-The resources that policies are kept in, and what policies need to know of those that they judge.
-"""
+"""The resources that store policies, and the interface through which policies look up served resources."""
 
 from collections.abc import Callable, Sequence
 from typing import Protocol
@@ -17,16 +15,16 @@ MUTATING_BINDINGS = resources.named(f"mutatingadmissionpolicybindings.{_GROUP}")
 
 
 class Kinds(Protocol):
-    """What policies need to know about the resources that are served now, custom ones among them."""
+    """Information about the currently served resources, including custom resources."""
 
     def by_kind(self, api_version: str, kind: str) -> Resource | None:
-        """The resource whose objects are of this kind."""
+        """Return the resource for this apiVersion and kind."""
 
     def others(self, resource: Resource) -> Sequence[Resource]:
-        """The same objects in other versions or groups."""
+        """Return the equivalent resources in other versions or groups."""
 
     async def bring(self, obj: Object, resource: Resource) -> Object:
-        """A copy of an object in the version of `resource`. Raises ApiError when it cannot be converted."""
+        """Return a copy of the object in the version of `resource`. Raises ApiError if conversion fails."""
 
     def on_change(self, resource: Resource, call: Callable[[], None]) -> None:
-        """`call` whenever an object of the resource is made, changed or deleted."""
+        """Invoke `call` whenever an object of the resource is created, updated or deleted."""

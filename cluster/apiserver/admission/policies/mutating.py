@@ -1,7 +1,7 @@
 """
-MutatingAdmissionPolicy: objects changed by expressions, before the mutating webhooks see them.
+MutatingAdmissionPolicy: mutates objects with CEL expressions, before the mutating webhooks run.
 
-Source: k8s.io/apiserver, pkg/admission/plugin/policy/mutating (dispatcher.go, patch/); the texts are upstream's.
+Source: k8s.io/apiserver, pkg/admission/plugin/policy/mutating (dispatcher.go, patch/); the messages are upstream's.
 """
 
 import functools
@@ -24,21 +24,21 @@ from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import copy_object
 from cluster.machinery.status_errors import Forbidden
 
-_ROUNDS = "MutatingAdmissionPolicy"
-"""Where a request keeps what it is to remember for its second round."""
+_STATE_KEY = "MutatingAdmissionPolicy"
+"""The key of this plugin's state in the request's reinvocation context."""
 _Key = tuple[str, str, str, str]
 
 
 @dataclass(slots=True)
-class _Round:
-    """What is kept of a request for its second round."""
+class _ReinvocationState:
+    """The per-request state that is kept for reinvocation."""
 
     invoked: set[_Key] = field(default_factory=set)
-    """Those that may run again, since the object was last changed."""
+    """Reinvocable policies that have run since the object last changed."""
     again: set[_Key] = field(default_factory=set)
-    """Those that have to."""
+    """Policies that must be reinvoked."""
     output: Any = None
-    """The object as the policies left it."""
+    """The object after the policies ran."""
 
     def require_all(self) -> None:
         self.again |= self.invoked
@@ -46,38 +46,38 @@ class _Round:
 
 
 @dataclass(frozen=True, slots=True)
-class _Fault:
+class _PolicyError:
     policy: Policy
     binding: Binding | None
-    why: str
+    message: str
     reason: str = ""
 
     def __str__(self) -> str:
         if self.binding is None:
-            return f"policy {quoted(self.policy.name)} denied request: {self.why}"
-        return f"policy '{self.policy.name}' with binding '{self.binding.name}' denied request: {self.why}"
+            return f"policy {quoted(self.policy.name)} denied request: {self.message}"
+        return f"policy '{self.policy.name}' with binding '{self.binding.name}' denied request: {self.message}"
 
 
 async def admit(bound: BoundPolicies, authorizer: Authorizer | None, request: AdmissionRequest) -> None:
-    """Changes `request.obj`. Raises Forbidden when a policy fails whose failure policy is Fail."""
-    # All that match before anything is changed: a policy does not decide which others apply.
+    """Mutate `request.obj`. Raises Forbidden if a policy with failure policy Fail fails."""
+    # Match all policies before mutating, so that one policy cannot affect which others apply.
     found = [one async for one in bound.invocations(request)]
     if not found:
         return
-    both = request.reinvocation = request.reinvocation or Reinvocation()
-    state: _Round = both.state.setdefault(_ROUNDS, _Round())
-    if both.second and state.output != request.obj:
+    reinvocation = request.reinvocation = request.reinvocation or Reinvocation()
+    state: _ReinvocationState = reinvocation.state.setdefault(_STATE_KEY, _ReinvocationState())
+    if reinvocation.second and state.output != request.obj:
         state.require_all()
-    faults: list[_Fault] = []
+    faults: list[_PolicyError] = []
     for one in found:
         if isinstance(one, Misconfigured):
-            faults.append(_Fault(one.policy, one.binding, one.why))
+            faults.append(_PolicyError(one.policy, one.binding, one.message))
             continue
-        faults += await _invoke(bound, authorizer, request, one, state, both)
+        faults += await _invoke(bound, authorizer, request, one, state, reinvocation)
     state.output = copy_object(request.obj) if request.obj is not None else None
-    serious = [fault for fault in faults if fault.policy.fails]
-    if serious:
-        raise _refusal(request, serious)
+    fatal = [fault for fault in faults if fault.policy.fails]
+    if fatal:
+        raise _forbidden(request, fatal)
 
 
 async def _invoke(
@@ -85,11 +85,11 @@ async def _invoke(
     authorizer: Authorizer | None,
     request: AdmissionRequest,
     invocation: Invocation,
-    state: _Round,
-    both: Reinvocation,
-) -> list[_Fault]:
+    state: _ReinvocationState,
+    reinvocation: Reinvocation,
+) -> list[_PolicyError]:
     policy = invocation.policy
-    if both.second and _key(invocation) not in state.again:
+    if reinvocation.second and _key(invocation) not in state.again:
         return []
     inputs = await bound.inputs(request, invocation)
     if policy.conditions.any:
@@ -97,7 +97,7 @@ async def _invoke(
             functools.partial(_matched, policy, inputs), REQUEST_BUDGET, request, authorizer
         )
         if matched.error:
-            return [_Fault(policy, invocation.binding, matched.error, "Invalid")]
+            return [_PolicyError(policy, invocation.binding, matched.error, "Invalid")]
         if not matched.matches:
             return []
     before = copy_object(request.obj) if request.obj is not None else None
@@ -109,12 +109,12 @@ async def _invoke(
             )
             await _apply(bound, request, inputs, invocation.resource, mutation, value)
         except (CelError, PatchError) as error:
-            faults.append(_Fault(policy, invocation.binding, str(error), "Invalid"))
-        inputs = await bound.inputs(request, invocation)  # the next mutation sees what this one did
+            faults.append(_PolicyError(policy, invocation.binding, str(error), "Invalid"))
+        inputs = await bound.inputs(request, invocation)  # the next mutation sees the result of this one
     if request.obj != before:
         request.changed = True
         state.require_all()
-        both.wanted = True
+        reinvocation.wanted = True
     if policy.reinvoke:
         state.invoked.add(_key(invocation))
     return faults
@@ -122,7 +122,7 @@ async def _invoke(
 
 def _matched(policy: Policy, inputs: Inputs, current: Evaluation) -> Match:
     variables = policy.scope(current, inputs.variables(current.known))
-    return policy.conditions.judge(current.part_of_match_conditions(), variables)
+    return policy.conditions.match(current.for_match_conditions(), variables)
 
 
 def _value(policy: Policy, mutation: Mutation, inputs: Inputs, current: Evaluation) -> Any:
@@ -140,7 +140,7 @@ async def _apply(
     seen = inputs.request.obj
     if seen is None or request.obj is None:
         return
-    changed = patches.patched(resource, seen, mutation.patch_type, value, whole=not request.subresource)
+    changed = patches.patched(resource, seen, mutation.patch_type, value, has_schema=not request.subresource)
     if changed == seen:
         return
     if inputs.request is not request:
@@ -154,7 +154,7 @@ def _key(invocation: Invocation) -> _Key:
     return invocation.policy.name, invocation.binding.name, metadata.get("namespace", ""), metadata.get("name", "")
 
 
-def _refusal(request: AdmissionRequest, faults: Sequence[_Fault]) -> Forbidden:
+def _forbidden(request: AdmissionRequest, faults: Sequence[_PolicyError]) -> Forbidden:
     plain = refuse(request, "admission request denied by policy")
     causes = [{"message": str(fault)} for fault in faults]
     reason = faults[0].reason or plain.status_reason

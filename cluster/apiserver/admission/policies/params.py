@@ -1,5 +1,5 @@
 """
-The objects that a binding hands to its policy as `params`.
+Collects the objects that a binding passes to its policy as `params`.
 
 Source: k8s.io/apiserver, pkg/admission/plugin/policy/generic/policy_dispatcher.go (CollectParams).
 """
@@ -14,11 +14,11 @@ from cluster.machinery.objects import Object
 
 
 class ConfigurationError(Exception):
-    """A policy or binding cannot be used as it is; the text is upstream's."""
+    """A policy or binding is misconfigured. The message is upstream's."""
 
 
 def resource_of(param_kind: Object, kinds: Kinds) -> Resource:
-    """Raises ConfigurationError when nobody serves it."""
+    """Return the resource of a `paramKind`. Raises ConfigurationError if it is not served."""
     api_version, kind = param_kind.get("apiVersion") or "", param_kind.get("kind") or ""
     found = kinds.by_kind(api_version, kind)
     if found is None:
@@ -30,16 +30,16 @@ async def collect(
     resource: Resource | None, binding: Object, namespace: str, reader: ObjectReader
 ) -> Sequence[Object | None]:
     """
-    One evaluation for each; a single None for a policy or a binding without params.
+    Return the params, one per evaluation, or a single None if the policy or binding has no params.
 
     Args:
-        resource: That of the policy's paramKind.
-        binding: With its `paramRef`.
-        namespace: Of the request.
-        reader: Finds the objects.
+        resource: The resource of the policy's paramKind.
+        binding: The binding with the `paramRef`.
+        namespace: The request's namespace.
+        reader: Used to find the objects.
 
     Raises:
-        ConfigurationError: There are none and that is to be an error, or the reference does not fit.
+        ConfigurationError: The reference is invalid, or nothing matches and parameterNotFoundAction is Deny.
     """
     reference = binding["spec"].get("paramRef")
     if resource is None or reference is None:
@@ -63,7 +63,7 @@ async def collect(
 async def _find(resource: Resource, reference: Object, namespace: str, reader: ObjectReader) -> Sequence[Object]:
     if name := reference.get("name"):
         found = reader.get(resource, namespace, name)
-        if found is None:  # made this very moment, perhaps
+        if found is None:  # the object may be too new for the cache
             found = await reader.get_current(resource, namespace, name)
         return [] if found is None else [_typed(found, resource)]
     try:

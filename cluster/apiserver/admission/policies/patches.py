@@ -1,7 +1,7 @@
 """
-What a mutation's value does to an object: an apply configuration is merged, a JSON patch is applied.
+Applies the result of a mutation to an object: merges an apply configuration or applies a JSON patch.
 
-Pure. Source: k8s.io/apiserver, pkg/admission/plugin/policy/mutating/patch (smd.go, json_patch.go).
+Pure functions. Source: k8s.io/apiserver, pkg/admission/plugin/policy/mutating/patch (smd.go, json_patch.go).
 """
 
 import base64
@@ -21,26 +21,26 @@ from cluster.machinery.status_errors import ApiError
 
 
 class PatchError(Exception):
-    """The mutation does not apply; the text is upstream's."""
+    """The mutation cannot be applied. The message is upstream's."""
 
 
-def patched(resource: Resource, obj: Object, patch_type: str, value: Any, *, whole: bool) -> Object:
+def patched(resource: Resource, obj: Object, patch_type: str, value: Any, *, has_schema: bool) -> Object:
     """
-    The object after the mutation, in canonical form; `obj` stays as it is.
+    Return the mutated object in canonical form, without modifying `obj`.
 
     Args:
-        resource: Of the object.
-        obj: The object in the version that the policy sees.
+        resource: The object's resource.
+        obj: The object in the version that the policy matched.
         patch_type: `ApplyConfiguration` or `JSONPatch`.
-        value: What the expression gave.
-        whole: It is an object of the resource, and not one that only a subresource takes: its shape is known.
+        value: The result of the expression.
+        has_schema: Whether the object has the resource's schema, rather than being the body of a subresource.
 
     Raises:
-        PatchError: The value is none of that kind or does not fit the object.
+        PatchError: The value has the wrong type or cannot be applied to the object.
     """
     applied = patch_type == "ApplyConfiguration"
     changed = _applied(resource, obj, value) if applied else _json_patched(obj, value)
-    if not whole or changed == obj:
+    if not has_schema or changed == obj:
         return changed
     changed = copy_object(changed)
     try:
@@ -67,7 +67,7 @@ def _applied(resource: Resource, obj: Object, value: Any) -> Object:
 
 
 def _check_names(value: Any, expected: str) -> None:
-    """`Object.spec` belongs at `spec`, and nowhere else."""
+    """Check that each struct's type name matches its position, e.g. `Object.spec` at `spec`."""
     if isinstance(value, list):
         for item in value:
             _check_names(item, expected)
@@ -83,9 +83,9 @@ def _check_names(value: Any, expected: str) -> None:
 
 def _atomic_parts(shape: Shape, value: Any, path: str) -> Iterator[str]:
     """
-    Paths of what is replaced as a whole.
+    Yield the paths of atomic lists, maps and structs in the value.
 
-    Refused, since a policy's author would think of a few fields and take all others away.
+    These are rejected because setting a few of their fields would unintentionally remove all others.
     """
     if isinstance(value, dict):
         if path and shape.atomic:
@@ -119,14 +119,14 @@ def _json_patched(obj: Object, value: Any) -> Object:
             done = json_patch.apply(done, [operation])
         except ApiError as error:
             if operation.get("op") == "test":
-                return obj  # then the patch is not for this object
+                return obj  # a failed test means that the patch does not apply to this object
             shown = f"operation {at} ({operation.get('op')} {operation.get('path')})"
             raise PatchError(f"JSONPath: {shown} does not apply: {error.message}") from None
     return done
 
 
 def plain(value: Any) -> Any:
-    """A value as JSON has it. Raises PatchError."""
+    """Convert a CEL value to a JSON value. Raises PatchError."""
     if isinstance(value, Struct):
         return {unescaped(name): plain(part) for name, part in value.fields.items()}
     if isinstance(value, dict):

@@ -1,7 +1,7 @@
 """
-The two admission plugins of policies. Without a policy they cost one look at an attribute.
+The admission plugins for validating and mutating policies.
 
-Everything else, the expression engine among it, is loaded for the first policy.
+Without policies, each costs one attribute check. The rest, including the CEL engine, is imported on first use.
 Source: k8s.io/apiserver, pkg/admission/plugin/policy/{validating,mutating}.
 """
 
@@ -32,13 +32,13 @@ class _PolicyPlugin(Plugin):
         self._kinds = kinds
         self._bound: BoundPolicies | None = None
         self.present = False
-        """There may be policies."""
-        kinds.on_change(self.policies, self._look_again)
+        """False only when it is certain that no policies exist."""
+        kinds.on_change(self.policies, self._on_policy_change)
 
-    def _look_again(self) -> None:
+    def _on_policy_change(self) -> None:
         self.present = True
 
-    def _concerns(self, request: AdmissionRequest) -> bool:
+    def _applies_to(self, request: AdmissionRequest) -> bool:
         if is_exempt(request):
             return False
         if not self.reader.list(self.policies):
@@ -46,7 +46,7 @@ class _PolicyPlugin(Plugin):
             return False
         return True
 
-    def _in_force(self) -> "BoundPolicies":
+    def _bound_policies(self) -> "BoundPolicies":
         if self._bound is None:
             from cluster.apiserver.admission.policies.bindings import BoundPolicies
 
@@ -59,10 +59,10 @@ class MutatingAdmissionPolicy(_PolicyPlugin):
     policies, bindings = MUTATING, MUTATING_BINDINGS
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        if self.present and request.obj is not None and self._concerns(request):
+        if self.present and request.obj is not None and self._applies_to(request):
             from cluster.apiserver.admission.policies import mutating
 
-            await mutating.admit(self._in_force(), self.around.authorizer, request)
+            await mutating.admit(self._bound_policies(), self.around.authorizer, request)
 
 
 class ValidatingAdmissionPolicy(_PolicyPlugin):
@@ -70,7 +70,7 @@ class ValidatingAdmissionPolicy(_PolicyPlugin):
     policies, bindings = VALIDATING, VALIDATING_BINDINGS
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if self.present and self._concerns(request):
+        if self.present and self._applies_to(request):
             from cluster.apiserver.admission.policies import validating
 
-            await validating.admit(self._in_force(), self.around.authorizer, request)
+            await validating.admit(self._bound_policies(), self.around.authorizer, request)

@@ -1,5 +1,5 @@
 """
-A policy made ready to run: its criteria, and its expressions compiled, once for each generation of it.
+Compiles a policy's criteria and expressions, once per generation of the policy.
 
 Source: k8s.io/apiserver, pkg/admission/plugin/policy/validating/plugin.go (compilePolicy) and mutating/compilation.go;
 pkg/admission/plugin/cel/composition.go for variables.
@@ -19,19 +19,19 @@ from cluster.apiserver.matching.evaluation import Evaluation
 from cluster.apiserver.matching.match_conditions import MatchConditions
 from cluster.machinery.objects import Object
 
-REMEMBERED = 1_000
+CACHE_SIZE = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class Expression:
-    """A text, and its program or why there is none."""
+    """A CEL expression with its compiled program or its compile error."""
 
     text: str
     program: Program | None = None
     fault: str = ""
 
     def value(self, evaluation: Evaluation, variables: dict[str, Any]) -> Any:
-        """Raises CelError."""
+        """Evaluate the expression. Raises CelError."""
         if self.program is None:
             raise CelError(f"compilation error: {self.fault}")
         return evaluation.value(self.program, variables, self.text)
@@ -60,11 +60,11 @@ class Mutation:
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """Either kind; the fields of the other one are empty."""
+    """A compiled validating or mutating policy. The fields of the other kind are empty."""
 
     name: str
     fails: bool
-    """The failure policy is Fail."""
+    """Whether the failure policy is Fail."""
     criteria: Criteria
     conditions: MatchConditions
     variables: tuple[Variable, ...]
@@ -75,14 +75,14 @@ class Policy:
     param_kind: Object | None
 
     def scope(self, evaluation: Evaluation, variables: dict[str, Any]) -> dict[str, Any]:
-        """The variables of a request and the policy's own, each worked out when it is first used."""
+        """Return the request's variables plus the policy's own, which are evaluated on first use."""
         if not self.variables:
             return variables
         composed = LazyFields()
-        whole = {**variables, "variables": composed}
+        scope = {**variables, "variables": composed}
         for variable in self.variables:
-            composed[variable.name] = Lazy(_once(variable, evaluation, whole))
-        return whole
+            composed[variable.name] = Lazy(_once(variable, evaluation, scope))
+        return scope
 
 
 def _once(variable: Variable, evaluation: Evaluation, variables: dict[str, Any]) -> Callable[[], Any]:
@@ -108,19 +108,19 @@ def _once(variable: Variable, evaluation: Evaluation, variables: dict[str, Any])
 
 
 class Programs:
-    """Remembers what it compiled, by the policy's uid and generation."""
+    """A cache of compiled policies, keyed by UID and generation."""
 
     def __init__(self) -> None:
-        self._known: OrderedDict[tuple[str, int], Policy] = OrderedDict()
+        self._cache: OrderedDict[tuple[str, int], Policy] = OrderedDict()
 
     def of(self, policy: Object) -> Policy:
         metadata = policy["metadata"]
         key = str(metadata.get("uid")), int(metadata.get("generation") or 0)
-        found = self._known.get(key)
+        found = self._cache.get(key)
         if found is None:
-            found = self._known[key] = compile_policy(policy)
-            if len(self._known) > REMEMBERED:
-                self._known.popitem(last=False)
+            found = self._cache[key] = compile_policy(policy)
+            if len(self._cache) > CACHE_SIZE:
+                self._cache.popitem(last=False)
         return found
 
 
@@ -132,7 +132,7 @@ def compile_policy(policy: Object) -> Policy:
     variables = []
     for one in spec.get("variables") or ():
         variables.append(variable := Variable(str(one["name"]), compiler.plain(one["expression"])))
-        compiler = compiler.knowing(variable)
+        compiler = compiler.with_variable(variable)
     return Policy(
         name=policy["metadata"]["name"],
         fails=failure != "Ignore",
@@ -150,11 +150,11 @@ def compile_policy(policy: Object) -> Policy:
 
 
 def _validation(validation: Object, compiler: "_Compiler") -> Validation:
-    told = validation.get("messageExpression")
+    message_expression = validation.get("messageExpression")
     return Validation(
         compiler.plain(validation["expression"]),
         validation.get("message") or "",
-        compiler.plain(told, authorizer=False) if told else None,
+        compiler.plain(message_expression, authorizer=False) if message_expression else None,
         validation.get("reason") or "Invalid",
     )
 
@@ -170,9 +170,9 @@ class _Compiler:
     params: bool
     composed: bool
     variables: admission.Variables = ()
-    """Those that an expression may use."""
+    """The variables in scope."""
 
-    def knowing(self, variable: Variable) -> "_Compiler":
+    def with_variable(self, variable: Variable) -> "_Compiler":
         program = variable.expression.program
         kind = "dyn" if program is None else admission.declared_type(program.result)
         return replace(self, variables=(*self.variables, (variable.name, kind)))

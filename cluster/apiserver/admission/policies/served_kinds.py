@@ -1,4 +1,4 @@
-"""The resources of a running apiserver, as policies ask for them."""
+"""Gives admission policies access to the resources that the apiserver serves."""
 
 from collections.abc import Callable, Sequence
 
@@ -8,7 +8,7 @@ from cluster.machinery.objects import Object
 
 
 class ServedKinds:
-    """Satisfies `kinds.Kinds`."""
+    """Implements `kinds.Kinds`."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry

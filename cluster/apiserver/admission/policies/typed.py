@@ -1,5 +1,5 @@
 """
-Checks the expressions of a policy against the schemas of the kinds it is about.
+Type-checks a policy's expressions against the schemas of the kinds it matches.
 
 Source: k8s.io/apiserver, pkg/admission/plugin/policy/validating/typechecking.go.
 """
@@ -20,7 +20,7 @@ _META = "meta.v1.ObjectMeta"
 
 
 class Types:
-    """The environments of one policy, one for each kind."""
+    """The CEL environments of one policy, one per kind."""
 
     def __init__(self, policy: Object, kinds: Sequence[Resource], served: Sequence[Resource]) -> None:
         spec = policy["spec"]
@@ -30,7 +30,7 @@ class Types:
         self._environments = [(kind, _environment(kind, params, bool(wanted), variables)) for kind in kinds]
 
     def faults(self, expression: str) -> str:
-        """What is wrong for which kind; empty when it fits all."""
+        """Return the expression's type errors for each kind, or an empty string."""
         found = []
         for kind, environment in self._environments:
             try:
@@ -50,7 +50,7 @@ def _environment(kind: Resource, params: Resource | None, has_params: bool, vari
         try:
             result = _with_variables(kind, params, has_params, known, composed=True).compile(variable["expression"])
         except CompileError:
-            known = (*known, (variable["name"], "dyn"))  # upstream says nothing about variables themselves
+            known = (*known, (variable["name"], "dyn"))  # upstream does not report errors in variables
         else:
             known = (*known, (variable["name"], declared_type(result.result)))
     return _with_variables(kind, params, has_params, known, composed=bool(variables))

@@ -1,7 +1,8 @@
 """
-ValidatingAdmissionPolicy: what its expressions say, and what the bindings make of that.
+ValidatingAdmissionPolicy: evaluates the policies and applies each binding's validation actions.
 
-The texts are upstream's. Source: k8s.io/apiserver, pkg/admission/plugin/policy/validating: validator.go, dispatcher.go.
+The messages are upstream's.
+Source: k8s.io/apiserver, pkg/admission/plugin/policy/validating: validator.go, dispatcher.go.
 """
 
 import functools
@@ -20,7 +21,7 @@ from cluster.apiserver.requests import AdmissionRequest, Authorizer, refuse
 from cluster.machinery.status_errors import Forbidden
 
 MESSAGE_LIMIT = 5 * 1024
-"""Bytes of a message that an expression made; longer ones are not shown."""
+"""The maximum size in bytes of a messageExpression result. Longer results are ignored."""
 ANNOTATION_LIMIT = 10 * 1024
 FAILURE_ANNOTATION = "validation.policy.admission.k8s.io/validation_failure"
 _CODES = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413, "Invalid": 422}
@@ -28,7 +29,7 @@ _CODES = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413, "
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A validation that does not hold, or something that failed under failure policy Fail."""
+    """A failed validation, or an evaluation error under failure policy Fail."""
 
     message: str
     reason: str = ""
@@ -39,7 +40,7 @@ class Failure:
 class Outcome:
     failures: list[Failure] = field(default_factory=list)
     annotations: list[tuple[str, str]] = field(default_factory=list)
-    annotation_faults: list[str] = field(default_factory=list)
+    annotation_errors: list[str] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,31 +51,31 @@ class _Denial:
 
 
 async def admit(bound: BoundPolicies, authorizer: Authorizer | None, request: AdmissionRequest) -> None:
-    """Raises Forbidden, with the reason and code that the policy wants."""
+    """Validate the request. Raises Forbidden with the policy's reason and code."""
     denials: list[_Denial] = []
     annotations: dict[tuple[str, str], dict[str, None]] = {}
     async for found in bound.invocations(request):
         if isinstance(found, Misconfigured):
             if found.policy.fails:
-                denials.append(_Denial(found.policy, found.binding, Failure(found.why)))
+                denials.append(_Denial(found.policy, found.binding, Failure(found.message)))
             continue
         inputs = await bound.inputs(request, found)
         policy = found.policy
         outcome = await evaluation.evaluate(
-            functools.partial(judge, policy, inputs), REQUEST_BUDGET, request, authorizer
+            functools.partial(evaluate_policy, policy, inputs), REQUEST_BUDGET, request, authorizer
         )
         for failure in outcome.failures:
-            denials += _act(request, policy, found.binding, failure)
-        denials += [_Denial(policy, found.binding, Failure(why)) for why in outcome.annotation_faults]
+            denials += _apply_actions(request, policy, found.binding, failure)
+        denials += [_Denial(policy, found.binding, Failure(why)) for why in outcome.annotation_errors]
         for key, value in outcome.annotations:
             annotations.setdefault((policy.name, key), {})[value] = None
     for (name, key), values in annotations.items():
         request.annotations[f"{name}/{key}"] = ", ".join(values)
     if denials:
-        raise _refusal(request, denials[0])
+        raise _forbidden(request, denials[0])
 
 
-def _act(request: AdmissionRequest, policy: Policy, binding: Binding, failure: Failure) -> list[_Denial]:
+def _apply_actions(request: AdmissionRequest, policy: Policy, binding: Binding, failure: Failure) -> list[_Denial]:
     denials = []
     for action in binding.actions:
         match action:
@@ -86,20 +87,20 @@ def _act(request: AdmissionRequest, policy: Policy, binding: Binding, failure: F
                     f"{failure.message}"
                 )
             case "Audit":
-                told = {
+                annotation = {
                     "message": failure.message,
                     "policy": policy.name,
                     "binding": binding.name,
                     "expressionIndex": failure.index,
                     "validationActions": list(binding.actions),
                 }
-                request.annotations.setdefault(FAILURE_ANNOTATION, orjson.dumps([told]).decode())
+                request.annotations.setdefault(FAILURE_ANNOTATION, orjson.dumps([annotation]).decode())
             case _:
                 continue
     return denials
 
 
-def _refusal(request: AdmissionRequest, denial: _Denial) -> Forbidden:
+def _forbidden(request: AdmissionRequest, denial: _Denial) -> Forbidden:
     with_binding = f" with binding '{denial.binding.name}'" if denial.binding is not None else ""
     why = f"ValidatingAdmissionPolicy '{denial.policy.name}'{with_binding} denied request: {denial.failure.message}"
     plain = refuse(request, why)
@@ -108,11 +109,11 @@ def _refusal(request: AdmissionRequest, denial: _Denial) -> Forbidden:
     return Forbidden(plain.message, details=details, reason=reason, code=_CODES.get(reason, 422))
 
 
-def judge(policy: Policy, inputs: Inputs, current: Evaluation) -> Outcome:
-    """What a policy says about a request, with one set of params."""
+def evaluate_policy(policy: Policy, inputs: Inputs, current: Evaluation) -> Outcome:
+    """Evaluate a policy for a request and one set of params."""
     outcome = Outcome()
     variables = policy.scope(current, inputs.variables(current.known))
-    matched = policy.conditions.judge(current.part_of_match_conditions(), variables)
+    matched = policy.conditions.match(current.for_match_conditions(), variables)
     if matched.error:
         outcome.failures.append(Failure(matched.error))
     if not matched.matches:
@@ -129,13 +130,13 @@ def judge(policy: Policy, inputs: Inputs, current: Evaluation) -> Outcome:
             value = expression.value(current, variables)
         except CelError as error:
             if policy.fails:
-                outcome.annotation_faults.append(str(error))
+                outcome.annotation_errors.append(str(error))
             continue
         if isinstance(value, str):
             if text := value.strip():
                 outcome.annotations.append((key, text.encode()[:ANNOTATION_LIMIT].decode(errors="ignore")))
         elif value is not None:
-            outcome.annotation_faults.append(
+            outcome.annotation_errors.append(
                 f"valueExpression '{expression.text}' resulted in unsupported return type: {type_name(value)}. "
                 "Return type must be either string or null."
             )
@@ -146,19 +147,19 @@ def _failure(
     policy: Policy, validation: Validation, index: int, variables: dict[str, Any], current: Evaluation
 ) -> Failure | None:
     try:
-        held = validation.expression.value(current, variables)
+        result = validation.expression.value(current, variables)
     except OutOfBudgetError:
         raise
     except CelError as error:
         return Failure(str(error), index=index) if policy.fails else None
-    if held is True:
+    if result is True:
         return None
-    message = _told(validation, variables, current) or validation.message.strip()
+    message = _evaluate_message(validation, variables, current) or validation.message.strip()
     return Failure(message or f"failed expression: {validation.expression.text.strip()}", validation.reason, index)
 
 
-def _told(validation: Validation, variables: dict[str, Any], current: Evaluation) -> str:
-    """What the messageExpression says; empty when it says nothing that can be shown."""
+def _evaluate_message(validation: Validation, variables: dict[str, Any], current: Evaluation) -> str:
+    """Return the result of the messageExpression, or an empty string if it fails or is not a valid message."""
     if validation.message_expression is None:
         return ""
     try:

@@ -1,10 +1,8 @@
 """
-Tokens of OpenID issuers: JSON Web Tokens that somebody else has signed, checked here by his published keys.
+Authenticates OIDC tokens: JSON Web Tokens that are verified with their issuer's published keys.
 
-Order: whose is it, is the signature his, is it in time and for us, and only then what it says of its holder. A good
-token is remembered by its hash until it ends or the issuer's keys change.
-
-Called by   cluster.apiserver.authentication.authenticator, behind the tokens that we know ourselves.
+The issuer, signature and audience are checked before any claim is mapped to a user. A valid token is cached by its hash
+until it expires or the issuer's keys change. This authenticator runs after the built-in ones.
 Source: k8s.io/apiserver, plugin/pkg/authenticator/token/oidc.
 """
 
@@ -16,7 +14,7 @@ from typing import Any, TypeGuard
 
 import jwt
 
-from cluster.apiserver.authentication.oidc.claims import ClaimsRefused, user_of
+from cluster.apiserver.authentication.oidc.claims import ClaimsRejected, user_of
 from cluster.apiserver.authentication.oidc.configuration import IssuerSettings
 from cluster.apiserver.authentication.oidc.key_set import IssuerKey, IssuerUnavailable, KeySet
 from cluster.apiserver.authentication.service_account_tokens import MAX_TOKEN_BYTES, TokenRejected
@@ -24,11 +22,11 @@ from cluster.apiserver.requests import UserInfo
 
 NOT_BEFORE_LEEWAY = 300.0
 """Seconds by which the issuer's clock may be ahead."""
-_REMEMBERED = 10_000
+_CACHE_SIZE = 10_000
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _CachedToken:
     user: UserInfo
     not_before: float
     expires: float
@@ -36,15 +34,15 @@ class _Known:
 
 
 class JwtAuthenticator:
-    """All issuers of one configuration."""
+    """Authenticates tokens from all issuers of one configuration."""
 
     def __init__(self, issuers: Sequence[IssuerSettings], *, clock: Callable[[], float] = time.time) -> None:
         self._clock = clock
         self._issuers = {settings.url: (settings, KeySet(settings)) for settings in issuers}
-        self._known: dict[bytes, _Known] = {}
+        self._cache: dict[bytes, _CachedToken] = {}
 
     def use(self, issuers: Sequence[IssuerSettings]) -> None:
-        """Another configuration; an issuer that stays as it was keeps its keys."""
+        """Replace the configuration. Unchanged issuers keep their cached keys."""
         before = self._issuers
         self._issuers = {
             settings.url: before[settings.url]
@@ -52,10 +50,10 @@ class JwtAuthenticator:
             else (settings, KeySet(settings))
             for settings in issuers
         }
-        self._known.clear()
+        self._cache.clear()
 
     async def authenticate(self, token: str) -> UserInfo | None:
-        """None for a token of nobody we know. Raises TokenRejected for one that is no good."""
+        """Return the user, or None if the issuer is not configured. Raises TokenRejected for an invalid token."""
         parsed = _unverified(token)
         if parsed is None:
             return None
@@ -65,12 +63,12 @@ class JwtAuthenticator:
             return None
         settings, keys = found
         digest = hashlib.sha256(token.encode()).digest()
-        known = self._known.get(digest)
+        known = self._cache.get(digest)
         if known is None or known.generation != keys.generation:
-            known = await self._examine(token, header, settings, keys)
-            if len(self._known) >= _REMEMBERED:
-                self._known.clear()
-            self._known[digest] = known
+            known = await self._verify(token, header, settings, keys)
+            if len(self._cache) >= _CACHE_SIZE:
+                self._cache.clear()
+            self._cache[digest] = known
         now = self._clock()
         if now >= known.expires:
             raise TokenRejected("oidc: verify token: oidc: token is expired")
@@ -78,7 +76,7 @@ class JwtAuthenticator:
             raise TokenRejected("oidc: verify token: oidc: current time is before the nbf (not before) time")
         return known.user
 
-    async def _examine(self, token: str, header: dict[str, Any], settings: IssuerSettings, keys: KeySet) -> _Known:
+    async def _verify(self, token: str, header: dict[str, Any], settings: IssuerSettings, keys: KeySet) -> _CachedToken:
         algorithm = header.get("alg")
         if algorithm not in settings.algorithms or "crit" in header or header.get("b64") is False:
             raise TokenRejected("oidc: verify token: the token is signed with an algorithm that is not accepted")
@@ -93,17 +91,17 @@ class JwtAuthenticator:
         if not isinstance(listed, list) or not any(audience in settings.audiences for audience in listed):
             raise TokenRejected(f"oidc: verify token: oidc: expected audience in {list(settings.audiences)}")
         expires, not_before = claims.get("exp"), claims.get("nbf", 0)
-        if not _is_moment(expires) or not _is_moment(not_before):
-            raise TokenRejected("oidc: verify token: the token says no valid exp or nbf")
+        if not _is_timestamp(expires) or not _is_timestamp(not_before):
+            raise TokenRejected("oidc: verify token: the token has an invalid exp or nbf claim")
         try:
             user = user_of(settings, claims)
-        except ClaimsRefused as error:
+        except ClaimsRejected as error:
             raise TokenRejected(str(error)) from None
-        return _Known(user, float(not_before), float(expires), keys.generation)
+        return _CachedToken(user, float(not_before), float(expires), keys.generation)
 
 
 def _unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]] | None:
-    """Header and claims as they are said; None for what is no JSON Web Token of an issuer."""
+    """Return the unverified header and claims, or None if the token is not a JWT with an issuer."""
     if len(token) > MAX_TOKEN_BYTES or token.count(".") != 2 or not token.isascii():
         return None
     try:
@@ -116,7 +114,7 @@ def _unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]] | None:
 
 def _verified(token: str, algorithm: str, candidates: Sequence[IssuerKey]) -> dict[str, Any]:
     for candidate in candidates:
-        # The key decides about the algorithm: what it cannot have signed is not even looked at.
+        # The key determines the algorithm; keys that do not support the token's algorithm are skipped.
         if algorithm not in candidate.algorithms:
             continue
         try:
@@ -132,5 +130,5 @@ def _verified(token: str, algorithm: str, candidates: Sequence[IssuerKey]) -> di
     raise TokenRejected("oidc: verify token: failed to verify signature")
 
 
-def _is_moment(value: object) -> TypeGuard[float]:
+def _is_timestamp(value: object) -> TypeGuard[float]:
     return isinstance(value, int | float) and not isinstance(value, bool) and abs(value) < 1e15

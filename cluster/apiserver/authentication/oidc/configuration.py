@@ -1,8 +1,8 @@
 """
-Whose tokens are believed, and what they make of their holder: `--authentication-config` or the `--oidc-*` flags.
+OIDC configuration (trusted issuers and claim mappings) from `--authentication-config` or the `--oidc-*` flags.
 
-Both become the same settings. Expressions are compiled only to see whether they are any, so the engine is loaded only
-for a file that has some.
+Both produce the same settings. Expressions are compiled here only to validate them, so the CEL engine is imported only
+if the file has expressions.
 Source: k8s.io/apiserver, pkg/apis/apiserver/validation; kubernetes, pkg/kubeapiserver/options/authentication.go.
 """
 
@@ -20,7 +20,7 @@ from cluster.machinery.names import dns_subdomain
 
 API_VERSIONS = ("apiserver.config.k8s.io/v1", "apiserver.config.k8s.io/v1beta1")
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512")
-"""What a token may be signed with: nothing symmetric, and never `none`."""
+"""The accepted signing algorithms. Symmetric algorithms and `none` are never accepted."""
 _MAX_ISSUERS = 64
 _BOTH = "claim and expression can't both be set"
 _STRINGS = re.compile(r"""[rRbB]*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')""")
@@ -29,8 +29,8 @@ _VERIFIED = re.compile(r"\bclaims\s*\.\s*\??\s*email_verified\b")
 
 
 @dataclass(frozen=True, slots=True)
-class Mapped:
-    """Where a value comes from: a claim with a prefix, or an expression. Both empty: from nowhere."""
+class ClaimMapping:
+    """The source of a user attribute: a claim with a prefix, or an expression. If both are empty, it is unset."""
 
     claim: str = ""
     prefix: str = ""
@@ -39,7 +39,7 @@ class Mapped:
 
 @dataclass(frozen=True, slots=True)
 class ClaimRule:
-    """A claim must have this value, or the expression be true."""
+    """Requires a claim to have a value, or an expression to be true."""
 
     claim: str = ""
     value: str = ""
@@ -55,27 +55,27 @@ class UserRule:
 
 @dataclass(frozen=True, slots=True)
 class IssuerSettings:
-    """One issuer's tokens."""
+    """The settings for one issuer."""
 
     url: str
     audiences: tuple[str, ...]
-    username: Mapped
-    groups: Mapped = Mapped()
-    uid: Mapped = Mapped()
+    username: ClaimMapping
+    groups: ClaimMapping = ClaimMapping()
+    uid: ClaimMapping = ClaimMapping()
     extra: tuple[tuple[str, str], ...] = ()
     """(key, expression)."""
     claim_rules: tuple[ClaimRule, ...] = ()
     user_rules: tuple[UserRule, ...] = ()
     discovery_url: str = ""
-    """Where the discovery document is, if not below the issuer's URL."""
+    """The URL of the discovery document, if it is not under the issuer URL."""
     authority_pem: str = ""
-    """Who vouches for the issuer's server; empty for the system's authorities."""
+    """The CA bundle for the issuer's server. If empty, the system CAs are used."""
     algorithms: tuple[str, ...] = ALGORITHMS
 
 
 @dataclass(frozen=True, slots=True)
 class AnonymousSettings:
-    """Who asks without credentials is anonymous: everywhere, or only on `paths`."""
+    """Anonymous authentication: enabled for all paths, or only for `paths`."""
 
     enabled: bool
     paths: tuple[str, ...] = ()
@@ -85,37 +85,37 @@ class AnonymousSettings:
 class AuthenticationSettings:
     issuers: tuple[IssuerSettings, ...] = ()
     anonymous: AnonymousSettings | None = None
-    """None leaves it to --anonymous-auth."""
+    """If None, --anonymous-auth applies."""
 
 
 def from_flags(flags: OidcFlags, authority_pem: str, disallowed: Sequence[str] = ()) -> AuthenticationSettings:
-    """Raises ValueError for flags that do not go together."""
+    """Build the settings from the `--oidc-*` flags. Raises ValueError for inconsistent flags."""
     if not flags.issuer_url and not flags.client_id:
         return AuthenticationSettings()
     if not flags.issuer_url or not flags.client_id:
         raise ValueError("oidc-issuer-url and oidc-client-id must be specified together when any oidc flag is set")
     if unknown := [name for name in flags.signing_algs if name not in ALGORITHMS]:
-        raise ValueError(f"oidc: unsupported signing alg: {unknown[0]!r}; there are {', '.join(ALGORITHMS)}")
+        raise ValueError(f"oidc: unsupported signing alg: {unknown[0]!r}; supported: {', '.join(ALGORITHMS)}")
     reading = Reading("--oidc-issuer-url")
     _check_url(reading, flags.issuer_url, "issuerURL", disallowed)
     reading.finish("issuer")
     prefix = flags.username_prefix
     if not prefix and flags.username_claim != "email":
-        # Names of this issuer must not be taken for names of others; `-` asks for none.
+        # The prefix prevents collisions with other issuers' user names; `-` disables it.
         prefix = f"{flags.issuer_url}#"
     rules = []
     for given in flags.required_claims:
         name, separator, value = given.partition("=")
         if not separator:
-            raise ValueError(f"--oidc-required-claim {given!r} is no key=value")
+            raise ValueError(f"--oidc-required-claim {given!r} must have the form key=value")
         rules.append(ClaimRule(name, value))
     return AuthenticationSettings(
         (
             IssuerSettings(
                 flags.issuer_url,
                 (flags.client_id,),
-                Mapped(flags.username_claim, "" if prefix == "-" else prefix),
-                Mapped(flags.groups_claim, flags.groups_prefix) if flags.groups_claim else Mapped(),
+                ClaimMapping(flags.username_claim, "" if prefix == "-" else prefix),
+                ClaimMapping(flags.groups_claim, flags.groups_prefix) if flags.groups_claim else ClaimMapping(),
                 claim_rules=tuple(rules),
                 authority_pem=authority_pem,
                 algorithms=flags.signing_algs,
@@ -129,10 +129,10 @@ def load(path: str, disallowed: Sequence[str] = ()) -> AuthenticationSettings:
     Read an AuthenticationConfiguration.
 
     Args:
-        disallowed: Issuers that are somebody else's: that of ServiceAccount tokens.
+        disallowed: Reserved issuer URLs: those of ServiceAccount tokens.
 
     Raises:
-        OSError, ValueError: The file cannot be read or is wrong; the message has every fault.
+        OSError, ValueError: The file is unreadable or invalid. The message lists all errors.
     """
     found, reading = read(path, "AuthenticationConfiguration", API_VERSIONS)
     reading.known(found, "", ("kind", "apiVersion", "jwt", "anonymous"))
@@ -140,8 +140,8 @@ def load(path: str, disallowed: Sequence[str] = ()) -> AuthenticationSettings:
     if len(listed) > _MAX_ISSUERS:
         reading.faults.append(too_many("jwt", len(listed), _MAX_ISSUERS))
     issuers = tuple(_issuer(reading, one, at, disallowed) for at, one in listed)
-    _check_unlike(reading, [one.url for one in issuers], "url")
-    _check_unlike(reading, [one.discovery_url for one in issuers], "discoveryURL")
+    _check_unique(reading, [one.url for one in issuers], "url")
+    _check_unique(reading, [one.discovery_url for one in issuers], "discoveryURL")
     anonymous = _anonymous(reading, found["anonymous"]) if found.get("anonymous") is not None else None
     reading.finish("AuthenticationConfiguration")
     return AuthenticationSettings(issuers, anonymous)
@@ -181,7 +181,7 @@ def _issuer(reading: Reading, given: Fields, path: str, disallowed: Sequence[str
             reading.faults.append(invalid(f"{path}.issuer.discoveryURL", discovery, why))
         _check_url(reading, discovery, f"{path}.issuer.discoveryURL", ())
     authority = reading.text(issuer.get("certificateAuthority"), f"{path}.issuer.certificateAuthority")
-    if authority and not _holds_certificates(authority):
+    if authority and not _contains_certificates(authority):
         why = "data does not contain any valid RSA or ECDSA certificates"
         reading.faults.append(invalid(f"{path}.issuer.certificateAuthority", "<omitted>", why))
     mappings = reading.fields(given.get("claimMappings"), f"{path}.claimMappings")
@@ -223,7 +223,7 @@ def _check_url(reading: Reading, url: str, path: str, disallowed: Sequence[str])
             reading.faults.append(invalid(path, url, why))
 
 
-def _check_unlike(reading: Reading, values: Sequence[str], field: str) -> None:
+def _check_unique(reading: Reading, values: Sequence[str], field: str) -> None:
     for at, value in enumerate(values):
         if value and value in values[:at]:
             reading.faults.append(duplicate(f"jwt[{at}].issuer.{field}", value))
@@ -248,7 +248,7 @@ def _audiences(reading: Reading, issuer: Fields, path: str) -> tuple[str, ...]:
     return audiences
 
 
-def _mapped(reading: Reading, given: object, path: str, *, needed: bool = False) -> Mapped:
+def _mapped(reading: Reading, given: object, path: str, *, needed: bool = False) -> ClaimMapping:
     fields = reading.fields(given, path)
     reading.known(fields, path, ("claim", "prefix", "expression"))
     claim = reading.text(fields.get("claim"), f"{path}.claim")
@@ -266,10 +266,10 @@ def _mapped(reading: Reading, given: object, path: str, *, needed: bool = False)
             reading.faults.append(required(f"{path}.prefix", why))
     elif needed:
         reading.faults.append(required(path, "claim or expression is required"))
-    return Mapped(claim, reading.text(prefix, f"{path}.prefix"), expression)
+    return ClaimMapping(claim, reading.text(prefix, f"{path}.prefix"), expression)
 
 
-def _uid(reading: Reading, given: object, path: str) -> Mapped:
+def _uid(reading: Reading, given: object, path: str) -> ClaimMapping:
     fields = reading.fields(given, path)
     reading.known(fields, path, ("claim", "expression"))
     claim = reading.text(fields.get("claim"), f"{path}.claim")
@@ -278,7 +278,7 @@ def _uid(reading: Reading, given: object, path: str) -> Mapped:
         reading.faults.append(invalid(path, "", _BOTH))
     elif expression:
         _check_expression(reading, expression, f"{path}.expression")
-    return Mapped(claim, "", expression)
+    return ClaimMapping(claim, "", expression)
 
 
 def _extra(reading: Reading, given: object, path: str) -> tuple[tuple[str, str], ...]:
@@ -350,7 +350,7 @@ def _user_rules(reading: Reading, given: object, path: str) -> tuple[UserRule, .
 
 
 def _check_email(reading: Reading, settings: IssuerSettings, path: str) -> None:
-    """An address that nobody has verified is no name: whoever takes it as one has to look at that claim too."""
+    """Require a check of `email_verified` if the user name expression uses `email`."""
     name = settings.username.expression
     if not name or not _EMAIL.search(_STRINGS.sub("", name)):
         return
@@ -365,7 +365,7 @@ def _check_email(reading: Reading, settings: IssuerSettings, path: str) -> None:
 
 
 def _check_expression(reading: Reading, expression: str, path: str, variable: str = "claims") -> None:
-    from cluster.apiserver.authentication.oidc import expressions  # loads the engine, for who has expressions
+    from cluster.apiserver.authentication.oidc import expressions  # imports the CEL engine only if needed
 
     try:
         expressions.check(expression, variable)
@@ -373,7 +373,7 @@ def _check_expression(reading: Reading, expression: str, path: str, variable: st
         reading.faults.append(invalid(path, expression, f"compilation failed: {error}"))
 
 
-def _holds_certificates(pem: str) -> bool:
+def _contains_certificates(pem: str) -> bool:
     try:
         return bool(x509.load_pem_x509_certificates(pem.encode()))
     except ValueError:

@@ -1,5 +1,5 @@
 """
-Expressions over a token's claims and over the user that they make.
+CEL expressions over a token's claims and the mapped user.
 
 Source: k8s.io/apiserver, pkg/authentication/cel.
 """
@@ -13,7 +13,7 @@ _ENVIRONMENTS: dict[str, Environment] = {name: dynamic(name) for name in ("claim
 
 
 def check(expression: str, variable: str) -> None:
-    """Raises ValueError for what is no expression over `claims` or `user`."""
+    """Raise ValueError if the expression does not compile with `variable` (`claims` or `user`)."""
     try:
         _ENVIRONMENTS[variable].compile(expression)
     except CelError as error:
@@ -21,7 +21,7 @@ def check(expression: str, variable: str) -> None:
 
 
 def value(expression: str, variables: dict[str, Any]) -> Any:
-    """What it makes of one variable. Raises ValueError with the reason when it makes nothing."""
+    """Evaluate the expression with one variable. Raises ValueError on failure."""
     (variable,) = variables
     try:
         return _ENVIRONMENTS[variable].compile(expression).evaluate(variables)[0]

@@ -10,14 +10,14 @@ from cluster.apiserver.aggregation import documents
 from cluster.apiserver.aggregation.api_services import (
     LOCAL,
     PASSED,
+    Availability,
     Backend,
-    Verdict,
+    availability_from_endpoints,
+    desired_api_services,
     next_changes,
-    verdict_without_asking,
-    wanted_for,
-    with_verdict,
+    with_availability,
 )
-from cluster.apiserver.discovery.api_groups import Discovery, Document, ServedElsewhere
+from cluster.apiserver.discovery.api_groups import AggregatedGroupVersion, Discovery, Document
 from cluster.apiserver.metrics_api import kinds as metrics
 
 NOW = dt.datetime(2026, 1, 2, tzinfo=dt.UTC)
@@ -57,11 +57,11 @@ def test_served_versions_of_definitions_want_an_api_service_unless_built_in() ->
     versions = [{"name": "v1", "served": True}, {"name": "v2", "served": False}]
     definitions = [{"spec": {"group": group, "versions": versions}} for group in ("g", "apps")]
 
-    assert list(wanted_for(definitions, [("apps", "v1")])) == ["v1.g"]
+    assert list(desired_api_services(definitions, [("apps", "v1")])) == ["v1.g"]
 
 
 def test_another_server_may_take_the_metrics_and_give_them_back() -> None:
-    wanted = wanted_for(metrics.definitions(), [])
+    wanted = desired_api_services(metrics.definitions(), [])
     name = "v1beta1.metrics.k8s.io"
     ours = wanted[name]
     assert ours["spec"]["groupPriorityMinimum"] == 100
@@ -74,26 +74,26 @@ def test_another_server_may_take_the_metrics_and_give_them_back() -> None:
 
 
 def test_a_condition_keeps_its_time_while_its_status_stays() -> None:
-    first = with_verdict({"status": {}}, Verdict("True", "Local", "old text"), NOW)
+    first = with_availability({"status": {}}, Availability("True", "Local", "old text"), NOW)
     assert first is not None
-    second = with_verdict(first, LOCAL, NOW + dt.timedelta(1))
+    second = with_availability(first, LOCAL, NOW + dt.timedelta(1))
     assert second is not None
     assert second["status"]["conditions"][0]["lastTransitionTime"] == "2026-01-02T00:00:00Z"
-    assert with_verdict(second, LOCAL, NOW + dt.timedelta(2)) is None
-    third = with_verdict(second, Verdict("False", "ServiceNotFound", ""), NOW + dt.timedelta(3))
+    assert with_availability(second, LOCAL, NOW + dt.timedelta(2)) is None
+    third = with_availability(second, Availability("False", "ServiceNotFound", ""), NOW + dt.timedelta(3))
     assert third is not None
     assert third["status"]["conditions"][0]["lastTransitionTime"] == "2026-01-05T00:00:00Z"
     assert PASSED.passed
 
 
 def test_an_external_name_can_only_be_asked_itself() -> None:
-    assert verdict_without_asking(BACKEND, {"spec": {"type": "ExternalName"}}, []) is None
+    assert availability_from_endpoints(BACKEND, {"spec": {"type": "ExternalName"}}, []) is None
 
 
 def test_a_port_that_the_service_does_not_have_is_told() -> None:
-    found = verdict_without_asking(BACKEND, {"spec": {"type": "ClusterIP", "ports": [{"port": 80}]}}, [])
+    found = availability_from_endpoints(BACKEND, {"spec": {"type": "ClusterIP", "ports": [{"port": 80}]}}, [])
 
-    assert found == Verdict("False", "ServicePortError", 'service/s in "ns" is not listening on port 443')
+    assert found == Availability("False", "ServicePortError", 'service/s in "ns" is not listening on port 443')
 
 
 @pytest.mark.parametrize(
@@ -150,9 +150,9 @@ def test_definitions_of_one_name_and_two_meanings_are_told_apart() -> None:
 
 def test_groups_and_versions_are_ordered_by_priority() -> None:
     elsewhere = [
-        ServedElsewhere("a.example.com", "v1", 100, 10),
-        ServedElsewhere("b.example.com", "v1", 17900, 10),
-        ServedElsewhere("b.example.com", "v1alpha1", 17900, 20),
+        AggregatedGroupVersion("a.example.com", "v1", 100, 10),
+        AggregatedGroupVersion("b.example.com", "v1", 17900, 10),
+        AggregatedGroupVersion("b.example.com", "v1alpha1", 17900, 20),
     ]
     found = orjson.loads(Discovery([], "", elsewhere).groups.body)["groups"]
 

@@ -43,8 +43,8 @@ class Server:
         made = await self.issuer.create_token(REQUEST, "ns", "sa")
         return str(made["status"]["token"])
 
-    def recall(self, token: str) -> UserInfo | None:
-        return self.authenticator.recall(hashlib.sha256(token.encode()).digest(), None)
+    def cached_user(self, token: str) -> UserInfo | None:
+        return self.authenticator.cached_user(hashlib.sha256(token.encode()).digest(), None)
 
     async def verify(self, token: str) -> UserInfo | None:
         found = await self.authenticator.authenticate_token(token, (ISSUER,))
@@ -53,19 +53,19 @@ class Server:
 
 async def test_static_tokens_are_known_until_the_file_says_otherwise() -> None:
     server = Server()
-    assert server.recall("static") == UserInfo("jane", ("team", "system:authenticated"))
-    assert server.recall("other") is None
+    assert server.cached_user("static") == UserInfo("jane", ("team", "system:authenticated"))
+    assert server.cached_user("other") is None
     server.authenticator.use_tokens({})
-    assert server.recall("static") is None
+    assert server.cached_user("static") is None
 
 
 async def test_a_verified_account_token_is_recalled_as_the_same_user() -> None:
     server = Server()
     token = await server.token()
-    assert server.recall(token) is None
+    assert server.cached_user(token) is None
     user = await server.verify(token)
     assert user is not None
-    assert server.recall(token) is user
+    assert server.cached_user(token) is user
 
 
 async def test_a_change_of_a_bound_object_ends_it() -> None:
@@ -73,20 +73,20 @@ async def test_a_change_of_a_bound_object_ends_it() -> None:
     token = await server.token()
     await server.verify(token)
     server.objects.put(server.pod)
-    assert server.recall(token) is None
+    assert server.cached_user(token) is None
     assert await server.verify(token) is not None
-    assert server.recall(token) is not None
+    assert server.cached_user(token) is not None
 
 
 async def test_its_end_and_other_keys_end_it() -> None:
     server = Server()
     token = await server.token()
     await server.verify(token)
-    server.authenticator.forget_tokens()
-    assert server.recall(token) is None
+    server.authenticator.clear_token_cache()
+    assert server.cached_user(token) is None
     await server.verify(token)
     server.now += 3601
-    assert server.recall(token) is None
+    assert server.cached_user(token) is None
 
 
 async def test_what_is_being_deleted_is_looked_at_each_time() -> None:
@@ -95,7 +95,7 @@ async def test_what_is_being_deleted_is_looked_at_each_time() -> None:
     server.pod["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z"
     server.objects.put(server.pod)
     assert await server.verify(token) is not None
-    assert server.recall(token) is None
+    assert server.cached_user(token) is None
 
 
 async def test_a_token_for_another_audience_is_not_recalled() -> None:
@@ -103,4 +103,4 @@ async def test_a_token_for_another_audience_is_not_recalled() -> None:
     made = await server.issuer.create_token({"spec": {"audiences": ["vault"]}}, "ns", "sa")
     token = str(made["status"]["token"])
     assert await server.authenticator.authenticate_token(token, ("vault",)) is not None
-    assert server.recall(token) is None
+    assert server.cached_user(token) is None

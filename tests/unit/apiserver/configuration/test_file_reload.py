@@ -11,11 +11,11 @@ def test_a_changed_file_is_read_again_once(tmp_path: Path) -> None:
     files = FileChanges([str(file)])
     read: list[str] = []
     files.on_change("the token file", [str(file), ""], lambda: read.append(file.read_text()))
-    files.look()
+    files.poll()
     assert read == []
     file.write_text("another")
-    files.look()
-    files.look()
+    files.poll()
+    files.poll()
     assert read == ["another"]
 
 
@@ -25,7 +25,7 @@ def test_a_change_between_the_first_reading_and_the_registration_is_noticed(tmp_
     file.write_text("new")
     read: list[str] = []
     files.on_change("the CA", [str(file)], lambda: read.append(file.read_text()))
-    files.look()
+    files.poll()
     assert read == ["new"]
 
 
@@ -45,10 +45,10 @@ def test_files_that_do_not_fit_together_are_tried_again_until_they_do(
 
     files.on_change("the certificate", [str(certificate), str(key)], load)
     certificate.write_text("bb")
-    files.look()
-    files.look()
+    files.poll()
+    files.poll()
     assert loaded == []
     assert caplog.text.count("key and certificate differ") == 1
     key.write_text("bb")
-    files.look()
+    files.poll()
     assert loaded == ["bb"]

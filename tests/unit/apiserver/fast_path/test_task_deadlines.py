@@ -20,7 +20,7 @@ async def _one_after_the_other() -> None:
         try:
             await asyncio.sleep(seconds)
         except asyncio.CancelledError:
-            if not deadlines.passed(task):
+            if not deadlines.expired(task):
                 raise
             ended.append(f"{name} was late")
         else:

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from cluster.apiserver.authentication.oidc import configuration
-from cluster.apiserver.authentication.oidc.claims import ClaimsRefused, user_of
+from cluster.apiserver.authentication.oidc.claims import ClaimsRejected, user_of
 from cluster.apiserver.authentication.oidc.configuration import IssuerSettings
 from cluster.apiserver.flags.access_options import OidcFlags
 
@@ -131,7 +131,7 @@ def test_extras_are_made_by_expressions(tmp_path: Path) -> None:
 def test_claims_that_are_not_good_enough(
     tmp_path: Path, change: dict[str, Any], claims: dict[str, Any], why: str
 ) -> None:
-    with pytest.raises(ClaimsRefused, match=re.escape(why)):
+    with pytest.raises(ClaimsRejected, match=re.escape(why)):
         user_of(issuer(tmp_path, **change), claims)
 
 

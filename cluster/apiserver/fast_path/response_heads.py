@@ -1,4 +1,4 @@
-"""What is written at the door: heads of answers, and long bodies in portions."""
+"""Encodes the fast path's response headers and splits large bodies into chunks."""
 
 import time
 from collections.abc import Iterable
@@ -7,26 +7,26 @@ from aiohttp import web
 from aiohttp.helpers import rfc822_formatted_time
 from aiohttp.http import SERVER_SOFTWARE
 
-PORTION = 256 << 10
-"""Bytes written at a time; smaller answers are written in one piece."""
+CHUNK_SIZE = 256 << 10
+"""The number of bytes per write. Smaller responses are sent in a single write."""
 
 
 class ResponseHead:
-    """The head of every answer given here; the same fields, in the same order, as the handler's."""
+    """Builds the status line and headers, with the same fields in the same order as the aiohttp handler."""
 
     def __init__(self) -> None:
         self._second = 0
         self._tail = b""
 
     def of(self, length: int, more: bytes) -> bytes:
-        """Of a read that went well. `more` are whole header lines."""
+        """Return the head of a successful read. `more` contains complete additional header lines."""
         return (
             b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nCache-Control: no-cache, private\r\n"
             b"%bContent-Length: %d%b\r\n" % (more, length, self._now())
         )
 
     def of_response(self, response: web.Response, length: int, *, last: bool) -> bytes:
-        """Of an answer that the handler could have given; with `last` the client shall not come back here."""
+        """Return the head for an aiohttp response. With `last`, add `Connection: close`."""
         lines = "".join([f"{name}: {value}\r\n" for name, value in response.headers.items()]).encode()
         return b"HTTP/1.1 %d %b\r\n%bContent-Length: %d%b%b\r\n" % (
             response.status,
@@ -45,8 +45,8 @@ class ResponseHead:
         return self._tail
 
 
-def portions(parts: Iterable[bytes]) -> Iterable[memoryview]:
+def chunks(parts: Iterable[bytes]) -> Iterable[memoryview]:
     for part in parts:
         view = memoryview(part)
-        for at in range(0, len(view), PORTION):
-            yield view[at : at + PORTION]
+        for at in range(0, len(view), CHUNK_SIZE):
+            yield view[at : at + CHUNK_SIZE]

@@ -1,0 +1,212 @@
+"""
+The fast path for reads: GET and LIST from the watch cache, for users whose identity and permissions are cached.
+
+Each step either succeeds with certainty or falls back to the handler. No error response is produced here, so error
+messages exist in one place. Users, routes and authorization decisions are cached until their inputs change.
+"""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+
+from cluster.apiserver.authentication.authenticator import Authenticator
+from cluster.apiserver.authorization.authorizer import UnionAuthorizer
+from cluster.apiserver.fast_path.authorization_cache import AuthorizationCache, CachedRoute
+from cluster.apiserver.fast_path.heads import HeaderCache
+from cluster.apiserver.flow_control.controller import list_width
+from cluster.apiserver.in_flight import InFlight, Slot
+from cluster.apiserver.negotiation import OBJECT, PARTIAL, View
+from cluster.apiserver.reads import list_options, representations, selection
+from cluster.apiserver.reads.list import Lister, for_memory
+from cluster.apiserver.reads.list_options import ListOptions
+from cluster.apiserver.reads.selection import Matches
+from cluster.apiserver.registry.kinds import Kind
+from cluster.apiserver.registry.registry import Registry
+from cluster.apiserver.request_timeout import seconds_allowed
+from cluster.apiserver.requests import UserInfo
+from cluster.apiserver.router import Route, route, segments_are_safe
+from cluster.machinery.status_errors import ApiError
+from cluster.store.cacher import Cacher
+
+ROUTE_CACHE_SIZE = 4096
+_NAME = re.compile(rb"[A-Za-z0-9][-A-Za-z0-9._:]*")
+_PLACEHOLDER = "x"
+_PARAMETERS = frozenset(
+    ["resourceVersion", "resourceVersionMatch", "limit", "labelSelector", "fieldSelector", "timeout"]
+)
+
+
+@dataclass(slots=True, eq=False)
+class ReadRoute(CachedRoute):
+    ended: Callable[[float], None]
+    """Records the duration in seconds of each response in the metrics."""
+    consistent: bool
+    """Whether the read must wait until the cache contains all earlier writes."""
+    options: ListOptions | None = None
+    """The list options; None for a single object."""
+    matches: Matches = selection.everything
+
+
+@dataclass(slots=True)
+class ReadRequest:
+    """A read request on the fast path."""
+
+    cached_route: ReadRoute
+    user: UserInfo
+    name: str
+    view: View
+    began: float
+    slot: Slot
+    _reads: "FastReads"
+
+    def body_parts(self) -> tuple[bytes, ...] | None:
+        """Return the body in parts from the current cache, or None to fall back to the handler."""
+        return self._reads.body_parts(self)
+
+    def close(self) -> None:
+        """Release the request's slot. The response may still be in transit."""
+        self.slot.leave()
+
+
+class FastReads:
+    def __init__(
+        self,
+        registry: Registry,
+        cache: Cacher,
+        lister: Lister,
+        authenticator: Authenticator,
+        authorizer: UnionAuthorizer,
+        in_flight: InFlight,
+        is_remote: Callable[[Route], bool],
+    ) -> None:
+        """
+        Create the read fast path.
+
+        Args:
+            is_remote: Returns whether another server serves a route.
+        """
+        self._registry = registry
+        self.cache = cache
+        self._lister = lister
+        self._authenticator = authenticator
+        self.in_flight = in_flight
+        self._is_remote = is_remote
+        self._headers = HeaderCache()
+        self._exact: dict[bytes, ReadRoute | None] = {}
+        self._named: dict[tuple[bytes, bytes], ReadRoute | None] = {}
+        self._authorization = AuthorizationCache(registry, authorizer, in_flight, self._clear_routes)
+
+    def open(self, target: bytes, block: bytes, peer: bytes | None, now: float) -> ReadRequest | None:
+        """
+        Authorize a read and acquire its slot. Return None to fall back to the handler.
+
+        Args:
+            target: The path and query.
+            block: The header lines.
+            peer: The connection's client certificate.
+            now: The start time (perf_counter).
+        """
+        head = self._headers.read(block)
+        if head is None:
+            return None
+        user = self._authenticator.cached_user(head.token, peer)
+        if user is None:
+            return None
+        name = ""
+        cached_route = self._exact.get(target)
+        if cached_route is None:
+            cached_route, name = self._find(target)
+            if cached_route is None:
+                return None
+        kind = cached_route.kind
+        if self._registry.find(kind.resource.group, kind.resource.version, kind.resource.plural) is not kind:
+            self._clear_routes()
+            return None
+        if head.view.shape != OBJECT and (head.view.shape != PARTIAL or cached_route.options is not None):
+            return None
+        if self._is_remote(cached_route.route) or not self._authorization.allows(cached_route, user):
+            return None
+        if self.in_flight.draining:
+            return None
+        width = list_width(kind, cached_route.route.namespace) if cached_route.options is not None else 1
+        slot = self.in_flight.try_enter_read(self._authorization.flow(cached_route, user), width)
+        return None if slot is None else ReadRequest(cached_route, user, name, head.view, now, slot, self)
+
+    def body_parts(self, read: ReadRequest) -> tuple[bytes, ...] | None:
+        cached_route = read.cached_route
+        kind = cached_route.kind
+        if cached_route.options is not None:
+            return self._lister.parts(kind, cached_route.route.namespace, cached_route.options, cached_route.matches)
+        entry = kind.cache.get(cached_route.route.namespace, read.name)
+        if entry is None or entry.api_version != kind.resource.api_version:
+            return None
+        if read.view.shape == PARTIAL:
+            return (representations.one(kind, entry, read.view),)
+        return (kind.whole(entry),)
+
+    def _clear_routes(self) -> None:
+        self._exact.clear()
+        self._named.clear()
+
+    def _find(self, target: bytes) -> tuple[ReadRoute | None, str]:
+        path, _, query = target.partition(b"?")
+        base, _, last = path.rpartition(b"/")
+        if _NAME.fullmatch(last):
+            key = (base, query)
+            try:
+                cached_route = self._named[key]
+            except KeyError:
+                cached_route = self._cache_route(self._named, key, partial(self._read_object, base, query))
+            if cached_route is not None:
+                return cached_route, last.decode()
+        if target in self._exact:
+            return None, ""
+        return self._cache_route(self._exact, target, partial(self._read_list, path, query)), ""
+
+    @staticmethod
+    def _cache_route(known: dict, key: object, read: partial[ReadRoute | None]) -> ReadRoute | None:  # type: ignore[type-arg]
+        if len(known) >= ROUTE_CACHE_SIZE:
+            known.clear()
+        try:
+            found = read()
+        except (ApiError, UnicodeDecodeError, ValueError):
+            found = None  # the handler reports the error
+        known[key] = found
+        return found
+
+    def _read_object(self, base: bytes, query: bytes) -> ReadRoute | None:
+        found = route("GET", f"{base.decode()}/{_PLACEHOLDER}", query.decode())
+        kind = self._kind(found, "get")
+        if kind is None or found.name != _PLACEHOLDER or kind.resource.namespaced != bool(found.namespace):
+            return None
+        version = found.query.get("resourceVersion", "")
+        return (
+            ReadRoute(found, kind, self.in_flight.ended_with(found, 200), version == "")
+            if version in ("", "0")
+            else None
+        )
+
+    def _read_list(self, path: bytes, query: bytes) -> ReadRoute | None:
+        found = route("GET", path.decode(), query.decode())
+        kind = self._kind(found, "list")
+        if kind is None or found.name or (found.namespace and not kind.resource.namespaced):
+            return None
+        options = list_options.parse(found)
+        if not for_memory(options) or options.resource_version not in ("", "0"):
+            return None
+        matches = selection.build(kind.resource, options.label_selector, options.field_selector)
+        ended = self.in_flight.ended_with(found, 200)
+        return ReadRoute(found, kind, ended, options.resource_version == "", options, matches)
+
+    def _kind(self, found: Route, verb: str) -> Kind | None:
+        """Return the route's kind if the fast path can serve this verb for it, otherwise None."""
+        if found.verb != verb or found.subresource or not segments_are_safe(found):
+            return None
+        if not found.query.keys() <= _PARAMETERS:
+            return None
+        seconds_allowed(found, 1.0)  # raises for a timeout that the handler rejects
+        kind = self._registry.find(found.group, found.version, found.resource)
+        if kind is None or kind.resource.deprecation:
+            return None
+        return kind if verb in kind.resource.verbs else None
