@@ -1,6 +1,4 @@
-"""
-`hanse-cluster`, or `python -m cluster`: a whole control plane in one process, without etcd; for development and tests.
-"""
+"""`hanse-cluster` (or `python -m cluster`): a single-process control plane without etcd, for development and tests."""
 
 import argparse
 import asyncio
@@ -23,23 +21,23 @@ def parse(argv: Sequence[str]) -> argparse.Namespace:
     called = Path(sys.argv[0]).name
     parser = argparse.ArgumentParser(
         prog=called if called == "hanse-cluster" else "python -m cluster",
-        description="Apiserver, controller manager and scheduler in one process, without etcd.",
+        description="Run the API server, controller manager and scheduler in one process, without etcd.",
         allow_abbrev=False,
     )
     add = parser.add_argument
-    add("--data-dir", type=Path, help="keeps objects and keys; without it all is gone in the end")
-    add("--bind-address", type=address, default="127.0.0.1", help="address of the API (default: %(default)s)")
-    add("--secure-port", type=port, default=settings.APISERVER_PORT, help="its port, 0 for a free one (%(default)s)")
-    add("--service-cluster-ip-range", default=settings.SERVICE_CIDR, help="Service addresses (%(default)s)")
-    add("--kubeconfig-out", type=Path, help="where the kubeconfig is written (default: in the data directory)")
-    add("--hollow-nodes", type=int, default=0, help="Ready Nodes without machines, so that Pods are bound (0)")
-    add("--stop-on-eof", action="store_true", help="stop when standard input ends: with the process that started us")
-    add("-v", "--v", dest="verbosity", type=int, default=0, help="1 logs what happens, 4 and more debug messages")
+    add("--data-dir", type=Path, help="directory for objects and keys (default: discard them on exit)")
+    add("--bind-address", type=address, default="127.0.0.1", help="address to listen on (default: %(default)s)")
+    add("--secure-port", type=port, default=settings.APISERVER_PORT, help="port; 0 picks a free one (%(default)s)")
+    add("--service-cluster-ip-range", default=settings.SERVICE_CIDR, help="Service CIDR (%(default)s)")
+    add("--kubeconfig-out", type=Path, help="path to write the kubeconfig to (default: in the data directory)")
+    add("--hollow-nodes", type=int, default=0, help="number of simulated Nodes to schedule Pods on (default: 0)")
+    add("--stop-on-eof", action="store_true", help="exit when standard input is closed, e.g. by the parent process")
+    add("-v", "--v", dest="verbosity", type=int, default=0, help="log level: 1 for info, 4 or higher for debug")
     return parser.parse_args(argv)
 
 
 async def serve(flags: argparse.Namespace) -> None:
-    """Until SIGTERM, SIGINT or the end of standard input. Raises what `control_plane.running` does."""
+    """Serve until SIGTERM, SIGINT or end of standard input. Raises the errors of `control_plane.running`."""
     from cluster.single_process.control_plane import Settings, running
 
     stop = asyncio.Event()
@@ -48,8 +46,8 @@ async def serve(flags: argparse.Namespace) -> None:
         loop.add_signal_handler(number, stop.set)
     if flags.stop_on_eof:
         try:
-            loop.add_reader(sys.stdin.fileno(), _stop_at_end, stop)
-        except PermissionError:  # a file or /dev/null, which nobody holds open: it has ended already
+            loop.add_reader(sys.stdin.fileno(), _stop_on_eof, stop)
+        except PermissionError:  # a regular file or /dev/null cannot be polled: treat it as EOF
             stop.set()
     wanted = Settings(
         data_dir=flags.data_dir,
@@ -67,13 +65,13 @@ async def serve(flags: argparse.Namespace) -> None:
         await asyncio.wait({parts, waiting}, return_when=asyncio.FIRST_COMPLETED)
         waiting.cancel()
         if parts.done():
-            parts.result()  # they never end of themselves: raises what ended them
+            parts.result()  # the components only stop on an error: re-raise it
         parts.cancel()
         with contextlib.suppress(asyncio.CancelledError):
             await parts
 
 
-def _stop_at_end(stop: asyncio.Event) -> None:
+def _stop_on_eof(stop: asyncio.Event) -> None:
     if not os.read(sys.stdin.fileno(), 4096):
         asyncio.get_running_loop().remove_reader(sys.stdin.fileno())
         stop.set()
@@ -86,11 +84,11 @@ def main(argv: Sequence[str] | None = None) -> int:
         level=levels.get(flags.verbosity, logging.DEBUG), format="%(asctime)s %(levelname)s %(name)s: %(message)s"
     )
     if missing := missing_generated():
-        sys.stderr.write(f"the control plane cannot run: {missing[0]} is missing, which a build makes. {CURE}\n")
+        sys.stderr.write(f"the control plane cannot run: generated code in {missing[0]} is missing. {CURE}\n")
         return 1
     import uvloop
 
-    # As in the apiserver: objects live long and are no cycles.
+    # As in the API server: most objects are long-lived and have no reference cycles.
     gc.set_threshold(50_000, 20, 100)
     failed = False
     try:

@@ -1,7 +1,7 @@
 """
-Are the generated modules and data there? They are no part of the source: a build of a package makes them.
+Check that the generated modules and data exist. They are created by the package build, not kept in the source.
 
-By convention a generator `build_NAME.py` writes into the folder `generated` beside it.
+By convention, a generator `build_NAME.py` writes to the `generated` directory next to it.
 """
 
 from pathlib import Path
@@ -10,6 +10,6 @@ CURE = "Install Hanse from its source (`pip install SOURCE`, or `make setup` the
 
 
 def missing_generated(package: Path = Path(__file__).parent) -> list[Path]:
-    """Folders below `package` that hold nothing of what their generators make."""
+    """Return the `generated` directories under `package` that are missing or empty."""
     folders = {generator.with_name("generated") for generator in package.rglob("build_*.py")}
     return sorted(folder for folder in folders if not any(path.stat().st_size for path in folder.glob("*.*")))

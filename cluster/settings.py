@@ -1,16 +1,16 @@
 """
-What the provisioner and the services must agree on: paths on a host, names, addresses, ports.
+Paths, names, addresses and ports shared by the provisioner and the services.
 
-Pure data. The provisioner writes these into units and configuration; the services take them as the defaults
-of their flags. Source of the Kubernetes ones: kubeadm's layout.
+The provisioner writes them into units and configuration files; the services use them as flag defaults. The Kubernetes
+paths follow kubeadm's layout.
 """
 
 from pathlib import PurePosixPath
 
 KUBERNETES_VERSION = "1.36.2"
-"""The release of Kubernetes that a release of ours behaves as."""
+"""The Kubernetes version that this Hanse release implements."""
 KUBERNETES_MINOR = KUBERNETES_VERSION.rpartition(".")[0]
-"""Its API level, as inventories ask for it."""
+"""The Kubernetes minor version, as inventories specify it."""
 
 INSTALL_ROOT = PurePosixPath("/opt/hanse")
 RELEASES = INSTALL_ROOT / "releases"
@@ -23,20 +23,20 @@ ETCD_PKI_DIR = PKI_DIR / "etcd"
 CNI_CONF_DIR = PurePosixPath("/etc/cni/net.d")
 ETCD_DATA_DIR = PurePosixPath("/var/lib/etcd")
 SNAPSHOT_DIR = PurePosixPath("/var/lib/hanse/etcd-snapshots")
-"""What hosts with etcd take by themselves, sealed."""
+"""The encrypted snapshots that etcd hosts take automatically."""
 LOCAL_VOLUMES_DIR = PurePosixPath("/var/lib/hanse/volumes")
 KUBELET_DIR = PurePosixPath("/var/lib/kubelet")
 CONTAINERD_DIR = PurePosixPath("/var/lib/containerd")
 CONTAINERD_SOCKET = PurePosixPath("/run/containerd/containerd.sock")
 POD_STARTS_VARIABLE = "HANSE_POD_STARTS_SOCKET"
 """
-Where a kubelet tells kube-proxy of Pods that are about to start. Units say it by the environment, not by a flag:
-releases that know nothing of it run from the same units.
+The socket on which the kubelet notifies kube-proxy of starting Pods. Units pass it as an environment variable rather
+than a flag, because older releases without this feature run from the same units.
 """
 UNNEEDED_PLUGINS_VARIABLE = "HANSE_DISABLE_ADMISSION_PLUGINS"
 """The apiserver's default for --disable-admission-plugins, for the same reason."""
 ADDONS_VARIABLE = "HANSE_ADDONS_DIR"
-"""Where the controller manager looks for manifests that are kept applied; nowhere without it."""
+"""The directory of addon manifests that the controller manager keeps applied. If unset, there are no addons."""
 PROMETHEUS_VARIABLE = "HANSE_PROMETHEUS_URL"
 """The apiserver's default for --prometheus-url, for the same reason."""
 POD_LOG_DIR = PurePosixPath("/var/log/pods")
@@ -56,7 +56,7 @@ DNS_METRICS_PORT = 9153
 INGRESS_METRICS_PORT = 9101
 LOG_SHIPPER_METRICS_PORT = 9154
 NODE_EXPORTER_PORT = 10251
-"""Not its usual 9100, which one that users bring takes on the host's network."""
+"""Not the usual 9100, which is left free for a user's own node exporter on the host network."""
 
 SERVICE_CIDR = "10.96.0.0/16"
 POD_CIDR = "10.244.0.0/16"

@@ -1,10 +1,10 @@
-"""What we print to be pasted into a shell says there what it says here, whatever a path has in it."""
+"""Quote printed commands so that they can be pasted into a shell, whatever characters a path contains."""
 
 import shlex
 
 
 def pasted(*words: object) -> str:
-    """A command."""
+    """Return a shell-quoted command line."""
     return shlex.join(map(str, words))
 
 

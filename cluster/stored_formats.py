@@ -1,12 +1,12 @@
 """
-Formats of the files that Hanse keeps and reads again in every later version, and the one place for their migrations.
+The formats of the state files that later Hanse versions must be able to read, and their migrations.
 
-Each file says its format and which version wrote it; one that does not has format 1. Who changes what a file means adds
-a migration to its Format here: it makes the next format out of the one before. What an older version cannot read, it
-refuses by the name of one that can.
+Each file records its format number and the Hanse version that wrote it; a file without them has format 1. To change a
+file's meaning, add a migration from the previous format to its Format here. An older version rejects a newer file and
+names a version that can read it.
 
-Not here    files of others (kubeconfigs, keys, encryption configuration), what may be deleted at any time (caches),
-            and the embedded store, which is a database with a version of its own.
+This excludes third-party formats (kubeconfigs, keys, encryption configuration), caches, and the embedded store, which
+is versioned separately.
 """
 
 import json
@@ -25,19 +25,19 @@ Migration = Callable[[Content], Content]
 
 @dataclass(frozen=True, slots=True)
 class Format:
-    """Of one kind of file. The first of `migrations` makes format 2 of format 1, and so on."""
+    """The format of one kind of file. The first migration converts format 1 to format 2, and so on."""
 
     what: str
     migrations: tuple[Migration, ...] = ()
 
     @property
     def number(self) -> int:
-        """The newest, which is written."""
+        """The current format number, used for writing."""
         return 1 + len(self.migrations)
 
 
 def _by_host(content: Content) -> Content:
-    """A host may be called as the marks are."""
+    """Nest the hosts under a key, because a host name could collide with the `format` and `hanse` keys."""
     return {"hosts": content}
 
 
@@ -46,24 +46,24 @@ def _by_path(content: Content) -> Content:
 
 
 HOME = Format("the layout of $HANSE_HOME")
-CLUSTER = Format("a cluster's description")
-CHANGE = Format("a change that was begun")
+CLUSTER = Format("a cluster's inventory")
+CHANGE = Format("a pending change")
 JOURNAL = Format("a cluster's journal")
 LEDGER = Format("a cluster's ledger")
 HOST_FILES = Format("the record of files on a host")
 RELEASES = Format("the releases of a cluster")
-RELEASE = Format("what a release says of itself")
-BUNDLE = Format("what an exported bundle says of itself")
-LAID_DOWN = Format("what was laid down on hosts", (_by_host,))
+RELEASE = Format("a release's metadata")
+BUNDLE = Format("an exported bundle's metadata")
+LAID_DOWN = Format("the record of files installed on hosts", (_by_host,))
 SHOWN_CERTIFICATES = Format("the certificates that a host renewed", (_by_path,))
 SNAPSHOT_LABEL = Format("a snapshot's label")
-USER_KUBECONFIGS = Format("the list of kubeconfigs that name a cluster")
-LOG_POSITIONS = Format("how much of each log was sent")
-FEDERATION = Format("a federation's description")
+USER_KUBECONFIGS = Format("the list of kubeconfigs that refer to a cluster")
+LOG_POSITIONS = Format("the log shipper's positions")
+FEDERATION = Format("a federation's configuration")
 
 
 class NewerFormatError(Exception):
-    """A newer version wrote it. Nothing is wrong with the file. Remedy: that version."""
+    """The file is valid but was written by a newer version of Hanse, which is needed to read it."""
 
     def __init__(self, where: str, why: str, writer: str) -> None:
         self.what = f"a newer version of Hanse wrote {where}"
@@ -73,22 +73,18 @@ class NewerFormatError(Exception):
 
 
 def marked(format_: Format, content: Mapping[str, Any]) -> Content:
-    """What is written: the content, and what says how to read it."""
+    """Return the content with the format number and Hanse version added, for writing."""
     return {"format": format_.number, "hanse": hanse_version(), **content}
 
 
 def today(format_: Format, told: Any, where: str) -> Content:
     """
-    The content of what was read, as today's format has it and without the marks.
+    Migrate decoded JSON to the current format and strip the version keys.
 
-    Args:
-        told: From JSON.
-        where: Names the file in an error.
-
-    Raises NewerFormatError; TypeError for what is no JSON object.
+    `where` names the file in errors. Raises NewerFormatError, or TypeError if the data is not a JSON object.
     """
     if not isinstance(told, dict):
-        raise TypeError(f"it holds a {type(told).__name__}, not an object")
+        raise TypeError(f"expected a JSON object, got {type(told).__name__}")
     number = told.get("format")
     if not isinstance(number, int):
         return _migrated(format_, 1, told)
@@ -99,26 +95,28 @@ def today(format_: Format, told: Any, where: str) -> Content:
 
 def parsed(format_: Format, told: Any, where: str, parse: Callable[[Content], Parsed]) -> Parsed:
     """
-    What `parse` makes of the content. Raises as `today` and `parse` do, and NewerFormatError for what `parse` refuses
-    of a newer version's: that is no damage.
+    Migrate the content and pass it to `parse`.
+
+    Raises the errors of both steps, except that a parse error in a file from a newer version becomes NewerFormatError,
+    because such a file is not corrupt.
     """
     content = today(format_, told, where)
     try:
         return parse(content)
     except (ValueError, TypeError, KeyError, AttributeError) as error:
-        writer, ours = str(told.get("hanse") or ""), hanse_version()
-        if _numbers(writer) > _numbers(ours):
-            raise NewerFormatError(where, f"Hanse {ours} cannot read it ({error})", writer) from error
+        writer, current = str(told.get("hanse") or ""), hanse_version()
+        if _numbers(writer) > _numbers(current):
+            raise NewerFormatError(where, f"Hanse {current} cannot read it ({error})", writer) from error
         raise
 
 
 def mark_line(format_: Format) -> str:
-    """For files that grow by lines of JSON: what holds for the lines below it."""
+    """Return the header line that declares the format of the following lines in a JSON Lines file."""
     return json.dumps(marked(format_, {})) + "\n"
 
 
 def missing_mark(format_: Format, path: Path) -> str:
-    """The line that a writer of today has to put in front of its own; empty when the file's last one says the same."""
+    """Return the header line to write before appending, or an empty string if the last header is current."""
     if not path.exists():
         return mark_line(format_)
     number = 1
@@ -129,7 +127,7 @@ def missing_mark(format_: Format, path: Path) -> str:
 
 
 def today_lines(format_: Format, text: str, where: str) -> Iterator[Content]:
-    """Each line's object, as `today`. A line cut short by a crash is left out. Raises NewerFormatError."""
+    """Yield each line's object in the current format, skipping lines truncated by a crash. Raises NewerFormatError."""
     number = 1
     for line in text.splitlines():
         told = _mark_in(line)

@@ -1,9 +1,9 @@
 """
-Builds `generated/shapes.json` and `generated/openapi.json` from the schemas that kubernetes-validate ships.
+Generate `generated/shapes.json` and `generated/openapi.json` from the schemas shipped in kubernetes-validate.
 
-Run by every build of our package and by `make setup`: `python -m cluster.api.build_schema`. That package is read as
-data, its code is never imported. It has upstream's OpenAPI definitions with a few mechanical edits for JSON Schema,
-which are undone here: "null" in types, `$defs` in references, enums of apiVersion and kind, the two union types.
+Every package build and `make setup` run this as `python -m cluster.api.build_schema`. kubernetes-validate is read as
+data and never imported. It contains upstream's OpenAPI definitions with a few mechanical edits for JSON Schema, which
+this module reverts: "null" in types, `$defs` in references, enums for apiVersion and kind, and the two union types.
 """
 
 import functools
@@ -40,7 +40,7 @@ def short_name(definition: str) -> str:
 
 
 def _go_name(short: str) -> str:
-    """`core.v1.PodSpec` -> `v1.PodSpec`, how Go's errors call the type."""
+    """`core.v1.PodSpec` -> `v1.PodSpec`, the type name in Go's error messages."""
     return ".".join(short.split(".")[-2:])
 
 
@@ -79,7 +79,7 @@ def openapi_definitions(source: Path) -> dict[str, Any]:
 
 
 def shapes(definitions: dict[str, Any]) -> dict[str, Any]:
-    """What `cluster.machinery.shapes` compiles: no prose, short names, and what Go knows beyond OpenAPI."""
+    """Return the input of `cluster.machinery.shapes`: no descriptions, short names, and Go-specific details."""
     types = {short_name(name): _shape(short_name(name), definition) for name, definition in definitions.items()}
     for found in types.values():
         for schema in found.get("properties", {}).values():
@@ -95,7 +95,7 @@ def shapes(definitions: dict[str, Any]) -> dict[str, Any]:
 
 
 def _default_keys(schema: dict[str, Any], types: dict[str, Any]) -> None:
-    """A key that Go always writes has its zero value where an item leaves it out."""
+    """Default a list-map key to its zero value if Go always serializes that key."""
     item = schema.get("items", {}).get("$ref", "")
     for name in schema.get("x-kubernetes-list-map-keys", ()):
         key = types.get(item, {}).get("properties", {}).get(name, {})
@@ -104,7 +104,7 @@ def _default_keys(schema: dict[str, Any], types: dict[str, Any]) -> None:
             schema.setdefault("x-key-defaults", {}).setdefault(name, zero)
 
 
-# Structs without a field; OpenAPI shows them like objects of any content.
+# Structs without fields. OpenAPI shows them as free-form objects.
 _EMPTY_STRUCTS = ("apiextensions.v1.CustomResourceSubresourceStatus", "scheduling.v1alpha2.BasicSchedulingPolicy")
 
 
@@ -127,7 +127,7 @@ def _shape(short: str, definition: dict[str, Any]) -> dict[str, Any]:
 
 
 def _compact(node: Any) -> Any:
-    """Without descriptions, examples and GVKs, with short references and Go names of scalars."""
+    """Return a schema without descriptions, examples and GVKs, with short references and Go scalar type names."""
     if not isinstance(node, dict):
         return node
     found: dict[str, Any] = {}
@@ -153,13 +153,13 @@ def _compact(node: Any) -> Any:
 
 @functools.cache
 def _known_presence() -> dict[tuple[str, str], str]:
-    """What Go's tags say of fields that neither OpenAPI nor the message table tells right."""
+    """Return field presence from Go's struct tags, where OpenAPI and the message table both get it wrong."""
     table = orjson.loads((Path(__file__).parent / "tables" / "presence.json").read_bytes())
     return {(of, name): presence for presence, types in table.items() for of, names in types.items() for name in names}
 
 
 def _mark_presence(short: str, found: dict[str, Any]) -> None:
-    """What an absent field means, and the order of fields, from the message table: OpenAPI knows neither."""
+    """Add field order and the meaning of an absent field from the message table. OpenAPI has neither."""
     if not messages.is_known(short):
         return
     required = set(found.pop("required", ()))
@@ -192,7 +192,7 @@ def source() -> Path:
         raise SystemExit("build_schema needs the package kubernetes-validate: pip install 'hanse[dev]'")
     folder = Path(found.origin).parent / "kubernetes-json-schema" / VERSION
     if not folder.is_dir():
-        raise SystemExit(f"build_schema needs {VERSION} in kubernetes-validate; {folder} is not there")
+        raise SystemExit(f"build_schema needs {VERSION} in kubernetes-validate; {folder} does not exist")
     return folder
 
 

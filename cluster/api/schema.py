@@ -179,7 +179,7 @@ class Schemas:
             raise Undecodable(kind, short_version, expected.kind, cause)
         try:
             faults = typed.normalize(shape, obj, empty)
-        except typed.TypeFault as error:
+        except typed.TypeMismatchError as error:
             raise Undecodable(kind, short_version, expected.kind, str(error), error.converting) from None
         if version != expected.api_version:
             raise _other_version(version, expected)

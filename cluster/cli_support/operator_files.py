@@ -1,8 +1,8 @@
 """
-What the operator's own machine refuses, in words: a folder that cannot be written, a disk that is full, an output
-that nobody reads any more. No fault of a host, and none of ours.
+Turn local file system errors into user-facing messages: an unwritable directory, a full disk, a closed output.
 
-Called by   the frames of all commands of `provision` and `federate`.
+These are problems of the operator's machine, not of a host or of Hanse. Used by all `provision` and `federate`
+commands.
 """
 
 import errno
@@ -28,7 +28,7 @@ class Refusal(NamedTuple):
 
 
 class NoHomeError(OSError):
-    """This user has no home folder."""
+    """The user has no home directory."""
 
 
 def state_folder() -> Path:
@@ -38,7 +38,7 @@ def state_folder() -> Path:
 
 
 def home_folder() -> Path:
-    """Raises NoHomeError."""
+    """Return the home directory. Raises NoHomeError."""
     return _expanded(Path("~"))
 
 
@@ -46,13 +46,13 @@ def _expanded(path: Path) -> Path:
     try:
         return path.expanduser()
     except RuntimeError:
-        raise NoHomeError(f"{path}: this user has no home folder") from None
+        raise NoHomeError(f"{path}: this user has no home directory") from None
 
 
 def refusal(error: OSError) -> Refusal | None:
-    """None for an error that has another cause, and is a fault of ours."""
+    """Describe a local file system error, or return None if the error has another cause and indicates a bug."""
     if isinstance(error, NoHomeError):
-        return Refusal("there is no place to keep anything", str(error), "Set HANSE_HOME, or HOME.")
+        return Refusal("cannot determine the state directory", str(error), "Set HANSE_HOME, or HOME.")
     if error.errno not in _REFUSALS:
         return None
     folder = state_folder()
@@ -61,15 +61,15 @@ def refusal(error: OSError) -> Refusal | None:
     if named is None:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             return None
-        return Refusal("something cannot be written on this machine", why, f"Look at the space below {folder}.")
+        return Refusal("cannot write to the local disk", why, f"Check the free space under {folder}.")
     if named == folder or folder in named.parents or named in folder.parents:
-        cure = "Make it a folder that you may write to, or set HANSE_HOME to one."
-        return Refusal(f"{folder} cannot be used", why, cure)
+        hint = "Make it a writable directory, or set HANSE_HOME to one."
+        return Refusal(f"{folder} cannot be used", why, hint)
     return Refusal(f"{named} cannot be used", why, "Correct that, then run again.")
 
 
 def run_command(command: Callable[[], object]) -> None:
-    """The whole of a program; ends it with a sentence where this machine refuses something outside of its frames."""
+    """Run a command-line program, and exit with a one-line message on an unhandled local file system error."""
     try:
         command()
     except OSError as error:
@@ -79,7 +79,7 @@ def run_command(command: Callable[[], object]) -> None:
 
 
 def is_output_closed() -> bool:
-    """Whether who read our output has gone, as `head` does."""
+    """Return whether the reader of stdout or stderr has closed its pipe, as `head` does."""
     outputs = select.poll()
     for number in (1, 2):
         outputs.register(number, 0)

@@ -1,8 +1,8 @@
 """
-Ask a cluster for a certificate: a CertificateSigningRequest, and the answer to it.
+Request a certificate from a cluster with a CertificateSigningRequest and wait for the result.
 
-Whoever the client is asks; who approves and signs is the cluster's affair. Imports the library for certificates, so a
-service that seldom asks imports this when it does.
+The request is made with the client's identity; approval and signing are up to the cluster. This module imports the
+cryptography library, so services that rarely need it should import it lazily.
 """
 
 import asyncio
@@ -19,11 +19,11 @@ from cluster.pki.signing_request import make_signing_request
 REQUESTS = resources.named("certificatesigningrequests.certificates.k8s.io")
 ANSWER_SECONDS = 30.0
 FIRST_LOOK, LAST_LOOK = 0.05, 1.0
-"""Seconds between looks at the request; each is twice the one before."""
+"""Initial and maximum polling interval in seconds. The interval doubles after each poll."""
 
 
 class DeniedError(Exception):
-    """The cluster does not give this certificate. The message is its answer."""
+    """The cluster denied the request or failed to sign it. The message comes from the request's condition."""
 
 
 async def ask_for_certificate(
@@ -36,17 +36,17 @@ async def ask_for_certificate(
     annotations: Mapping[str, str] | None = None,
 ) -> KeyPair:
     """
-    A new key, which leaves this process as part of the answer alone, and the certificate for it.
+    Generate a private key and return it with a certificate for it. The key is never sent to the cluster.
 
     Args:
-        client: Who asks.
-        content: What the certificate is to say; usages apart.
+        client: The client that submits the request.
+        content: The certificate's content, except for the usages.
         signer: `spec.signerName`.
-        usages: Spelled as in the API.
-        prefix: How the request's name begins.
-        annotations: For whoever approves it.
+        usages: Key usages, spelled as in the API.
+        prefix: The prefix of the request's name.
+        annotations: Annotations for the approver.
 
-    Raises DeniedError, ApiError; TimeoutError when nobody approves or signs it in time.
+    Raises DeniedError, ApiError, or TimeoutError if the request is not approved and signed in time.
     """
     key = make_private_key()
     request: Object = {
@@ -61,10 +61,10 @@ async def ask_for_certificate(
     }
     made = await client.create(REQUESTS, request)
     async with asyncio.timeout(ANSWER_SECONDS):
-        return KeyPair(await _answer(client, made["metadata"]["name"]), private_key_pem(key))
+        return KeyPair(await _wait_for_certificate(client, made["metadata"]["name"]), private_key_pem(key))
 
 
-async def _answer(client: ApiClient, name: str) -> bytes:
+async def _wait_for_certificate(client: ApiClient, name: str) -> bytes:
     wait = FIRST_LOOK
     while True:
         await asyncio.sleep(wait)

@@ -1,9 +1,9 @@
 """
-What the scheduler and the controller manager have in common around their work: flags, login, leader election,
-health port, signals.
+Startup code shared by the scheduler and the controller manager: flags, credentials, leader election, the health port
+and signal handling.
 
-Called by the __main__ of both: `add_component_flags(parser, ...)`, then `run_component(options, name, lead)`.
-Flag names are upstream's.
+Each `__main__` calls `add_component_flags(parser, ...)`, then `run_component(options, name, lead)`. Flag names match
+upstream.
 """
 
 import argparse
@@ -34,10 +34,10 @@ _UNIT = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
 
 
 def go_duration(text: str) -> float:
-    """Seconds of `1m30s`. Raises ArgumentTypeError with an example."""
+    """Parse a Go duration such as `1m30s` into seconds. Raises ArgumentTypeError."""
     parts = _DURATION.findall(text)
     if not parts or "".join(number + unit for number, unit in parts) != text:
-        raise argparse.ArgumentTypeError(f"{text!r} is no duration; write it like 15s or 1m30s")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid duration; expected a value such as 15s or 1m30s")
     return sum(float(number) * _UNIT[unit] for number, unit in parts)
 
 
@@ -50,24 +50,24 @@ def go_bool(text: str) -> bool:
 
 
 def add_bool(parser: argparse._ActionsContainer, name: str, default: bool, text: str) -> None:
-    """A flag that reads `--x`, `--x=true` and `--x=false`, as Go's do."""
+    """Add a Go-style boolean flag that accepts `--x`, `--x=true` and `--x=false`."""
     parser.add_argument(name, type=go_bool, nargs="?", const=True, default=default, help=text)
 
 
 def add_component_flags(parser: argparse.ArgumentParser, *, lease: str, port: int) -> None:
-    parser.add_argument("--kubeconfig", required=True, help="file that says where the apiservers are and who we are")
+    parser.add_argument("--kubeconfig", required=True, help="kubeconfig with the API servers and credentials")
     parser.add_argument("--bind-address", default="0.0.0.0", help="address of the HTTPS port")  # noqa: S104
     parser.add_argument(
-        "--secure-port", type=flag_values.port, default=port, help="HTTPS port for health and metrics; 0 for none"
+        "--secure-port", type=flag_values.port, default=port, help="health and metrics port; 0 disables it"
     )
-    parser.add_argument("--tls-cert-file", type=Path, help="without one: HTTP, on loopback only")
+    parser.add_argument("--tls-cert-file", type=Path, help="serving certificate; if unset, serve HTTP on loopback")
     parser.add_argument("--tls-private-key-file", type=Path)
     parser.add_argument("--client-ca-file", type=Path, help="CA of client certificates on the HTTPS port")
-    parser.add_argument("--authentication-kubeconfig", help="login for TokenReviews; the main one by default")
-    parser.add_argument("--authorization-kubeconfig", help="login for SubjectAccessReviews; the main one by default")
-    parser.add_argument("--v", "-v", type=int, default=0, help="4 and more logs debug messages")
+    parser.add_argument("--authentication-kubeconfig", help="kubeconfig for TokenReviews (default: --kubeconfig)")
+    parser.add_argument("--authorization-kubeconfig", help="kubeconfig for access reviews (default: --kubeconfig)")
+    parser.add_argument("--v", "-v", type=int, default=0, help="log level: 4 or higher for debug")
     elect = parser.add_argument_group("leader election")
-    add_bool(elect, "--leader-elect", True, "work only while holding the Lease")
+    add_bool(elect, "--leader-elect", True, "run only while holding the Lease")
     elect.add_argument("--leader-elect-lease-duration", type=go_duration, default=15.0)
     elect.add_argument("--leader-elect-renew-deadline", type=go_duration, default=10.0)
     elect.add_argument("--leader-elect-retry-period", type=go_duration, default=2.0)
@@ -78,17 +78,17 @@ def add_component_flags(parser: argparse.ArgumentParser, *, lease: str, port: in
 
 def parse_flags(parser: argparse.ArgumentParser, argv: Sequence[str]) -> argparse.Namespace:
     """
-    Parse; flags of upstream that mean nothing here are accepted with a warning, so that its units start ours.
+    Parse the flags. Unsupported flags only cause a warning, so that upstream's systemd units work unchanged.
 
-    Exits with 2 for a wrong value and for a word that is no flag.
+    Exits with status 2 for an invalid value or a positional argument.
     """
     options, unknown = parser.parse_known_args(argv)
-    words = [word for word in unknown if not word.startswith("--")]
-    if words:
-        parser.error(f"unrecognized arguments: {' '.join(words)}; write flags as --name=value")
+    positional = [word for word in unknown if not word.startswith("--")]
+    if positional:
+        parser.error(f"unrecognized arguments: {' '.join(positional)}; write flags as --name=value")
     if unknown:
         names = ", ".join(word.partition("=")[0] for word in unknown)
-        sys.stderr.write(f"{parser.prog}: ignored, they change nothing here: {names}\n")
+        sys.stderr.write(f"{parser.prog}: ignoring unsupported flags: {names}\n")
     return options
 
 
@@ -101,11 +101,13 @@ def run_component(
     pages: Mapping[str, Page] | None = None,
 ) -> int:
     """
-    Run until SIGTERM or SIGINT (0) or until it cannot go on: leadership lost, no kubeconfig (1). Blocks.
+    Run the component and return its exit status.
+
+    The status is 0 after SIGTERM or SIGINT, and 1 if leadership is lost or the kubeconfig is unusable.
 
     Args:
-        elected: called before `lead`, where there is an election, with a number that grows with every leader.
-        pages: texts beside the metrics, by path.
+        elected: With leader election, called before `lead` with a number that increases with every new leader.
+        pages: Extra plain-text pages for the health port, by path.
     """
     start_logging(options.v)
     try:
@@ -128,7 +130,7 @@ async def _run(
     )
     async with (
         ApiClient.from_kubeconfig(options.kubeconfig, user_agent=f"kube-{name}") as client,
-        # Renewals must not wait behind a controller's burst of writes: they have connections of their own.
+        # Lease renewals use separate connections so that they never queue behind a burst of controller writes.
         ApiClient.from_kubeconfig(options.kubeconfig, user_agent=f"kube-{name}/leader-election", connections=2) as own,
         _serving(options, client, pages),
     ):

@@ -1,5 +1,5 @@
 """
-The loop every controller shares: take a key, reconcile it, come back later if that failed.
+The loop shared by all controllers: take a key from the queue, reconcile it, and retry later on failure.
 
     controller = Controller("replicaset", reconcile, workers=5)
     informer.add_handler(controller.enqueue, lambda old, new: controller.enqueue(new), controller.enqueue)
@@ -22,27 +22,25 @@ log = logging.getLogger(__name__)
 
 K = TypeVar("K", bound=Hashable)
 
-RECONCILES = Counter("workqueue_adds_total", "Keys worked on.", ("name",))
-RETRIES = Counter("workqueue_retries_total", "Keys put back after a failure.", ("name",))
-WAITED = Histogram("workqueue_queue_duration_seconds", "Seconds for which a key was due before its turn.", ("name",))
-DEPTH = Gauge("workqueue_depth", "Keys that are due.", ("name",))
-UNFINISHED = Gauge(
-    "workqueue_unfinished_work_seconds", "Seconds that reconciles under way have taken so far.", ("name",)
-)
-LONGEST = Gauge("workqueue_longest_running_processor_seconds", "Seconds of the longest reconcile under way.", ("name",))
-DURATION = Histogram("workqueue_work_duration_seconds", "Seconds one reconcile took.", ("name",))
+RECONCILES = Counter("workqueue_adds_total", "Number of keys processed.", ("name",))
+RETRIES = Counter("workqueue_retries_total", "Number of keys requeued after a failure.", ("name",))
+WAITED = Histogram("workqueue_queue_duration_seconds", "Seconds a key waited in the queue.", ("name",))
+DEPTH = Gauge("workqueue_depth", "Number of keys waiting in the queue.", ("name",))
+UNFINISHED = Gauge("workqueue_unfinished_work_seconds", "Total seconds spent on reconciles in progress.", ("name",))
+LONGEST = Gauge("workqueue_longest_running_processor_seconds", "Age in seconds of the oldest reconcile.", ("name",))
+DURATION = Histogram("workqueue_work_duration_seconds", "Duration of a reconcile in seconds.", ("name",))
 
 
 @dataclass(frozen=True, slots=True)
 class Requeue:
-    """Come back for a reason that is known; a failure is raised instead."""
+    """A request to reconcile the key again later. To report a failure, raise an exception instead."""
 
     after: float
-    """Seconds."""
+    """The delay in seconds."""
 
 
 def is_being_emptied(error: ApiError) -> bool:
-    """Whether a create was refused because its Namespace is going away."""
+    """Return whether a create request was rejected because its namespace is terminating."""
     return any(c.get("reason") == "NamespaceTerminating" for c in (error.details or {}).get("causes") or ())
 
 
@@ -60,7 +58,7 @@ class Controller:
         self.queue.add(key_of(obj))
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Run the workers until cancelled."""
         await run_workers(self.name, self.queue, self._reconcile, workers=self._workers)
 
 
@@ -68,19 +66,19 @@ async def run_workers(
     name: str, queue: WorkQueue[K], reconcile: Callable[[K], Awaitable[Requeue | None]], *, workers: int = 5
 ) -> None:
     """
-    Reconcile the queue's keys until cancelled, and close it then. For who has a queue of its own, of whatever keys.
+    Reconcile the queue's keys until cancelled, then shut the queue down.
 
-    `name` is what the logs and metrics call it.
+    Use this for a controller with its own queue or key type. `name` appears in logs and metrics.
     """
     running: dict[K, float] = {}
 
-    def taken() -> list[float]:
+    def elapsed() -> list[float]:
         now = time.perf_counter()
         return [now - began for began in running.values()] or [0.0]
 
     DEPTH.set_function(lambda: len(queue), name)
-    UNFINISHED.set_function(lambda: sum(taken()), name)
-    LONGEST.set_function(lambda: max(taken()), name)
+    UNFINISHED.set_function(lambda: sum(elapsed()), name)
+    LONGEST.set_function(lambda: max(elapsed()), name)
     try:
         async with asyncio.TaskGroup() as tasks:
             for number in range(workers):
@@ -95,7 +93,7 @@ async def _work(
     reconcile: Callable[[K], Awaitable[Requeue | None]],
     running: dict[K, float],
 ) -> None:
-    """`running`: when the work on each key began."""
+    """Run one worker. `running` maps each key in progress to its start time."""
     while True:
         try:
             key = await queue.get()
@@ -113,7 +111,7 @@ async def _work(
 async def _reconcile_once(
     name: str, queue: WorkQueue[K], reconcile: Callable[[K], Awaitable[Requeue | None]], key: K
 ) -> None:
-    """One pass over one key; what fails goes back into the queue, later each time."""
+    """Reconcile one key, and requeue it with exponential backoff on failure."""
 
     def retry() -> None:
         RETRIES.inc(name)
@@ -123,18 +121,18 @@ async def _reconcile_once(
     RECONCILES.inc(name)
     try:
         requeue = await reconcile(key)
-    except (Conflict, NotFound) as stale:  # our cache is behind; that is how it should be settled
+    except (Conflict, NotFound) as stale:  # the cache is stale; a retry resolves that
         log.debug("%s: %s is out of date: %s", name, key, stale)
         retry()
     except ApiError as error:
-        if is_being_emptied(error):  # nothing to try again: what we work on goes as well
+        if is_being_emptied(error):  # no retry: the object is deleted with its namespace
             log.debug("%s: %s: %s", name, key, error)
             queue.forget(key)
             return
-        log.warning("%s: %s failed, trying again: %s", name, key, error)
+        log.warning("%s: %s failed, retrying: %s", name, key, error)
         retry()
     except Exception:
-        log.exception("%s: %s failed, trying again", name, key)
+        log.exception("%s: %s failed, retrying", name, key)
         retry()
     else:
         queue.forget(key)

@@ -1,11 +1,12 @@
 """
-Who calls a service's HTTPS port, and may they: asked of the apiserver, remembered for a while.
+Authenticate and authorize requests to a service's HTTPS port through the API server, with caching.
 
-A client certificate of the cluster CA is believed at once (TLS has verified it); a bearer token goes to a TokenReview.
-What the caller wants goes to a SubjectAccessReview. When the apiserver cannot be asked the answer is no.
+A client certificate from the cluster CA is trusted directly, because TLS has verified it. A bearer token is checked
+with a TokenReview and the requested action with a SubjectAccessReview. If the API server is unreachable, the request is
+denied.
 
-Called by   the kubelet's server, and the ports of controller manager and scheduler (`DelegatedAuth.allow`).
-Needs       leave to create tokenreviews and subjectaccessreviews: ClusterRole system:auth-delegator or system:node.
+The kubelet, controller manager and scheduler use this. They need permission to create tokenreviews and
+subjectaccessreviews: the ClusterRole system:auth-delegator or system:node.
 """
 
 import hashlib
@@ -28,7 +29,7 @@ log = logging.getLogger(__name__)
 TOKEN_REVIEWS = resources.named("tokenreviews.authentication.k8s.io")
 ACCESS_REVIEWS = resources.named("subjectaccessreviews.authorization.k8s.io")
 
-# Seconds an answer is good for. Source: the kubelet's authentication.webhook and authorization.webhook defaults.
+# Cache TTLs in seconds. Source: the kubelet's authentication.webhook and authorization.webhook defaults.
 TOKEN_TTL = 120.0
 ALLOWED_TTL = 300.0
 REFUSED_TTL = 30.0
@@ -39,7 +40,7 @@ Value = TypeVar("Value")
 
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """Somebody known. `extra` as in SubjectAccessReview."""
+    """An authenticated user. `extra` is as in SubjectAccessReview."""
 
     name: str
     groups: tuple[str, ...] = ()
@@ -49,7 +50,7 @@ class Caller:
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What is asked: a resource with its fields, or, with an empty resource, a path."""
+    """The requested action: resource attributes, or a non-resource path if `resource` is empty."""
 
     verb: str
     path: str = ""
@@ -62,17 +63,13 @@ class Access:
 
 class DelegatedAuth:
     def __init__(self, client: ApiClient, *, clock: Callable[[], float] = time.monotonic) -> None:
-        """
-        Args:
-            client: Logged in as the service.
-            clock: Seconds, growing.
-        """
+        """`client` has the service's own credentials. `clock` returns monotonic seconds."""
         self._client = client
-        self._callers: _Answers[bytes, Caller | None] = _Answers(clock)
-        self._decisions: _Answers[tuple[str, tuple[str, ...], Access], bool] = _Answers(clock)
+        self._callers: _TtlCache[bytes, Caller | None] = _TtlCache(clock)
+        self._decisions: _TtlCache[tuple[str, tuple[str, ...], Access], bool] = _TtlCache(clock)
 
     async def allow(self, request: web.BaseRequest) -> bool:
-        """For a plain HTTP port: may the caller do this method on this path?"""
+        """Return whether the caller may use the request's method on its non-resource path."""
         caller = await self.authenticate(request)
         if caller is None:
             return False
@@ -80,7 +77,7 @@ class DelegatedAuth:
         return await self.authorize(caller, Access(verb, path=request.path))
 
     async def authenticate(self, request: web.BaseRequest) -> Caller | None:
-        """The caller of a request on a TLS connection; None (answer 401) for one that nobody vouches for."""
+        """Return the caller of a request on a TLS connection, or None (respond with 401) if it is unauthenticated."""
         transport = request.transport
         tls = transport.get_extra_info("ssl_object") if transport is not None else None
         der = tls.getpeercert(True) if tls is not None else None
@@ -104,7 +101,7 @@ class DelegatedAuth:
         try:
             answer = await self._client.create(TOKEN_REVIEWS, review)
         except ApiError as error:
-            log.warning("cannot ask the apiserver whose token it is: %s", error.message)
+            log.warning("cannot authenticate a token: TokenReview failed: %s", error.message)
             return None
         status = answer.get("status") or {}
         caller = _caller_of_review(status.get("user") or {}) if status.get("authenticated") else None
@@ -119,7 +116,7 @@ class DelegatedAuth:
         try:
             answer = await self._client.create(ACCESS_REVIEWS, _review_of(caller, access))
         except ApiError as error:
-            log.warning("cannot ask the apiserver what %s may do: %s", caller.name, error.message)
+            log.warning("cannot authorize %s: SubjectAccessReview failed: %s", caller.name, error.message)
             return False
         allowed = bool((answer.get("status") or {}).get("allowed"))
         self._decisions.put(key, allowed, ALLOWED_TTL if allowed else REFUSED_TTL)
@@ -129,7 +126,7 @@ class DelegatedAuth:
 @lru_cache(maxsize=64)
 def caller_of_certificate(der: bytes) -> Caller | None:
     """Name and groups from a certificate that TLS has verified; None for one without a common name."""
-    # Only here, because the import costs 50 ms and megabytes that services pay at every start.
+    # Imported lazily: the import would add 50 ms and several megabytes to every service start.
     from cryptography import x509
     from cryptography.x509.oid import NameOID
 
@@ -174,26 +171,26 @@ Key = TypeVar("Key")
 
 
 @dataclass(frozen=True, slots=True)
-class _Answer(Generic[Value]):
+class _CacheEntry(Generic[Value]):
     value: Value
-    good_until: float
+    expires_at: float
 
 
-class _Answers(Generic[Key, Value]):
-    """Answers by question, each for its time."""
+class _TtlCache(Generic[Key, Value]):
+    """A cache with a TTL per entry."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._answers: dict[Key, _Answer[Value]] = {}
+        self._entries: dict[Key, _CacheEntry[Value]] = {}
 
-    def get(self, key: Key) -> _Answer[Value] | None:
-        answer = self._answers.get(key)
-        return answer if answer is not None and self._clock() < answer.good_until else None
+    def get(self, key: Key) -> _CacheEntry[Value] | None:
+        answer = self._entries.get(key)
+        return answer if answer is not None and self._clock() < answer.expires_at else None
 
     def put(self, key: Key, value: Value, seconds: float) -> None:
-        if len(self._answers) >= CACHE_SIZE:
+        if len(self._entries) >= CACHE_SIZE:
             now = self._clock()
-            self._answers = {k: a for k, a in self._answers.items() if now < a.good_until}
-            if len(self._answers) >= CACHE_SIZE:
-                self._answers.clear()
-        self._answers[key] = _Answer(value, self._clock() + seconds)
+            self._entries = {k: a for k, a in self._entries.items() if now < a.expires_at}
+            if len(self._entries) >= CACHE_SIZE:
+                self._entries.clear()
+        self._entries[key] = _CacheEntry(value, self._clock() + seconds)

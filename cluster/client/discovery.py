@@ -1,8 +1,8 @@
 """
-Which resources the apiserver serves at the moment, custom ones included.
+Discover the resources that the API server currently serves, including custom resources.
 
-Used by the controllers that work on everything: namespaces, garbage collection, the federation's. Two requests where
-the server knows the aggregated form (Kubernetes 1.30), else one a group version.
+Used by controllers that handle every resource: namespace deletion, garbage collection and the federation controllers.
+Takes two requests with aggregated discovery (Kubernetes 1.30), otherwise one per group version.
 """
 
 import asyncio
@@ -19,9 +19,9 @@ _FORMS = {"Accept": "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDisc
 
 async def preferred_resources(client: ApiClient) -> tuple[list[Resource], list[str]]:
     """
-    Each resource once, in its group's preferred version; and the groups that could not be asked.
+    Return each resource in its group's preferred version, and the group versions whose discovery failed.
 
-    Raises ApiError when not even the list of groups can be had.
+    Raises ApiError if the list of groups cannot be fetched.
     """
     found: dict[tuple[str, str], Resource] = {}
     served, missing = await served_resources(client)
@@ -32,9 +32,9 @@ async def preferred_resources(client: ApiClient) -> tuple[list[Resource], list[s
 
 async def served_resources(client: ApiClient) -> tuple[list[Resource], list[str]]:
     """
-    Each resource in all of its versions, the preferred first; and the groups that could not be asked.
+    Return all versions of each resource, preferred first, and the group versions whose discovery failed.
 
-    Raises ApiError when not even the list of groups can be had.
+    Raises ApiError if the list of groups cannot be fetched.
     """
     groups = await _document(client, "/apis")
     if _is_aggregated(groups):
@@ -60,13 +60,13 @@ async def served_resources(client: ApiClient) -> tuple[list[Resource], list[str]
 
 
 async def _document(client: ApiClient, path: str) -> Object:
-    """Raises ApiError."""
+    """Fetch a discovery document. Raises ApiError."""
     try:
         found = orjson.loads(await client.request("GET", path, headers=_FORMS))
     except orjson.JSONDecodeError as error:
-        raise ApiError(f"the answer to GET {path} is no JSON: {error}") from None
+        raise ApiError(f"the response to GET {path} is not valid JSON: {error}") from None
     if not isinstance(found, dict):
-        raise ApiError(f"the answer to GET {path} is no object")
+        raise ApiError(f"the response to GET {path} is not a JSON object")
     return found
 
 
@@ -75,7 +75,7 @@ def _is_aggregated(document: Object) -> bool:
 
 
 def _read_aggregated(groups: list[Object]) -> tuple[list[Resource], list[str]]:
-    """A version that the server could not ask for just now is missing, whatever it remembers of it."""
+    """Parse aggregated discovery. A stale version counts as failed, even if it lists cached resources."""
     found: list[Resource] = []
     missing = []
     for group in groups:
@@ -83,7 +83,7 @@ def _read_aggregated(groups: list[Object]) -> tuple[list[Resource], list[str]]:
         for version in group.get("versions") or ():
             try:
                 if version.get("freshness") == "Stale":
-                    raise ValueError("not asked for lately")
+                    raise ValueError("stale discovery data")
                 found += _resources_of(version, name)
             except (AttributeError, KeyError, TypeError, ValueError):
                 missing.append(f"{name}/{version.get('version')}")
@@ -101,7 +101,7 @@ def _resources_of(version: Object, group: str) -> list[Resource]:
             verbs=frozenset(entry.get("verbs") or ()),
         )
         for entry in version.get("resources") or ()
-        if (entry.get("responseKind") or {}).get("kind")  # a parent that has subresources alone has none
+        if (entry.get("responseKind") or {}).get("kind")  # empty if only subresources are served
     ]
 
 
@@ -111,7 +111,7 @@ def _ordered(group: Object) -> list[Object]:
 
 
 async def _resources(client: ApiClient, group: str, version: str) -> list[Resource]:
-    """Raises ApiError, also for an answer that makes no sense: another server may give it, for an aggregated API."""
+    """List a group version's resources. Raises ApiError, also if an aggregated API server's response is malformed."""
     root = f"/apis/{group}/{version}" if group else f"/api/{version}"
     try:
         answer = await client.request("GET", root)
@@ -120,7 +120,7 @@ async def _resources(client: ApiClient, group: str, version: str) -> list[Resour
     try:
         return _read(orjson.loads(answer), group, version)
     except (AttributeError, KeyError, TypeError, ValueError) as error:
-        raise ApiError(f"the answer to GET {root} is no list of resources: {error}") from None
+        raise ApiError(f"the response to GET {root} is not a resource list: {error}") from None
 
 
 def _read(answer: Object, group: str, version: str) -> list[Resource]:

@@ -1,9 +1,9 @@
 """
-Tell people what happened to an object: Events, counted instead of repeated.
+Record Events about objects, with deduplication, aggregation and rate limiting.
 
-`record` never waits and never fails its caller; the Events go out in the background, and are dropped, and counted,
-when there are too many. Same event again: its count goes up. Many that differ only in their message: one combined
-Event. Limits and rules are client-go's, tools/record/events_cache.go.
+`record` never blocks and never raises. Events are sent in the background; excess Events are dropped and counted in a
+metric. A repeated Event increments its count. Many Events that differ only in their message are combined into one.
+Limits and rules follow client-go, tools/record/events_cache.go.
 """
 
 import asyncio
@@ -26,12 +26,12 @@ log = logging.getLogger(__name__)
 
 CACHE_SIZE = 4096
 AGGREGATE_AFTER = 10
-"""Different messages of one reason on one object within the interval that are kept apart."""
+"""Number of distinct messages per object, reason and interval before Events are combined."""
 AGGREGATE_INTERVAL = 600.0  # seconds
 BURST = 25
-"""Events of one type that a source may send about one object at once …"""
+"""Number of Events of one type that a source may send about one object in a burst."""
 REFILL = 1 / 300
-"""… and how many a second it gets back."""
+"""Refill rate of the burst allowance, in Events per second."""
 QUEUE_LENGTH = 1000
 
 DROPPED = Counter("hanse_events_dropped_total", "Events not sent, by cause.", ("cause",))
@@ -39,8 +39,8 @@ DROPPED = Counter("hanse_events_dropped_total", "Events not sent, by cause.", ("
 V = TypeVar("V")
 
 
-class _Recent(Generic[V]):
-    """The entries used last; the oldest fall out."""
+class _LruCache(Generic[V]):
+    """An LRU cache that creates missing entries."""
 
     def __init__(self, make: Callable[[], V]) -> None:
         self._make = make
@@ -55,7 +55,7 @@ class _Recent(Generic[V]):
 
 
 @dataclass(slots=True)
-class _Allowance:
+class _TokenBucket:
     tokens: float = BURST
     at: float = 0.0
 
@@ -82,7 +82,7 @@ class _Sent:
 
 
 def reference_to(obj: Object, kind: str = "", api_version: str = "") -> Object:
-    """The ObjectReference of an object, for `involvedObject`."""
+    """Return the ObjectReference of an object, for `involvedObject`."""
     metadata = obj.get("metadata") or {}
     fields = {
         "kind": obj.get("kind") or kind,
@@ -96,16 +96,16 @@ def reference_to(obj: Object, kind: str = "", api_version: str = "") -> Object:
 
 
 class Correlator:
-    """Decides, without I/O, what becomes of an event: a new one, a higher count, or nothing."""
+    """Decides, without I/O, whether an Event is created, increments an existing count, or is dropped."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._allowances: _Recent[_Allowance] = _Recent(lambda: _Allowance(at=self._clock()))
-        self._similar: _Recent[_Similar] = _Recent(_Similar)
-        self._sent: _Recent[_Sent] = _Recent(_Sent)
+        self._buckets: _LruCache[_TokenBucket] = _LruCache(lambda: _TokenBucket(at=self._clock()))
+        self._similar: _LruCache[_Similar] = _LruCache(_Similar)
+        self._sent: _LruCache[_Sent] = _LruCache(_Sent)
 
     def correlate(self, event: Object) -> tuple[Object, _Sent] | None:
-        """The event to send, with its memory; None when the object has used up its allowance."""
+        """Return the Event to send and its send record, or None if the object is rate-limited."""
         now = self._clock()
         about = event["involvedObject"]
         where = tuple(str(about.get(k) or "") for k in ("kind", "namespace", "name", "uid", "fieldPath"))
@@ -123,7 +123,7 @@ class Correlator:
         else:
             event = {**event, "message": f"(combined from similar events): {event['message']}"}
             key = (*similar_key, "combined")
-        if not self._allowances.get((*source, *where, event["type"])).take(now):
+        if not self._buckets.get((*source, *where, event["type"])).take(now):
             return None
         sent = self._sent.get(key)
         sent.count += 1
@@ -134,9 +134,9 @@ class Correlator:
 
 class EventRecorder:
     """
-    Records Events of one component.
+    Records the Events of one component.
 
-    Start `run()` in a task of yours. `host` is the node's name for node services, empty for the others.
+    Start `run()` in a task. `host` is the node name for node services and empty otherwise.
     """
 
     def __init__(self, client: ApiClient, component: str, *, host: str = "") -> None:
@@ -149,7 +149,7 @@ class EventRecorder:
     def record(
         self, obj: Object, event_type: str, reason: str, message: str, *, action: str = "", field_path: str = ""
     ) -> None:
-        """`event_type` is Normal or Warning; `obj` carries kind and apiVersion (everything from an informer does)."""
+        """Queue an Event. `event_type` is Normal or Warning; `obj` needs kind and apiVersion, as from an informer."""
         about = reference_to(obj)
         if field_path:
             about["fieldPath"] = field_path
@@ -180,7 +180,7 @@ class EventRecorder:
             DROPPED.inc("queue full")
 
     async def run(self) -> None:
-        """Send until cancelled."""
+        """Send queued Events until cancelled."""
         while True:
             event = await self._queue.get()
             correlated = self._correlator.correlate(event)
@@ -205,7 +205,7 @@ class EventRecorder:
                     resources.EVENTS, sent.name, patch, namespace=event["metadata"]["namespace"], patch_type="merge"
                 )
                 return
-            except NotFound:  # Events live for an hour; this one is over
+            except NotFound:  # the Event has expired (TTL of one hour)
                 sent.name = event["metadata"]["name"]
         await self._client.create(
             resources.EVENTS, {**event, "count": sent.count, "firstTimestamp": sent.first or event["firstTimestamp"]}

@@ -1,17 +1,17 @@
 """
-Own writes the cache has not shown yet.
+Track a controller's writes that have not yet appeared in its cache.
 
-A controller that creates or deletes says so here first; until the informer has told of all of it, the cache is
-known to be late and the controller creates and deletes nothing more for that key. Without this, one late watch
-event doubles a ReplicaSet. For controllers that count what they do; where the answers to writes are at hand,
-`written_versions` knows more. Source: kube-controller-manager, pkg/controller/controller_utils.go.
+A controller registers creates and deletes here before making them. Until the informer has reported all of them, the
+cache is stale and the controller creates and deletes nothing more for that key. Otherwise one late watch event could
+double a ReplicaSet. If the responses to the writes are available, `written_versions` is more precise. Source:
+kube-controller-manager, pkg/controller/controller_utils.go.
 """
 
 import time
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 
-TIMEOUT = 300.0  # seconds; then an event is taken as lost and the cache as the truth
+TIMEOUT = 300.0  # seconds; after that, assume that the event was lost and trust the cache
 
 
 @dataclass(slots=True)
@@ -27,7 +27,7 @@ class Expectations:
         self._by_key: dict[Hashable, _Expected] = {}
 
     def met(self, key: Hashable) -> bool:
-        """Whether the cache has shown everything expected of `key`, or too long has passed."""
+        """Return whether all expectations for `key` are met or have expired."""
         expected = self._by_key.get(key)
         if expected is None:
             return True
@@ -37,14 +37,14 @@ class Expectations:
         return False
 
     def expect(self, key: Hashable, *, creates: int = 0, deletes: set[str] | frozenset[str] = frozenset()) -> None:
-        """`deletes` holds the uids: a deletion is told twice, as a change and as the end."""
+        """Register expected writes. `deletes` contains UIDs because each deletion is reported twice."""
         expected = self._by_key.setdefault(key, _Expected(self._clock()))
         expected.since = self._clock()
         expected.creates += creates
         expected.deletes |= deletes
 
     def created(self, key: Hashable, count: int = 1) -> None:
-        """The cache showed it, or the write failed and will never show."""
+        """Record that an expected create appeared in the cache or failed."""
         if expected := self._by_key.get(key):
             expected.creates -= count
 

@@ -1,7 +1,7 @@
 """
 The HTTPS port of a service: /healthz, /livez, /readyz and /metrics.
 
-Health needs no login, as upstream's; metrics do: the caller passes who decides.
+As upstream, the health endpoints need no authentication. Metrics do; the caller supplies the authorizer.
 """
 
 import contextlib
@@ -22,23 +22,26 @@ Allow = Callable[[web.BaseRequest], Awaitable[bool]]
 OPEN_PATHS = frozenset({"/healthz", "/livez", "/readyz"})
 
 
-async def nobody(_request: web.BaseRequest) -> bool:
-    """The decision while nobody is there to decide: only the health paths are served."""
+async def deny_all(_request: web.BaseRequest) -> bool:
+    """Deny every request. With this default authorizer, only the health endpoints are served."""
     return False
+
+
+nobody = deny_all  # alias for the released name
 
 
 class HealthServer:
     """
-    Answers `ok` while all checks hold.
+    Responds with `ok` while all checks pass.
 
     Args:
-        checks: Those of /healthz, by name.
-        allow: Who may see the metrics and `pages`.
-        pages: More texts by their paths, or who makes them when they are asked for.
+        checks: The /healthz checks, by name.
+        allow: The authorizer for the metrics and `pages`.
+        pages: Extra plain-text pages by path, as strings or as functions called per request.
     """
 
     def __init__(
-        self, checks: Mapping[str, Check], *, allow: Allow = nobody, pages: Mapping[str, Page] | None = None
+        self, checks: Mapping[str, Check], *, allow: Allow = deny_all, pages: Mapping[str, Page] | None = None
     ) -> None:
         self._checks = checks
         self._allow = allow
@@ -49,7 +52,7 @@ class HealthServer:
         if path in OPEN_PATHS:
             return self._health("verbose" in request.query)
         if not await self._allow(request):
-            return web.Response(status=403, text=f"Forbidden: no leave to get {path}\n")
+            return web.Response(status=403, text=f"Forbidden: not authorized to get {path}\n")
         if path == "/metrics":
             return web.Response(
                 body=exposition().encode(), headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"}
@@ -69,9 +72,9 @@ class HealthServer:
 
 def server_context(cert_file: Path, key_file: Path, client_ca_file: Path | None) -> ssl.SSLContext:
     """
-    TLS >= 1.2; a client certificate is asked for, not demanded, when there is a CA to check it with.
+    Return a server context for TLS 1.2 or later, with optional client certificates if a client CA is given.
 
-    Files that are replaced are taken up by the connections after it. Raises OSError or ssl.SSLError.
+    New connections pick up replaced files. Raises OSError or ssl.SSLError.
     """
 
     def make() -> ssl.SSLContext:
@@ -88,7 +91,7 @@ def server_context(cert_file: Path, key_file: Path, client_ca_file: Path | None)
 
 @contextlib.asynccontextmanager
 async def serving(server: HealthServer, *, host: str, port: int, context: ssl.SSLContext | None) -> AsyncIterator[int]:
-    """Serve for the length of the block; yields the port, which is chosen by the system for 0."""
+    """Serve for the duration of the block and yield the port. Port 0 picks a free port."""
     runner = web.ServerRunner(web.Server(server.handle, access_log=None), shutdown_timeout=1.0)
     await runner.setup()
     try:

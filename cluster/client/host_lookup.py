@@ -1,8 +1,8 @@
 """
-Looks the names of servers up, each in a thread of its own.
+Resolve server host names, each in its own thread.
 
-The event loop's own look-ups share a few threads (uvloop: two at a time). Whose name server is silent takes one of them
-for half a minute, and two such servers keep a client of many clusters from connecting to any other.
+The event loop's resolver shares a few threads (two with uvloop). An unresponsive name server blocks one of them for 30
+seconds, so two such lookups would stop a multi-cluster client from connecting to any cluster.
 """
 
 import asyncio
@@ -17,24 +17,24 @@ _NUMERIC = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
 
 
 class NameLookup(AbstractResolver):
-    """For an aiohttp connector, which asks for a name once at a time and remembers the answer for a while."""
+    """A resolver for an aiohttp connector, which deduplicates concurrent lookups and caches the results."""
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
     ) -> list[ResolveResult]:
-        """Raises OSError."""
+        """Resolve a host name. Raises OSError."""
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[list[Any]] = loop.create_future()
 
-        def settle(found: list[Any], fault: OSError | None) -> None:
+        def deliver(found: list[Any], fault: OSError | None) -> None:
             if answer.done():
-                return  # nobody waits any more
+                return  # the lookup was cancelled
             if fault is not None:
                 answer.set_exception(fault)
             else:
                 answer.set_result(found)
 
-        def ask() -> None:
+        def look_up() -> None:
             found: list[Any] = []
             fault = None
             try:
@@ -42,11 +42,11 @@ class NameLookup(AbstractResolver):
                     host, port, type=socket.SOCK_STREAM, family=family, flags=socket.AI_ADDRCONFIG
                 )
             except (OSError, UnicodeError) as error:
-                fault = error if isinstance(error, OSError) else OSError(f"{host!r} is no name of a host: {error}")
+                fault = error if isinstance(error, OSError) else OSError(f"{host!r} is not a valid host name: {error}")
             with contextlib.suppress(RuntimeError):  # the loop is closed
-                loop.call_soon_threadsafe(settle, found, fault)
+                loop.call_soon_threadsafe(deliver, found, fault)
 
-        threading.Thread(target=ask, name=f"look up {host}", daemon=True).start()
+        threading.Thread(target=look_up, name=f"look up {host}", daemon=True).start()
         return [
             ResolveResult(
                 hostname=host, host=_host(address), port=address[1], family=kind, proto=protocol, flags=_NUMERIC
@@ -55,10 +55,10 @@ class NameLookup(AbstractResolver):
         ]
 
     async def close(self) -> None:
-        """Threads end with their answers."""
+        """Do nothing: each thread exits when its lookup returns."""
 
 
 def _host(address: tuple[Any, ...]) -> str:
-    """A link-local address is nothing without its interface."""
+    """Return the address as a string, with the scope ID that a link-local address requires."""
     scope = address[3] if len(address) > 3 else 0
     return f"{address[0]}%{scope}" if scope else str(address[0])

@@ -1,11 +1,11 @@
 """
-A local copy of a resource, kept current: list, watch, resume, list again when the server forgot.
+A local cache of a resource, kept current by list and watch, with a relist when the version is compacted.
 
-Every controller and every node service reads from informers. Objects in the cache are shared: copy before
-changing. They come without managedFields, half of their memory that nobody reads, unless asked for with
-`managed_fields`; an update without them leaves them as they are. Who needs less still gives `keep`, which makes of an
-object what is kept of it. Handlers are plain functions that mostly put a key into a queue; they must not block.
-Source of the protocol: client-go, tools/cache/reflector.go.
+All controllers and node services read from informers. Cached objects are shared, so copy them before modifying them.
+managedFields, which takes half of the memory and is rarely read, is dropped unless `managed_fields` is set; an update
+without it leaves it unchanged. To cache even less, pass a `keep` function that transforms each object. Handlers are
+plain functions that usually enqueue a key; they must not block. Source of the protocol: client-go,
+tools/cache/reflector.go.
 """
 
 import asyncio
@@ -24,9 +24,9 @@ log = logging.getLogger(__name__)
 
 PAGE_SIZE = 500
 FIRST_BACKOFF = 0.4  # seconds
-LAST_BACKOFF = 30.0  # seconds; both double with jitter, as the reflector's
+LAST_BACKOFF = 30.0  # seconds; the backoff doubles with jitter, as in client-go's reflector
 MIN_WATCH_SECONDS = 300
-"""A watch asks for this long up to twice as long, so that thousands do not end at the same moment."""
+"""Each watch requests one to two times this timeout, so that thousands of watches do not end together."""
 SHORT_WATCH = 1.0  # seconds: a watch that ended sooner without an event counts as failed
 
 IndexFunction = Callable[[Object], Iterable[str]]
@@ -66,10 +66,9 @@ class Index:
 
 class Informer:
     """
-    One resource, or the part of it that the selectors choose.
+    A cache of one resource, optionally filtered by selectors.
 
-    Start it with `run()` in a task of your own; it returns only when cancelled. `wait_synced` returns once the
-    first list is in the cache.
+    Start `run()` in a task; it returns only when cancelled. `wait_synced` returns once the initial list is cached.
     """
 
     def __init__(
@@ -86,9 +85,9 @@ class Informer:
         last_backoff: float = LAST_BACKOFF,
     ) -> None:
         """
-        `last_backoff`: seconds between tries at a server that has long been away; few clients may ask more often.
+        `last_backoff` is the maximum retry delay in seconds; lower it only where there are few clients.
 
-        `keep` is given whole objects, managedFields too; it has to leave metadata's name, uid and version.
+        `keep` receives complete objects, including managedFields, and must preserve name, uid and resourceVersion.
         """
         self.resource = resource
         self._client = client
@@ -105,11 +104,11 @@ class Informer:
         self._handlers: list[Handler] = []
         self._synced = asyncio.Event()
         self._opened = 0.0
-        """When the present watch was answered; 0: it is not yet."""
+        """When the current watch was established, or 0 if it is not."""
         self.last_version = ""
         """resourceVersion up to which the cache is current."""
         self.catching_up = False
-        """While handlers hear what a list found, and not what was watched as it happened."""
+        """True while handlers receive changes from a list instead of live watch events."""
 
     # --- reading -------------------------------------------------------------------------------------------
 
@@ -122,7 +121,7 @@ class Informer:
 
     @property
     def is_watching(self) -> bool:
-        """Whether changes are heard of as they happen: not before the first list, nor while the watch is broken off."""
+        """Whether a watch is established. False before the initial list and while reconnecting."""
         return self._opened > 0.0
 
     def get(self, key: Key) -> Object | None:
@@ -132,7 +131,7 @@ class Informer:
         return self._by_namespace.get(namespace) if namespace else list(self._objects.values())
 
     def by_index(self, index: str, value: str) -> Objects:
-        """Raises KeyError for an index nobody added."""
+        """Return the objects with this index value. Raises KeyError for an unknown index."""
         return self._indexes[index].get(value)
 
     def __len__(self) -> int:
@@ -151,17 +150,17 @@ class Informer:
         on_update: Callable[[Object, Object], None] | None = None,
         on_delete: Callable[[Object], None] | None = None,
     ) -> None:
-        """A handler that comes late is told of everything that is already there."""
+        """Add a handler. `on_add` is called for every object that is already cached."""
         handler = Handler(on_add, on_update, on_delete)
         self._handlers.append(handler)
         if on_add is not None:
             for obj in list(self._objects.values()):
                 on_add(obj)
 
-    # --- keeping current -----------------------------------------------------------------------------------
+    # --- list and watch ------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """List and watch for ever. Failures are logged and tried again; only cancelling ends it."""
+        """List and watch until cancelled. Failures are logged and retried."""
         failures = 0
         while True:
             started = time.monotonic()
@@ -176,32 +175,32 @@ class Informer:
             except Gone:
                 log.info("%s: version %s is compacted, listing again", self.resource.qualified, self.last_version)
                 self.last_version = ""
-                failures = 1 if self._held() else failures + 1
+                failures = 1 if self._watch_was_stable() else failures + 1
                 if failures == 1:
                     continue
             except ApiError as error:
-                failures = 1 if self._held() or time.monotonic() - started > LAST_BACKOFF else failures + 1
+                failures = 1 if self._watch_was_stable() or time.monotonic() - started > LAST_BACKOFF else failures + 1
                 level = logging.DEBUG if isinstance(error, TooManyRequests) else logging.WARNING
-                log.log(level, "%s: list or watch failed, trying again: %s", self.resource.qualified, error)
+                log.log(level, "%s: list or watch failed, retrying: %s", self.resource.qualified, error)
                 if error.http_code not in (429, 503, 504):
                     self.last_version = ""
             pause = min(FIRST_BACKOFF * 2.0 ** (failures - 1), self._last_backoff)
-            pause *= 1 + random.random()  # noqa: S311  (spreads load, guards nothing)
+            pause *= 1 + random.random()  # noqa: S311  (jitter only)
             self._opened = 0.0
             first, returns = min(pause, FIRST_BACKOFF), self._client.returns
             await asyncio.sleep(first)
             if pause > first:
                 await self._client.wait_return(returns, pause - first)
 
-    def _held(self) -> bool:
-        """Whether the watch that just ended was a good one for a while: then its loss is the first failure again."""
+    def _watch_was_stable(self) -> bool:
+        """Return whether the last watch stayed open long enough to reset the backoff."""
         return self._opened > 0.0 and time.monotonic() - self._opened >= SHORT_WATCH
 
-    def _open(self) -> None:
+    def _mark_watch_open(self) -> None:
         self._opened = time.monotonic()
 
     async def _relist(self) -> None:
-        """Read everything, page by page at one version, then put it in place of the cache at once."""
+        """List all pages at one resourceVersion, then replace the cache atomically."""
         found: dict[Key, Object] = {}
         continue_ = ""
         while True:
@@ -214,11 +213,11 @@ class Informer:
                 continue_=continue_,
                 metadata_only=self._metadata_only,
             )
-            # Items of a list carry no kind; whoever reads them from the cache expects one.
+            # List items have no kind, but readers of the cache expect one.
             kind, api_version = self.resource.kind, self.resource.api_version
             for item in page.get("items") or ():
                 item["kind"], item["apiVersion"] = kind, api_version
-                found[key_of(item)] = self._kept(item)
+                found[key_of(item)] = self._transform(item)
             metadata = page.get("metadata") or {}
             continue_ = metadata.get("continue") or ""
             if not continue_:
@@ -228,9 +227,9 @@ class Informer:
         self._synced.set()
 
     async def _watch(self) -> bool:
-        """One watch to its end. Returns whether it brought anything."""
-        brought = False
-        seconds = int(MIN_WATCH_SECONDS * (1 + random.random()))  # noqa: S311  (spreads load, guards nothing)
+        """Run one watch until it ends. Return whether it delivered any event."""
+        received = False
+        seconds = int(MIN_WATCH_SECONDS * (1 + random.random()))  # noqa: S311  (jitter only)
         async for event in self._client.watch(
             self.resource,
             namespace=self._namespace,
@@ -239,23 +238,23 @@ class Informer:
             resource_version=self.last_version,
             timeout_seconds=seconds,
             metadata_only=self._metadata_only,
-            on_open=self._open,
+            on_open=self._mark_watch_open,
         ):
-            brought = True
+            received = True
             version = str((event.object.get("metadata") or {}).get("resourceVersion") or "")
             if _goes_back(self.last_version, version):
-                # A store restored from a snapshot, or a server behind another: what we know is not its past.
+                # The store was restored from a snapshot, or this server lags behind another: relist.
                 raise Gone(f"{self.resource.qualified}: the watch went back from {self.last_version} to {version}")
             if event.type in ("ADDED", "MODIFIED"):
                 if self._metadata_only:
                     event.object["kind"], event.object["apiVersion"] = self.resource.kind, self.resource.api_version
-                self._put(key_of(event.object), self._kept(event.object))
+                self._put(key_of(event.object), self._transform(event.object))
             elif event.type == "DELETED":
                 self._remove(key_of(event.object), event.object if self._keep is None else self._keep(event.object))
             self.last_version = version or self.last_version
-        return brought
+        return received
 
-    def _kept(self, obj: Object) -> Object:
+    def _transform(self, obj: Object) -> Object:
         if self._keep is not None:
             return self._keep(obj)
         if not self._managed_fields:
@@ -265,17 +264,17 @@ class Informer:
     def _replace_all(self, found: Mapping[Key, Object]) -> None:
         self.catching_up = True
         try:
-            self._take(found)
+            self._apply_list(found)
         finally:
             self.catching_up = False
 
-    def _take(self, found: Mapping[Key, Object]) -> None:
+    def _apply_list(self, found: Mapping[Key, Object]) -> None:
         for key in [key for key in self._objects if key not in found]:
             self._remove(key, None)
         for key, obj in found.items():
             old = self._objects.get(key)
             if old is not None and old["metadata"].get("uid") != obj["metadata"].get("uid"):
-                self._remove(key, None)  # deleted and made anew while we did not look
+                self._remove(key, None)  # deleted and recreated while the watch was down
             self._put(key, obj)
 
     def _put(self, key: Key, obj: Object) -> None:
@@ -291,7 +290,7 @@ class Informer:
                 self._call(handler.on_update, old, obj)
 
     def _remove(self, key: Key, last: Object | None) -> None:
-        """`last` is the state at the deletion, where the watch told it; else the last one known."""
+        """Remove an object. `last` is its final state from the watch; if None, handlers get the cached state."""
         old = self._objects.pop(key, None)
         if old is None:
             return
@@ -306,7 +305,7 @@ class Informer:
             index.replace(key, old, new)
 
     def _call(self, function: Callable[..., None], *objects: Object) -> None:
-        """A fault in one handler is logged with its traceback and keeps neither cache nor other handlers behind."""
+        """Call a handler and log any exception, so that it affects neither the cache nor other handlers."""
         try:
             function(*objects)
         except Exception:

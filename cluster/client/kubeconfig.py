@@ -1,4 +1,4 @@
-"""A client's configuration: see `cluster.machinery.kubeconfig`, by which the apiserver reads those of webhooks, too."""
+"""Client configuration, re-exported from `cluster.machinery.kubeconfig`, which the API server also uses."""
 
 from cluster.machinery.kubeconfig.client_config import (
     ClientConfig,

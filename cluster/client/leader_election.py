@@ -1,9 +1,9 @@
 """
-One leader at a time, by a Lease.
+Leader election with a Lease, used by the scheduler and the controller manager.
 
-Called by the scheduler and the controller manager. Whoever holds the Lease leads; who cannot renew it within the
-renew deadline stops at once, and the process ends, so that nothing half-led goes on. Every write is fenced by the
-Lease's resourceVersion. Source of durations and fields: client-go, tools/leaderelection.
+The holder of the Lease is the leader. If it cannot renew the Lease within the renew deadline, it stops immediately and
+the process exits, so that no work continues without leadership. Every Lease update is fenced by its resourceVersion.
+Source of durations and fields: client-go, tools/leaderelection.
 """
 
 import asyncio
@@ -23,11 +23,11 @@ from cluster.machinery.timestamps import format_micro_time
 log = logging.getLogger(__name__)
 
 JITTER = 1.2
-NO_SPACE = 507  # HTTP's Insufficient Storage: what an apiserver says while etcd has its alarm
+NO_SPACE = 507  # HTTP Insufficient Storage, which the API server returns during an etcd NOSPACE alarm
 
 
 class LeadershipLost(Exception):
-    """Another instance may lead by now. End the process; its supervisor starts it as a follower."""
+    """Another instance may now be the leader. Exit the process; its supervisor restarts it as a follower."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,15 +40,16 @@ class ElectionSettings:
     """Seconds between tries."""
     keeps_when_full: bool = False
     """
-    Whether to lead on while the store has no space for any write: nobody else can take the Lease then. For a second
-    after there is space again two may lead, so this is for what bears that.
+    Whether to keep leading while the store is full, when no other instance can acquire the Lease either.
+
+    Two instances may lead for about a second after space is freed, so use this only where that is safe.
     """
 
     def __post_init__(self) -> None:
         if not self.lease_duration > self.renew_deadline > JITTER * self.retry_period > 0:
             raise ValueError(
                 f"leader election: lease duration {self.lease_duration:g} s must exceed the renew deadline "
-                f"{self.renew_deadline:g} s, and that {JITTER} × the retry period {self.retry_period:g} s. "
+                f"{self.renew_deadline:g} s, which must exceed {JITTER} × the retry period {self.retry_period:g} s. "
                 "Correct --leader-elect-lease-duration, --leader-elect-renew-deadline, --leader-elect-retry-period."
             )
 
@@ -66,18 +67,18 @@ class LeaderElector:
 
     @property
     def transitions(self) -> int:
-        """How often leadership has passed on, by the Lease: the same for one leader's time, more for the next one's."""
+        """The Lease's transition count: constant during one leader's term and higher for the next leader."""
         return int((self._seen.get("spec") or {}).get("leaseTransitions") or 0)
 
     async def run(self, lead: Callable[[], Awaitable[None]]) -> None:
         """
-        Wait for the Lease, then run `lead` as long as it is ours.
+        Acquire the Lease, then run `lead` for as long as this instance holds it.
 
-        Raises LeadershipLost when it was lost, after `lead` has been cancelled; whatever `lead` raises.
-        The Lease is given back when this is cancelled, so that a follower need not wait for it to expire.
+        If the Lease is lost, cancels `lead` and raises LeadershipLost. Errors from `lead` propagate. On cancellation
+        the Lease is released, so that a follower need not wait for it to expire.
         """
-        while not await self._try():  # noqa: ASYNC110  (what is waited for happens on another host)
-            await asyncio.sleep(self._pause())
+        while not await self._try_acquire_or_renew():  # noqa: ASYNC110  (polls a remote Lease)
+            await asyncio.sleep(self._retry_delay())
         log.info("leading: %s/%s is held by %s", self._namespace, self._name, self._identity)
         self.is_leader = True
         leading = asyncio.ensure_future(lead())
@@ -95,7 +96,7 @@ class LeaderElector:
             if isinstance(result, BaseException) and not isinstance(result, asyncio.CancelledError):
                 raise result
 
-    def _pause(self) -> float:
+    def _retry_delay(self) -> float:
         return self._settings.retry_period * (1 + (JITTER - 1) * random.random())  # noqa: S311  (spreads load)
 
     async def _renew(self) -> None:
@@ -106,15 +107,15 @@ class LeaderElector:
             remaining = renewed + self._settings.renew_deadline - started
             try:
                 async with asyncio.timeout(max(remaining, 0.1)):
-                    if await self._try():
-                        renewed = started  # a follower counts from the write, which may be long before its answer
+                    if await self._try_acquire_or_renew():
+                        renewed = started  # followers count from the write, which may be long before the response
                         continue
             except TimeoutError:
                 log.warning("the Lease %s/%s could not be renewed in time", self._namespace, self._name)
             if time.monotonic() - renewed >= self._settings.renew_deadline or self._held_by_another():
                 raise LeadershipLost(
                     f"the Lease {self._namespace}/{self._name} was not renewed for {self._settings.renew_deadline:g} s "
-                    f"or has passed to {self._holder() or 'nobody'}. The service ends and starts again as a follower."
+                    f"or was taken over (holder: {self._holder() or 'none'}). Exiting to restart as a follower."
                 )
 
     def _holder(self) -> str:
@@ -123,8 +124,8 @@ class LeaderElector:
     def _held_by_another(self) -> bool:
         return self._holder() not in ("", self._identity)
 
-    async def _try(self) -> bool:
-        """Take or renew the Lease. False when another holds it or no server answers."""
+    async def _try_acquire_or_renew(self) -> bool:
+        """Acquire or renew the Lease. Return False if another instance holds it or no server responds."""
         try:
             try:
                 lease = await self._client.get(resources.LEASES, self._name, namespace=self._namespace)
@@ -144,7 +145,7 @@ class LeaderElector:
         return True
 
     def _observe(self, lease: Object) -> None:
-        """Only our own clock counts: a Lease is fresh as long as we see it change."""
+        """Record the Lease. Freshness is measured on the local clock, from the last observed change."""
         if lease.get("spec") != self._seen.get("spec"):
             self._seen_at = time.monotonic()
         self._seen = lease
@@ -188,7 +189,7 @@ class LeaderElector:
                     try:
                         await self._client.update(resources.LEASES, released)
                         return
-                    except Conflict:  # a renewal that was cut off has arrived all the same
+                    except Conflict:  # a cancelled renewal was applied after all
                         self._observe(await self._client.get(resources.LEASES, self._name, namespace=self._namespace))
         except (ApiError, TimeoutError) as error:
-            log.info("the Lease %s/%s stays until it expires: %s", self._namespace, self._name, error)
+            log.info("cannot release the Lease %s/%s, leaving it to expire: %s", self._namespace, self._name, error)

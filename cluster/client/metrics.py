@@ -1,7 +1,7 @@
 """
-Counters, gauges and histograms, and the text Prometheus scrapes.
+Counters, gauges and histograms, and their Prometheus text exposition.
 
-Names and labels are upstream's where upstream has the metric, so that existing dashboards work.
+Names and labels match upstream where upstream has the metric, so that existing dashboards work.
 """
 
 import asyncio
@@ -59,11 +59,11 @@ class Gauge(Counter):
         self._values[labels] = value
 
     def set_function(self, function: Callable[[], float], *labels: str) -> None:
-        """Ask `function` at each scrape instead of being told."""
+        """Call `function` at each scrape to get the value."""
         self._functions[labels] = function
 
     def forget(self, *labels: str) -> None:
-        """What it measured is there no more."""
+        """Remove the series with these labels."""
         self._functions.pop(labels, None)
         self._values.pop(labels, None)
 
@@ -74,7 +74,7 @@ class Gauge(Counter):
 
 
 class CountedElsewhere(Gauge):
-    """A counter that is asked at each scrape."""
+    """A counter whose value is read from a function at each scrape."""
 
     kind = "counter"
 
@@ -112,23 +112,23 @@ class Histogram(Metric):
         return lines
 
 
-def _of_process() -> list[str]:
-    """What every service tells of itself. A task is here what a goroutine is elsewhere."""
-    import psutil  # start-up shall not wait for it
+def _process_metrics() -> list[str]:
+    """Return the process metrics that every service exports. asyncio tasks are reported as goroutines."""
+    import psutil  # imported lazily to keep startup fast
 
     process = psutil.Process()
     times, memory = process.cpu_times(), process.memory_info()
     try:
         tasks = len(asyncio.all_tasks())
-    except RuntimeError:  # whoever asks has no loop
+    except RuntimeError:  # no running event loop
         tasks = 0
     found = (
         ("process_cpu_seconds_total", "counter", "CPU time of this process.", times.user + times.system),
-        ("process_resident_memory_bytes", "gauge", "Memory that this process holds.", memory.rss),
-        ("process_virtual_memory_bytes", "gauge", "Memory that this process has addresses for.", memory.vms),
-        ("process_start_time_seconds", "gauge", "When this process began, since the epoch.", process.create_time()),
-        ("process_open_fds", "gauge", "Files and connections that this process has open.", process.num_fds()),
-        ("go_goroutines", "gauge", "Tasks that this process works on.", tasks),
+        ("process_resident_memory_bytes", "gauge", "Resident memory size in bytes.", memory.rss),
+        ("process_virtual_memory_bytes", "gauge", "Virtual memory size in bytes.", memory.vms),
+        ("process_start_time_seconds", "gauge", "Process start time as a Unix timestamp.", process.create_time()),
+        ("process_open_fds", "gauge", "Number of open file descriptors.", process.num_fds()),
+        ("go_goroutines", "gauge", "Number of asyncio tasks.", tasks),
     )
     return [
         line
@@ -138,8 +138,8 @@ def _of_process() -> list[str]:
 
 
 def exposition() -> str:
-    """Everything registered in this process, in Prometheus' text format 0.0.4."""
-    lines = _of_process()
+    """Return all metrics of this process in the Prometheus text format 0.0.4."""
+    lines = _process_metrics()
     for metric in _METRICS:
         lines += [f"# HELP {metric.name} {metric.text}", f"# TYPE {metric.name} {metric.kind}", *metric.samples()]
     return "\n".join(lines) + "\n"

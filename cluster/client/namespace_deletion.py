@@ -1,7 +1,7 @@
 """
-Emptying a Namespace that is being deleted, and letting it go: what a cluster's controller and the federation's share.
+Empty and finalize a terminating Namespace. Shared by the cluster and federation namespace controllers.
 
-Everything namespaced that discovery knows is deleted, Pods first; the Namespace's conditions say what is left.
+All namespaced resources found by discovery are deleted, Pods first. The Namespace's conditions report what remains.
 Source: kube-controller-manager, pkg/controller/namespace/deletion.
 """
 
@@ -23,7 +23,7 @@ FINALIZER = "kubernetes"
 
 @dataclass(slots=True)
 class Remains:
-    """What is left after one pass, for the conditions."""
+    """The content that remains after one deletion pass."""
 
     discovery_failed: list[str] = field(default_factory=list)
     delete_failed: list[str] = field(default_factory=list)
@@ -38,13 +38,13 @@ class Remains:
 
 
 def deletable(found: Sequence[Resource]) -> list[Resource]:
-    """Namespaced resources in the order they go: Pods before what they use."""
+    """Return the deletable namespaced resources in deletion order: Pods before the objects they use."""
     kept = [r for r in found if r.namespaced and {"list", "delete"} <= r.verbs]
     return sorted(kept, key=lambda r: (r.qualified != "pods", r.qualified))
 
 
 def conditions_for(remains: Remains, before: Sequence[Object], now: datetime.datetime) -> list[Object]:
-    """The five deletion conditions; pure."""
+    """Return the five namespace deletion conditions."""
     left = ", ".join(f"{name} has {count} resource instances" for name, count in sorted(remains.counts.items()))
     waiting = ", ".join(f"{name} in {count} resource instances" for name, count in sorted(remains.finalizers.items()))
     facts: Mapping[str, tuple[bool, str, str, str, str]] = {
@@ -106,16 +106,17 @@ def conditions_for(remains: Remains, before: Sequence[Object], now: datetime.dat
 
 class EmptyNamespaces:
     """
-    Args:
-        stage: of a namespaced resource: those of a lower stage are gone before those of a higher one are touched;
-            None leaves a resource to somebody else, who has to empty it: it counts as left, and is not deleted.
+    Deletes the content of terminating namespaces.
+
+    `stage` returns a resource's deletion stage; a stage starts only when all lower stages are empty. None means that
+    another controller deletes the resource: its objects are only counted as remaining.
     """
 
     def __init__(self, client: ApiClient, stage: Callable[[Resource], int | None]) -> None:
         self._client, self._stage = client, stage
 
     async def end(self, namespace: Object | None) -> Remains:
-        """One step towards its end, the last when nothing remains; nothing remains to do of one that is to live."""
+        """Run one deletion pass and finalize the Namespace if it is empty. Does nothing unless it is terminating."""
         if namespace is None or not namespace["metadata"].get("deletionTimestamp"):
             return Remains()
         if FINALIZER not in (namespace["spec"].get("finalizers") or ()):
@@ -127,7 +128,7 @@ class EmptyNamespaces:
         return remains
 
     async def empty(self, namespace: str) -> Remains:
-        """Delete what is in it, as far as that goes now. Raises ApiError when discovery does not answer at all."""
+        """Delete as much of the namespace's content as possible. Raises ApiError if discovery fails completely."""
         remains = Remains()
         found, remains.discovery_failed = await preferred_resources(self._client)
         stages: dict[int, list[Resource]] = {}
@@ -146,7 +147,7 @@ class EmptyNamespaces:
         return remains
 
     async def let_go(self, namespace: Object) -> None:
-        """It is empty: take the finalizer away that has kept it."""
+        """Remove the `kubernetes` finalizer from an empty Namespace."""
         finalized = copy_object(namespace)
         finalized["spec"]["finalizers"] = [f for f in namespace["spec"]["finalizers"] if f != FINALIZER]
         try:
@@ -155,11 +156,11 @@ class EmptyNamespaces:
             return
 
     async def _write_conditions(self, namespace: Object, remains: Remains) -> Object:
-        """Say in the Namespace what is left. Returns it as it is now."""
+        """Report the remaining content in the Namespace's conditions and return the updated Namespace."""
         before = (namespace.get("status") or {}).get("conditions") or ()
         conditions = conditions_for(remains, before, datetime.datetime.now(datetime.UTC))
-        ours = {c["type"] for c in conditions}
-        merged = [c for c in before if c["type"] not in ours] + conditions
+        own_types = {c["type"] for c in conditions}
+        merged = [c for c in before if c["type"] not in own_types] + conditions
         if remains.empty or merged == list(before):
             return namespace
         changed = copy_object(namespace)
@@ -168,28 +169,28 @@ class EmptyNamespaces:
 
     async def _delete_all(self, resource: Resource, namespace: str, remains: Remains) -> None:
         try:
-            left = await self._left(resource, namespace)
+            left = await self._list_remaining(resource, namespace)
             if left:
                 await self._delete(resource, namespace, left)
-                left = await self._left(resource, namespace)
-        except NotFound:  # the resource itself is gone
+                left = await self._list_remaining(resource, namespace)
+        except NotFound:  # the resource is no longer served
             return
         except ApiError as error:
             remains.delete_failed.append(f"{resource.qualified}: {error}")
             return
-        _note(remains, resource, left)
+        _record_remaining(remains, resource, left)
 
     async def _count(self, resource: Resource, namespace: str, remains: Remains) -> None:
         try:
-            left = await self._left(resource, namespace)
+            left = await self._list_remaining(resource, namespace)
         except NotFound:
             return
         except ApiError as error:
             remains.delete_failed.append(f"{resource.qualified}: {error}")
             return
-        _note(remains, resource, left)
+        _record_remaining(remains, resource, left)
 
-    async def _left(self, resource: Resource, namespace: str) -> list[Object]:
+    async def _list_remaining(self, resource: Resource, namespace: str) -> list[Object]:
         page = await self._client.list(resource, namespace=namespace, metadata_only=True)
         return list(page.get("items") or ())
 
@@ -198,7 +199,7 @@ class EmptyNamespaces:
             try:
                 await self._client.delete_collection(resource, namespace=namespace)
                 return
-            except MethodNotAllowed:  # it says so but cannot: one by one
+            except MethodNotAllowed:  # advertised but unsupported: delete individually
                 pass
         for obj in left:
             try:
@@ -207,7 +208,7 @@ class EmptyNamespaces:
                 continue
 
 
-def _note(remains: Remains, resource: Resource, left: Sequence[Object]) -> None:
+def _record_remaining(remains: Remains, resource: Resource, left: Sequence[Object]) -> None:
     if left:
         remains.counts[resource.qualified] = len(left)
     for obj in left:

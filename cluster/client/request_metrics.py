@@ -1,6 +1,4 @@
-"""
-How a service gets on with the apiservers: requests by their outcome, and how long they took.
-"""
+"""Client-side metrics for API requests: counts by status code, and latency."""
 
 import time
 from urllib.parse import urlsplit
@@ -10,17 +8,17 @@ from cluster.client.metrics import Counter, Histogram
 _BUCKETS = (0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0)
 REQUESTS = Counter("rest_client_requests_total", "Requests to apiservers.", ("code", "method", "host"))
 DURATION = Histogram(
-    "rest_client_request_duration_seconds", "Seconds until an apiserver answered.", ("verb", "host"), _BUCKETS
+    "rest_client_request_duration_seconds", "API request latency in seconds.", ("verb", "host"), _BUCKETS
 )
 UNANSWERED = "<error>"
-"""In place of a code, where no answer came."""
+"""The `code` label of a request that received no response."""
 _RARE = ("304", "404", "500")
-"""Told as zero from a server's first answer on: boards add up by hundreds, and show nothing where there is none."""
+"""Codes exported as zero from the first request on, because dashboards show no data for a missing status class."""
 _seen: set[str] = set()
 
 
 def count(method: str, server: str, began: float, status: int | None) -> None:
-    """`began` is of `time.perf_counter`; `status` None where no answer came."""
+    """Record a request. `began` is a `time.perf_counter` value; `status` is None if there was no response."""
     host = urlsplit(server).netloc
     if host not in _seen:
         _seen.add(host)

@@ -1,8 +1,7 @@
 """
-The verbs of the API: get, list, watch, create, update, patch, delete.
+The API client's verbs: get, list, watch, create, update, patch and delete.
 
-Used by every component that is not the apiserver.
-Not here    how a request reaches a server, and is sent again (server_pool.py), caching (informer.py).
+Every component except the API server uses this. Failover and retries are in server_pool.py, caching in informer.py.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -39,7 +38,7 @@ class ApiClient(ServerPool):
     """A client of one cluster."""
 
     async def get(self, resource: Resource, name: str, *, namespace: str = "", subresource: str = "") -> Object:
-        """Raises NotFound, Forbidden and the other ApiErrors; ServiceUnavailable when no server answers."""
+        """Get an object. Raises NotFound or another ApiError, or ServiceUnavailable if no server responds."""
         return await self._json("GET", resource.path(namespace, name, subresource))
 
     async def list(
@@ -55,9 +54,9 @@ class ApiClient(ServerPool):
         metadata_only: bool = False,
     ) -> Object:
         """
-        One page of a list, e.g. a PodList; the whole list without `limit`.
+        Return one page of a list such as a PodList, or the complete list if `limit` is 0.
 
-        Raises Gone when `continue_` is too old: begin again.
+        Raises Gone if `continue_` has expired; restart the list in that case.
         """
         params = _selection(label_selector, field_selector, resource_version)
         if limit:
@@ -106,7 +105,7 @@ class ApiClient(ServerPool):
         return await self._json("PATCH", path, body=patch, params=params, headers=headers)
 
     async def apply(self, resource: Resource, obj: Object, *, field_manager: str, subresource: str = "") -> Object:
-        """Server-side apply of a whole object: made where there is none, fields taken from whoever has them."""
+        """Create or update an object with server-side apply, forcing ownership of conflicting fields."""
         namespace, name = key_of(obj)
         return await self.patch(
             resource,
@@ -146,12 +145,10 @@ class ApiClient(ServerPool):
         on_open: Callable[[], None] | None = None,
     ) -> AsyncIterator[WatchEvent]:
         """
-        Events after `resource_version`, bookmarks included, until the server ends the watch.
+        Yield the events after `resource_version`, including bookmarks, until the server ends the watch.
 
-        `on_open` is called when the server has begun to answer; the first event may be long in coming.
-
-        Raises Gone when the version is compacted (list again), ServiceUnavailable when the connection is lost
-        (resume from the last version seen).
+        `on_open` is called when the response starts; the first event may come much later. Raises Gone if the version is
+        compacted (relist), or ServiceUnavailable if the connection is lost (resume from the last version seen).
         """
         params = _selection(label_selector, field_selector, resource_version)
         params |= {"watch": "true", "allowWatchBookmarks": "true"}
@@ -166,7 +163,7 @@ class ApiClient(ServerPool):
             async with self._open("GET", path, params, None, headers, streaming=True) as response:
                 if response.status >= 400:
                     raise self._error_of(response, await response.read())
-                self._reached()
+                self._mark_reachable()
                 if on_open is not None:
                     on_open()
                 async for line in _lines(response.content):
@@ -175,7 +172,7 @@ class ApiClient(ServerPool):
                         raise from_status(event["object"], int(event["object"].get("code") or 500))
                     yield WatchEvent(event["type"], event["object"])
         except DISCONNECTED as failure:
-            self._away = True
+            self._disconnected = True
             self._next_server(server)
             raise self._unreachable("WATCH", path, failure) from failure
         except ServiceUnavailable:
@@ -208,16 +205,16 @@ def _selection(label_selector: str, field_selector: str, resource_version: str) 
 
 
 async def _lines(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
-    """Lines of any length: StreamReader's own readline refuses long ones, and an object may have megabytes."""
+    """Yield lines of any length. StreamReader.readline rejects long lines, and an object can be megabytes."""
     rest = bytearray()
     async for chunk in content.iter_any():
         if b"\n" not in chunk:
             rest += chunk
             continue
         rest += chunk
-        *whole, last = bytes(rest).split(b"\n")
+        *complete, last = bytes(rest).split(b"\n")
         rest = bytearray(last)
-        for line in whole:
+        for line in complete:
             if line:
                 yield line
     if rest.strip():

@@ -1,6 +1,4 @@
-"""
-Informers of custom kinds of one group that come and go with their definitions: nothing is watched that is not served.
-"""
+"""Informers for the custom resources of one group, started and stopped as their CRDs are created and deleted."""
 
 import asyncio
 import logging
@@ -25,12 +23,12 @@ Change = Callable[[Object | None], None]
 
 class ServedKinds:
     """
-    `run` in a task.
+    Watches the served kinds of one group. Start `run` in a task.
 
     Args:
-        kinds: Of one group and version.
-        changed: Told of objects that are new, gone, or wished otherwise; of None when whole kinds came or went. A
-            status that was written is no change, unless `statuses` is given.
+        kinds: Resources of one group and version.
+        changed: Called with an object that was added, deleted or had its spec changed, and with None when a kind
+            starts or stops being served. Status updates count only if `statuses` is set.
     """
 
     def __init__(
@@ -39,20 +37,20 @@ class ServedKinds:
         self._client, self._kinds, self._changed, self._statuses = client, kinds, changed, statuses
         self._group, self._root = kinds[0].group, kinds[0].root
         self._definitions = Informer(client, _DEFINITIONS, metadata_only=True)
-        self._definitions.add_handler(self._defined, lambda _, new: self._defined(new), self._defined)
-        self._asked = asyncio.Event()
+        self._definitions.add_handler(self._on_definition, lambda _, new: self._on_definition(new), self._on_definition)
+        self._refresh_requested = asyncio.Event()
         self._known = asyncio.Event()
         self._running: dict[Resource, tuple[Informer, asyncio.Task[None]]] = {}
 
-    def _defined(self, definition: Object) -> None:
+    def _on_definition(self, definition: Object) -> None:
         if definition["metadata"]["name"].endswith(f".{self._group}"):
-            self._asked.set()
+            self._refresh_requested.set()
 
     def serves(self, kind: Resource) -> bool:
         return kind in self._running
 
     async def wait_known(self) -> None:
-        """Until it is clear which kinds are served."""
+        """Wait until discovery has determined which kinds are served."""
         await self._known.wait()
 
     def list(self, *kinds: Resource) -> Iterable[Object]:
@@ -65,29 +63,29 @@ class ServedKinds:
 
     @property
     def has_synced(self) -> bool:
-        """Whether all that is served is known."""
+        """Whether the informers of all served kinds have synced."""
         return self._known.is_set() and all(one.has_synced for one, _ in self._running.values())
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._definitions.run(), name="watch definitions")
             await self._definitions.wait_synced()
-            self._asked.set()
+            self._refresh_requested.set()
             while True:
-                await self._asked.wait()
-                self._asked.clear()
+                await self._refresh_requested.wait()
+                self._refresh_requested.clear()
                 try:
                     served = await self._served()
                 except ApiError as error:
-                    log.warning("which kinds of %s are served cannot be told, asking again: %s", self._group, error)
+                    log.warning("discovery of group %s failed, retrying: %s", self._group, error)
                     await asyncio.sleep(RETRY)
-                    self._asked.set()
+                    self._refresh_requested.set()
                     continue
-                self._settle(served, tasks)
+                self._sync_informers(served, tasks)
                 self._known.set()
 
-    def _settle(self, served: frozenset[str], tasks: asyncio.TaskGroup) -> None:
+    def _sync_informers(self, served: frozenset[str], tasks: asyncio.TaskGroup) -> None:
         for kind in self._kinds:
             if kind in self._running and kind.plural not in served:
                 self._running.pop(kind)[1].cancel()
@@ -97,7 +95,7 @@ class ServedKinds:
                 informer.add_handler(self._changed, self._updated, self._changed)
                 watch = tasks.create_task(informer.run(), name=f"watch {kind.plural}")
                 self._running[kind] = (informer, watch)
-                tasks.create_task(self._tell_synced(informer), name=f"first list of {kind.plural}")
+                tasks.create_task(self._notify_synced(informer), name=f"first list of {kind.plural}")
 
     async def _served(self) -> frozenset[str]:
         try:
@@ -107,14 +105,14 @@ class ServedKinds:
         return frozenset(one["name"] for one in answer.get("resources") or ())
 
     def _updated(self, old: Object, new: Object) -> None:
-        if self._statuses or _wish(old) != _wish(new):
+        if self._statuses or _spec_version(old) != _spec_version(new):
             self._changed(new)
 
-    async def _tell_synced(self, informer: Informer) -> None:
+    async def _notify_synced(self, informer: Informer) -> None:
         await informer.wait_synced()
         self._changed(None)
 
 
-def _wish(obj: Object) -> tuple[object, object]:
+def _spec_version(obj: Object) -> tuple[object, object]:
     metadata = obj["metadata"]
     return metadata.get("generation"), metadata.get("uid")

@@ -1,10 +1,8 @@
 """
-One request to the servers of a cluster: which server, which certificate, which retry, which error.
+Send requests to the API servers of a cluster: server selection, credentials, retries and errors.
 
-Called by   cluster.client.rest, which knows the verbs.
-Fails over among the servers of a kubeconfig, sends again what is safe to send again, and raises the same error
-classes the apiserver raised.
-Not here    backing off over many tries (workqueue.py).
+The pool fails over between the servers of a kubeconfig, retries requests that are safe to retry, and raises the same
+error classes as the API server. The verbs are in rest.py; long-term backoff is in workqueue.py.
 """
 
 import asyncio
@@ -37,19 +35,19 @@ from cluster.net.proxy_connections import connector_through, http_proxy, shown
 
 log = logging.getLogger(__name__)
 
-REQUEST_TIMEOUT = 60.0  # seconds; the apiserver gives a request no longer
+REQUEST_TIMEOUT = 60.0  # seconds; the API server's own request timeout
 CONNECT_TIMEOUT = 5.0  # seconds until the next server is tried
-KEEPALIVE = 50.0  # seconds an idle connection is kept: less than a server does, so that no write meets a closed one
+KEEPALIVE = 50.0  # idle timeout in seconds; below the server's, so that no write hits a closed connection
 MAX_RETRIES = 10
-"""Answers with Retry-After that are taken as "again, please". Source: client-go, rest/with_retry.go."""
-MAX_RETRY_AFTER = 30  # seconds; an hour in a header shall not stop a controller for an hour
+"""Maximum number of retries after responses with Retry-After. Source: client-go, rest/with_retry.go."""
+MAX_RETRY_AFTER = 30  # seconds; caps Retry-After so that a huge value cannot stall a controller
 
 DISCONNECTED = (aiohttp.ClientConnectionError, aiohttp.ClientPayloadError, ConnectionError, TimeoutError)
-"""What may arrive while talking to a server that is going away."""
+"""Errors that mean the connection to a server was lost."""
 
 
 def _tcp_socket(address: Any) -> socket.socket:
-    """A socket that notices a vanished peer in about ten seconds: a watch may otherwise wait for ever."""
+    """Return a socket that detects a dead peer in about ten seconds. Otherwise a watch could hang forever."""
     family, kind, protocol, _, _ = address
     created = socket.socket(family, kind, protocol)
     created.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -74,8 +72,9 @@ class ServerPool:
         dial: Dial | None = None,
     ) -> None:
         """
-        `dial` makes the connections to servers that have no address; their URL is http. `token_source` is asked before
-        each request, for tokens that change. `on_refused` hears when the servers do not know who we are (401).
+        `dial` opens connections to servers without a network address; their URL scheme is http.
+
+        `token_source` is called before each request, for tokens that rotate. `on_refused` is called on a 401 response.
         """
         self.config = config
         self._dial = dial
@@ -87,17 +86,17 @@ class ServerPool:
         self._session: aiohttp.ClientSession | None = None
         self._server = 0
         self._servers_file: ServersFile | None = None
-        self._away = False
+        self._disconnected = False
         self._returned = asyncio.Event()
         self.returns = 0
-        """How often the servers have answered again after they did not; see `wait_return`."""
+        """Number of times the servers became reachable again after an outage; see `wait_return`."""
 
     @classmethod
     def from_kubeconfig(
         cls, path: str | os.PathLike[str], *, user_agent: str = "hanse", context: str = "", connections: int = 100
     ) -> Self:
-        """The file's list of servers is followed. Raises KubeconfigError."""
-        file = ServersFile(path, context)  # first: what changes while it is read is read again
+        """Create a client that follows changes to the file's server list. Raises KubeconfigError."""
+        file = ServersFile(path, context)  # stat first, so that a concurrent change is read again later
         client = cls(load_kubeconfig(path, context), user_agent=user_agent, connections=connections)
         client._servers_file = file
         return client
@@ -111,12 +110,12 @@ class ServerPool:
         await self.close()
 
     async def close(self) -> None:
-        session, self._session = self._session, None  # first: who asks meanwhile begins a new one
+        session, self._session = self._session, None  # reset first: a concurrent request starts a new session
         if session is not None:
             await session.close()
 
     async def use(self, config: ClientConfig) -> None:
-        """Other credentials from now on. Connections that know the old ones end, and with them what runs on them."""
+        """Switch to new credentials. Existing connections and the requests on them are closed."""
         self.config = config
         self._credentials = Credentials(config, self._token_source)
         self._servers_file = None
@@ -124,7 +123,7 @@ class ServerPool:
 
     @property
     def server(self) -> str:
-        """Base URL of the server that is asked first at the moment."""
+        """Base URL of the server that is currently tried first."""
         return self.config.servers[self._server % len(self.config.servers)]
 
     async def request(
@@ -138,40 +137,40 @@ class ServerPool:
         patient: bool = True,
     ) -> bytes:
         """
-        Any request by its path; the bytes of a 2xx answer. Everything else is raised as an ApiError.
+        Send a request and return the body of a 2xx response. Any other outcome raises an ApiError.
 
-        Sent again by itself: whatever never reached a server, a GET whose answer was lost, and (while `patient`)
-        anything the server turned down with Retry-After. A write whose answer was lost is not: its outcome is
-        unknown. The seconds of the header are in the error's `retry_after`.
+        Retried automatically: requests that never reached a server, GETs whose response was lost, and, if `patient` is
+        set, requests rejected with Retry-After. A write whose response was lost is not retried, because its outcome is
+        unknown. The error's `retry_after` contains the header's value in seconds.
         """
         waited_for_servers = 0
         refused = 0
-        was_unknown = False
+        was_unauthorized = False
         while True:
             server = self._server
-            if self._credentials.are_given:
-                await self._log_in(refused=was_unknown)
+            if self._credentials.uses_exec_plugin:
+                await self._log_in(refused=was_unauthorized)
             address, began, status = self.server, time.perf_counter(), None
             try:
                 async with self._open(method, path, params, body, headers) as response:
                     status = response.status
                     content: bytes = await response.read()
-                    self._reached()
+                    self._mark_reachable()
                     if response.status < 400:
                         return content
                     error = self._error_of(response, content)
                     after = response.headers.get("Retry-After", "")
             except aiohttp.ClientConnectorError as failure:  # never sent
-                self._away = True
+                self._disconnected = True
                 waited_for_servers = 0 if self._next_server(server) else waited_for_servers + 1
                 if waited_for_servers >= len(self.config.servers):
                     raise self._unreachable(method, path, failure) from failure
                 continue
-            except aiohttp.ClientHttpProxyError as failure:  # the proxy answered, and refused
-                self._away = True
+            except aiohttp.ClientHttpProxyError as failure:  # the proxy rejected the request
+                self._disconnected = True
                 raise self._unreachable(method, path, failure) from failure
             except DISCONNECTED as failure:
-                self._away = True
+                self._disconnected = True
                 waited_for_servers += 1
                 self._next_server(server)
                 if method != "GET" or waited_for_servers > len(self.config.servers):
@@ -179,9 +178,13 @@ class ServerPool:
                 continue
             finally:
                 request_metrics.count(method, address, began, status)
-            if error.http_code == HTTPStatus.UNAUTHORIZED and self._credentials.are_given and not was_unknown:
-                was_unknown = True
-                continue  # what a program gave may end before its time: another one, once
+            if (
+                error.http_code == HTTPStatus.UNAUTHORIZED
+                and self._credentials.uses_exec_plugin
+                and not was_unauthorized
+            ):
+                was_unauthorized = True
+                continue  # exec plugin credentials can be revoked early: refresh them and retry once
             refused += 1
             if error.retry_after is None and after.isdigit():
                 error.retry_after = int(after)
@@ -191,7 +194,7 @@ class ServerPool:
                 wait = 0.0 if wait is not None and refused < len(self.config.servers) else wait
             if wait is None or refused > MAX_RETRIES:
                 raise error
-            await asyncio.sleep(wait * (1 + 0.1 * random.random()))  # noqa: S311  (spreads load, guards nothing)
+            await asyncio.sleep(wait * (1 + 0.1 * random.random()))  # noqa: S311  (jitter only)
 
     def stream(
         self,
@@ -202,16 +205,16 @@ class ServerPool:
         headers: Mapping[str, str] | None = None,
     ) -> Any:
         """
-        One try at the server of the moment, its answer as it comes; use with `async with`.
+        Send one request to the current server and stream the response. Use with `async with`.
 
-        Raises aiohttp.ClientError, OSError, TimeoutError; ServiceUnavailable without usable certificates.
+        Raises aiohttp.ClientError, OSError or TimeoutError, or ServiceUnavailable if the certificates are unusable.
         """
-        if self._credentials.are_given:
+        if self._credentials.uses_exec_plugin:
             return self._open_logged_in(method, path, params, headers)
         return self._open(method, path, params, None, headers, streaming=True)
 
     async def wait_return(self, known: int, seconds: float) -> None:
-        """Until anybody's request is answered after a loss and `returns` no longer is `known`; at most so long."""
+        """Wait up to `seconds` until any request succeeds after an outage, so that `returns` differs from `known`."""
         if self.returns != known:
             return
         try:
@@ -221,20 +224,20 @@ class ServerPool:
             return
 
     def came_back(self) -> None:
-        """Somebody else has reached the servers after a loss: whoever waits for that here tries again."""
-        self._away = False
+        """Record that the servers are reachable again after an outage, and wake all `wait_return` callers."""
+        self._disconnected = False
         self.returns += 1
         waiting, self._returned = self._returned, asyncio.Event()
         waiting.set()
 
-    def _reached(self) -> None:
-        if self._away:
+    def _mark_reachable(self) -> None:
+        if self._disconnected:
             self.came_back()
 
-    # --- one try -------------------------------------------------------------------------------------------
+    # --- single attempt ------------------------------------------------------------------------------------
 
     async def _log_in(self, *, refused: bool = False) -> None:
-        """Where a program gives the credentials. Raises ServiceUnavailable."""
+        """Get credentials from the exec plugin. Raises ServiceUnavailable."""
         try:
             if await self._credentials.log_in(refused=refused):
                 await self.close()
@@ -259,7 +262,7 @@ class ServerPool:
         *,
         streaming: bool = False,
     ) -> Any:
-        """Start one request to the server of the moment; use with `async with`."""
+        """Start one request to the current server. Use with `async with`."""
         session = self._session or self._start_session()
         server = self.server
         sent = self.credentials()
@@ -303,14 +306,14 @@ class ServerPool:
         return self._session
 
     def context(self) -> ssl.SSLContext:
-        """For the next connection, also for those beside this pool's. Raises ServiceUnavailable."""
+        """Return the TLS context for a new connection, also outside this pool. Raises ServiceUnavailable."""
         try:
             return self._credentials.context()
         except CredentialsError as error:
             raise ServiceUnavailable(str(error)) from error
 
     def credentials(self) -> CIMultiDict[str]:
-        """The headers that say who we are, when no certificate does. Raises ServiceUnavailable."""
+        """Return the authentication headers. Raises ServiceUnavailable."""
         try:
             return self._credentials.headers()
         except CredentialsError as error:
@@ -326,11 +329,11 @@ class ServerPool:
         return from_status(answered, response.status)
 
     def pass_over(self) -> None:
-        """Ask another server from now on, where there is one: for who waited long enough for this one's answer."""
+        """Switch to the next server, if there is one. For callers that timed out waiting for the current server."""
         self._next_server(self._server)
 
     def _next_server(self, tried: int) -> bool:
-        """Move on, unless another request has done so since. Whether it is to the first of a list that has changed."""
+        """Switch to the next server unless another request already has. Return whether the server list was reloaded."""
         if self._servers_file is not None and (servers := self._servers_file.news()):
             log.info("the servers are now %s", ", ".join(servers))
             self.config = dataclasses.replace(self.config, servers=servers)
@@ -344,18 +347,18 @@ class ServerPool:
         tried = ", ".join(self.config.servers)
         if self.config.proxy_url:
             return ServiceUnavailable(
-                f"no answer to {method} {path} from {tried} through the proxy {shown(self.config.proxy_url)}: "
-                f"{why(failure)}. Check that the proxy runs and leads there. Where none is needed, name the host in "
-                "NO_PROXY, or take proxy-url out of the kubeconfig."
+                f"no response to {method} {path} from {tried} through the proxy {shown(self.config.proxy_url)}: "
+                f"{why(failure)}. Check that the proxy can reach the server. To bypass it, add the host to "
+                "NO_PROXY, or remove proxy-url from the kubeconfig."
             )
         return ServiceUnavailable(
-            f"no answer to {method} {path} from {tried}: {why(failure)}. "
-            "Check that a kube-apiserver runs there and the network reaches it."
+            f"no response to {method} {path} from {tried}: {why(failure)}. "
+            "Check that kube-apiserver is running and reachable."
         )
 
 
 def _retry_wait(code: int, retry_after: str) -> float | None:
-    """Seconds until the next try; None when the answer stands."""
+    """Return the seconds to wait before a retry, or None if the response is final."""
     if (code == 429 or code >= 500) and retry_after.isdigit():
         return float(min(int(retry_after), MAX_RETRY_AFTER))
     return None

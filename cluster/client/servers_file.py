@@ -1,6 +1,7 @@
 """
-The servers of a kubeconfig that changes while its reader runs: masters come and go, and nobody restarts a client for
-that. Looked at when a server does not answer, so that it costs nothing while all is well.
+Reload the server list of a kubeconfig, so that clients need no restart when masters are added or removed.
+
+The file is checked only when a server does not respond, so this costs nothing in normal operation.
 """
 
 import logging
@@ -13,7 +14,7 @@ log = logging.getLogger(__name__)
 
 
 class ServersFile:
-    """One kubeconfig, read by whoever makes this before it is made."""
+    """Tracks changes to one kubeconfig. Create it before loading the file."""
 
     def __init__(self, path: str | os.PathLike[str], context: str = "") -> None:
         self._path = Path(path)
@@ -21,14 +22,14 @@ class ServersFile:
         self._read = self._state()
 
     def news(self) -> tuple[str, ...]:
-        """Base URLs, when the file has changed since it was last read; empty when not, or when it cannot be used."""
+        """Return the servers' base URLs if the file changed since the last read and is valid, otherwise nothing."""
         found = self._state()
         if found is None or found == self._read:
             return ()
         try:
             servers = load_kubeconfig(self._path, self._context).servers
         except KubeconfigError as error:
-            log.warning("%s changed and cannot be used, the servers stay as they were: %s", self._path, error)
+            log.warning("%s changed but is invalid, keeping the current servers: %s", self._path, error)
             return ()
         self._read = found
         return servers

@@ -1,4 +1,4 @@
-"""A client's TLS, for connections that are not an `ApiClient`'s: see `cluster.machinery.kubeconfig`."""
+"""Client TLS for connections outside an `ApiClient`, re-exported from `cluster.machinery.kubeconfig`."""
 
 from cluster.machinery.kubeconfig.credential_files import TlsFiles, build_context
 

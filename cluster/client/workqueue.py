@@ -1,7 +1,7 @@
 """
-Keys that wait for work: each once, the failed ones later and later.
+A work queue with deduplication and per-key exponential backoff.
 
-A key that is added while it is worked on comes back after `done`; no key is ever worked on twice at once.
+A key that is added while it is being processed is queued again after `done`, so no key is ever processed concurrently.
 Source of the contract: client-go, util/workqueue.
 """
 
@@ -14,7 +14,7 @@ from typing import Generic, TypeVar
 K = TypeVar("K", bound=Hashable)
 
 BASE_BACKOFF = 0.005  # seconds after the first failure; doubles with each
-MAX_BACKOFF = 120.0  # seconds; client-go waits up to 1000, which outlasts every operator's patience
+MAX_BACKOFF = 120.0  # seconds; client-go's 1000 would delay recovery too long
 
 
 class ShutDown(Exception):
@@ -31,9 +31,9 @@ class WorkQueue(Generic[K]):
         self._timers: dict[K, asyncio.TimerHandle] = {}
         self._getters: deque[asyncio.Future[None]] = deque()
         self._since: dict[K, float] = {}
-        """When each key that waits began to."""
+        """When each waiting key was queued."""
         self._waits: dict[K, float] = {}
-        """How long each key that is worked on had waited."""
+        """How long each key in progress waited in the queue."""
         self._closed = False
 
     def __len__(self) -> int:
@@ -41,7 +41,7 @@ class WorkQueue(Generic[K]):
 
     @property
     def working(self) -> int:
-        """Keys that are worked on at the moment."""
+        """The number of keys in progress."""
         return len(self._working)
 
     def add(self, key: K) -> None:
@@ -52,7 +52,7 @@ class WorkQueue(Generic[K]):
             self._enqueue(key)
 
     def add_after(self, key: K, seconds: float) -> None:
-        """Add later; of several times asked for one key the earliest counts."""
+        """Add a key after a delay. If the key is already scheduled, the earlier time wins."""
         if self._closed:
             return
         if seconds <= 0:
@@ -80,7 +80,7 @@ class WorkQueue(Generic[K]):
         return self._failures.get(key, 0)
 
     async def get(self) -> K:
-        """The next key; say `done` when you are. Raises ShutDown."""
+        """Wait for the next key. Call `done` after processing it. Raises ShutDown."""
         while (key := self._next()) is None:
             if self._closed:
                 raise ShutDown
@@ -90,17 +90,17 @@ class WorkQueue(Generic[K]):
                 await waiter
             except asyncio.CancelledError:
                 if waiter.done() and not waiter.cancelled():
-                    self._wake()  # the wake-up was ours; hand it on
+                    self._wake()  # pass this getter's wake-up to the next one
                 raise
         self._working.add(key)
         return key
 
     def waited(self, key: K) -> float:
-        """Seconds for which a key that is worked on had been due."""
+        """Return the seconds that a key in progress waited in the queue."""
         return self._waits.get(key, 0.0)
 
     def _next(self) -> K | None:
-        """Take the key that is due out of what waits."""
+        """Remove and return the next waiting key."""
         if not self._waiting:
             return None
         key = self._waiting.popleft()

@@ -1,10 +1,10 @@
 """
-Own writes that the cache has not reached yet: until it has, what it shows is older than what we did.
+Track the resourceVersions of a controller's writes until its caches have caught up with them.
 
-A controller notes what the server answered to each of its writes, and leaves an object alone while an informer is
-behind one of them. Without this, a late watch event doubles a ReplicaSet or counts a Pod twice. Versions grow in each
-resource, and an informer reaches every one of them by an event, a bookmark or a new list, so nothing is waited for in
-vain. Source: kube-controller-manager, pkg/controller/util/consistency.
+A controller records the response to each write and skips an object while an informer is behind any of them. Otherwise a
+late watch event could double a ReplicaSet or count a Pod twice. Versions increase per resource, and an informer reaches
+each of them through an event, a bookmark or a relist, so the wait always ends. Source: kube-controller-manager,
+pkg/controller/util/consistency.
 """
 
 import time
@@ -13,7 +13,7 @@ from collections.abc import Callable, Hashable
 from cluster.client.informer import Informer
 from cluster.machinery.objects import Object
 
-TIMEOUT = 300.0  # seconds; then the server's versions have gone back, and the cache is taken as it is
+TIMEOUT = 300.0  # seconds; after that, assume that the server's versions went backwards and trust the cache
 
 
 class WrittenVersions:
@@ -23,7 +23,7 @@ class WrittenVersions:
         self._since: dict[Hashable, float] = {}
 
     def wrote(self, key: Hashable, informer: Informer, answer: Object) -> None:
-        """`answer` is what the server made of the write, or the last state of what was deleted."""
+        """Record a write. `answer` is the server's response, or the final state of a deleted object."""
         version = str((answer.get("metadata") or {}).get("resourceVersion") or "")
         if version.isdecimal():
             newest = self._newest.setdefault(key, {})
@@ -31,7 +31,7 @@ class WrittenVersions:
             self._since[key] = self._clock()
 
     def seen(self, key: Hashable) -> bool:
-        """Whether the caches show all that was written on behalf of `key`."""
+        """Return whether the caches contain all writes made for `key`."""
         newest = self._newest.get(key)
         if newest is None:
             return True

@@ -1,10 +1,8 @@
-"""
-Base64 as people have it in files: `base64` breaks its lines after 76 letters, and Go's reader passes over that. Pure.
-"""
+"""Decode base64 that contains line breaks: the `base64` tool wraps at 76 characters, and Go's decoder accepts that."""
 
 import base64
 
 
 def from_base64(text: str) -> bytes:
-    """Raises ValueError for what is no base64, line breaks and spaces apart."""
+    """Decode base64, ignoring whitespace. Raises ValueError for invalid input."""
     return base64.b64decode("".join(text.split()), validate=True)

@@ -1,7 +1,7 @@
 """
-When a cron schedule strikes. Pure; times are aware. The schedule is valid: the apiserver has checked it.
+Compute the run times of a cron schedule. Times are timezone-aware; the API server has validated the schedule.
 
-As in cron, day of month and day of week are alternatives when both are restricted.
+As in cron, if both day of month and day of week are restricted, a day that matches either one is scheduled.
 """
 
 import datetime
@@ -25,7 +25,7 @@ _NAMES = {
 _BOUNDS = ((0, 59), (0, 23), (1, 31), (1, 12), (0, 6))
 _UNITS = {"h": 3600, "m": 60, "s": 1}
 YEARS_AHEAD = 5
-"""A schedule that does not strike for so long (31 February) never does."""
+"""A schedule with no run time within this many years (such as 31 February) never runs."""
 
 
 def _values(field: str, low: int, high: int) -> frozenset[int]:
@@ -55,7 +55,7 @@ class Schedule:
     months: frozenset[int]
     weekdays: frozenset[int]
     either_day: bool
-    """Both kinds of day are restricted: one that fits is enough."""
+    """Both day of month and day of week are restricted, so matching either one is enough."""
     every: datetime.timedelta | None = None
 
     @staticmethod
@@ -71,7 +71,7 @@ class Schedule:
         return Schedule(minutes, hours, days, months, weekdays, all(restricted))
 
     def next_after(self, moment: datetime.datetime, zone: datetime.tzinfo) -> datetime.datetime | None:
-        """The first strike after `moment`; None for a schedule that never strikes."""
+        """Return the first scheduled time after `moment`, or None if the schedule never runs."""
         if self.every is not None:
             return moment.replace(microsecond=0) + self.every
         local = moment.astimezone(zone).replace(second=0, microsecond=0, tzinfo=None) + datetime.timedelta(minutes=1)
@@ -89,7 +89,7 @@ class Schedule:
                 found = local.replace(tzinfo=zone).astimezone(datetime.UTC)
                 if found > moment:
                     return found
-                local += datetime.timedelta(minutes=1)  # the hour that the clocks repeat
+                local += datetime.timedelta(minutes=1)  # in the hour repeated by a DST change
         return None
 
     def _is_day(self, local: datetime.datetime) -> bool:
@@ -109,24 +109,24 @@ def _duration(text: str) -> datetime.timedelta:
 
 
 def zone_of(name: str | None) -> datetime.tzinfo:
-    """UTC for none. Raises ZoneInfoNotFoundError."""
+    """Return the named time zone, or UTC if no name is given. Raises ZoneInfoNotFoundError."""
     return ZoneInfo(name) if name else datetime.UTC
 
 
 def latest_strike(
     schedule: Schedule, after: datetime.datetime, now: datetime.datetime, zone: datetime.tzinfo
 ) -> tuple[datetime.datetime | None, int]:
-    """The last strike in (after, now] and how many there were; counting stops at 101."""
+    """Return the last scheduled time in (after, now] and the number of such times, capped at 101."""
     found, count = None, 0
-    strike = schedule.next_after(after, zone)
-    while strike is not None and strike <= now:
-        found, count = strike, count + 1
+    scheduled = schedule.next_after(after, zone)
+    while scheduled is not None and scheduled <= now:
+        found, count = scheduled, count + 1
         if count > 100:
-            # Far behind: jump close to now instead of counting through a year.
-            strike = schedule.next_after(max(strike, now - datetime.timedelta(days=2)), zone)
+            # Far behind: skip to shortly before now instead of iterating over every missed run.
+            scheduled = schedule.next_after(max(scheduled, now - datetime.timedelta(days=2)), zone)
             count = 101
-            while strike is not None and strike <= now:
-                found, strike = strike, schedule.next_after(strike, zone)
+            while scheduled is not None and scheduled <= now:
+                found, scheduled = scheduled, schedule.next_after(scheduled, zone)
             return found, count
-        strike = schedule.next_after(strike, zone)
+        scheduled = schedule.next_after(scheduled, zone)
     return found, count

@@ -1,9 +1,9 @@
 """
-The decode door: every request body becomes an object here and nowhere else.
+Decode request bodies. This is the only place where a request body becomes an object.
 
-JSON, YAML and the protobuf envelope. What a hostile body can do is limited before anything is built from it:
-bytes, nesting, aliases, nodes. Duplicate keys are reported, not refused: the caller knows the field validation.
-Source: k8s.io/apimachinery, pkg/runtime/serializer; apiserver, pkg/endpoints/handlers/rest.go.
+Supports JSON, YAML and the protobuf envelope. Size, nesting depth, aliases and node count are limited before anything
+is built from the body. Duplicate keys are reported rather than rejected, because the caller applies the field
+validation mode. Source: k8s.io/apimachinery, pkg/runtime/serializer; apiserver, pkg/endpoints/handlers/rest.go.
 """
 
 from typing import Any, NamedTuple
@@ -14,7 +14,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest, RequestEntityTooLarge, UnsupportedMediaType
 
 BODY_LIMIT = 3 * 1024 * 1024
-"""Bytes, upstream's limit of a request body."""
+"""Upstream's request body limit, in bytes."""
 JSON = "application/json"
 YAML = "application/yaml"
 PROTOBUF = "application/vnd.kubernetes.protobuf"
@@ -26,11 +26,11 @@ _SUMMARY = 30
 class Decoded(NamedTuple):
     obj: Object
     duplicates: list[str]
-    """One strict fault a duplicate key, in upstream's words: `duplicate field "spec.x"`."""
+    """One strict decoding error per duplicate key, in upstream's format: `duplicate field "spec.x"`."""
 
 
 def media_type(content_type: str) -> str:
-    """Without parameters, lower-case; no header at all means JSON, parameters alone mean nothing."""
+    """Return the lowercase media type without parameters. A missing header means JSON."""
     return content_type.partition(";")[0].strip().lower() if content_type else JSON
 
 
@@ -47,15 +47,15 @@ def too_large(limit: int = BODY_LIMIT) -> RequestEntityTooLarge:
 
 def decode_body(data: bytes, content_type: str, kind: str = "") -> Decoded:
     """
-    An object from a request body.
+    Decode a request body into an object.
 
     Args:
-        kind: what is expected here, for the error text only.
+        kind: The expected kind, used only in error messages.
 
     Raises:
-        BadRequest: the body is not an object of this encoding.
-        UnsupportedMediaType: the encoding is not one of ours.
-        RequestEntityTooLarge: more than BODY_LIMIT.
+        BadRequest: The body is not an object in this encoding.
+        UnsupportedMediaType: The encoding is not supported.
+        RequestEntityTooLarge: The body exceeds BODY_LIMIT.
     """
     media = media_type(content_type)
     if media not in ACCEPTED:
@@ -64,7 +64,7 @@ def decode_body(data: bytes, content_type: str, kind: str = "") -> Decoded:
         raise too_large()
     try:
         if media == PROTOBUF:
-            from cluster.machinery import protobuf  # its table costs 2 ms, which only protobuf clients shall pay
+            from cluster.machinery import protobuf  # imported lazily: its table takes 2 ms to load
 
             return Decoded(protobuf.decode_envelope(data), [])
         value, duplicates = decode_yaml(data) if media == YAML else decode_json(data)
@@ -81,24 +81,24 @@ def decode_body(data: bytes, content_type: str, kind: str = "") -> Decoded:
 
 
 decode_json = json_document.load
-"""Any JSON value, and its duplicate keys. Raises ValueError with Go's text."""
+"""Return a JSON value and its duplicate keys. Raises ValueError with Go's message."""
 
 
 def decode_yaml(data: bytes) -> tuple[Any, list[str]]:
-    """The first document of a YAML stream, and its duplicate keys. Raises ValueError with upstream's text."""
+    """Return the first document of a YAML stream and its duplicate keys. Raises ValueError with upstream's message."""
     if data[:1] == b"{":
         # Most "YAML" is JSON: apply patches of kubectl and client-go.
         try:
             return decode_json(data)
         except ValueError:
-            pass  # `{a: b}` is YAML all the same
+            pass  # not JSON, but `{a: b}` is valid YAML
     from cluster.machinery import yaml_document  # PyYAML is only needed for real YAML
 
     return yaml_document.load(data, DEPTH_LIMIT)
 
 
 def _summary(data: bytes) -> str:
-    """The head of the body: as text when it looks like JSON, else in hex."""
+    """Return the start of the body, as text if it looks like JSON and as hex otherwise."""
     if not data:
         return "<empty>"
     more = " ..." if len(data) > _SUMMARY else ""

@@ -1,8 +1,8 @@
 """
-What is wrong with one field of an object: `spec.replicas: Invalid value: -1: must be greater than or equal to 0`.
+Field validation errors, such as `spec.replicas: Invalid value: -1: must be greater than or equal to 0`.
 
-Validation returns lists of these; the registry turns a list into one 422 (`status_errors.invalid`).
-Texts and reasons are upstream's to the letter. Source: k8s.io/apimachinery, pkg/util/validation/field.
+Validation returns lists of these, and the registry turns a list into one 422 response (`status_errors.invalid`).
+Messages and reasons match upstream exactly. Source: k8s.io/apimachinery, pkg/util/validation/field.
 """
 
 import json
@@ -26,7 +26,7 @@ _GO_ESCAPES = {
 
 
 class Named(Protocol):
-    """What a 422 says about the kind; `cluster.api.resources.Resource` is one."""
+    """The group and kind that a 422 response reports. `cluster.api.resources.Resource` implements this."""
 
     @property
     def group(self) -> str: ...
@@ -37,7 +37,7 @@ class Named(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class FieldError:
-    """One fault: the machine-readable reason, the path of the field, and the text without the path."""
+    """One validation error: a machine-readable reason, the field path, and the message without the path."""
 
     reason: str
     """`FieldValueRequired`, `FieldValueInvalid` …"""
@@ -46,7 +46,7 @@ class FieldError:
     message: str
 
     def as_cause(self) -> tuple[str, str, str]:
-        """(reason, message, field): what `status_errors.invalid` takes."""
+        """Return (reason, message, field), as `status_errors.invalid` expects."""
         return self.reason, self.message, self.field
 
     def __str__(self) -> str:
@@ -54,7 +54,7 @@ class FieldError:
 
 
 def quoted(text: str) -> str:
-    """A string as Go's %q writes it."""
+    """Quote a string like Go's %q."""
     if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
     return '"' + "".join(_GO_ESCAPES.get(c) or (c if c.isprintable() else _go_escape(c)) for c in text) + '"'
@@ -68,17 +68,17 @@ def _go_escape(character: str) -> str:
 
 
 class Verbatim(str):
-    """A value that is ready to be shown."""
+    """A value that is already formatted for display."""
 
     __slots__ = ()
 
 
 OMITTED = Verbatim()
-"""Stands for a value that the message leaves out."""
+"""Placeholder for a value that the message omits."""
 
 
 def shown(value: Any) -> str:
-    """How a message writes the wrong value: strings quoted, everything else as JSON."""
+    """Format an invalid value for a message: strings quoted, everything else as JSON."""
     if isinstance(value, Verbatim):
         return value
     if isinstance(value, str):
@@ -107,7 +107,7 @@ def type_invalid(path: str, value: Any, detail: str) -> FieldError:
 
 
 def not_supported(path: str, value: Any, supported: Sequence[str]) -> FieldError:
-    """`supported` in the order upstream names them; mostly sorted."""
+    """Return an "Unsupported value" error. `supported` is in upstream's order, which is usually sorted."""
     detail = "supported values: " + ", ".join(quoted(name) for name in supported) if supported else ""
     return FieldError("FieldValueNotSupported", path, _with_detail(f"Unsupported value: {shown(value)}", detail))
 
@@ -125,7 +125,7 @@ def forbidden(path: str, detail: str) -> FieldError:
 
 
 def too_long(path: str, limit: int) -> FieldError:
-    """`limit` in bytes. The value is left out: it may be a megabyte."""
+    """Return a "Too long" error for a limit in bytes. The value is omitted because it may be huge."""
     unit = "byte" if limit == 1 else "bytes"
     return FieldError("FieldValueTooLong", path, f"Too long: may not be more than {limit} {unit}")
 
@@ -140,5 +140,5 @@ def internal(path: str, detail: str) -> FieldError:
 
 
 def invalid_from(resource: Named, name: str, errors: Sequence[FieldError]) -> Invalid:
-    """The 422 for an object of the resource that has these faults."""
+    """Return the 422 error for an object with these validation errors."""
     return invalid_object(resource.group, resource.kind, name, [error.as_cause() for error in errors])

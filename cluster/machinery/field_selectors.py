@@ -1,8 +1,8 @@
 """
 Field selectors: `status.phase=Running,spec.nodeName!=n1`.
 
-Which fields a resource can be selected by is its strategy's business; here is the language only.
-Source: k8s.io/apimachinery, pkg/fields.
+This module implements only the syntax; each resource's strategy defines its selectable fields. Source:
+k8s.io/apimachinery, pkg/fields.
 """
 
 from collections.abc import Collection, Mapping
@@ -20,7 +20,7 @@ class Term:
 
 @dataclass(frozen=True, slots=True)
 class FieldSelector:
-    """All terms must hold; none select everything."""
+    """A conjunction of terms. A selector without terms selects everything."""
 
     terms: tuple[Term, ...] = ()
 
@@ -30,18 +30,20 @@ class FieldSelector:
         return FieldSelector(tuple(_parse_term(term) for term in _split_terms(text) if term))
 
     def matches(self, fields: Mapping[str, str]) -> bool:
-        """`fields` has every selectable field of the object as text; a missing one is empty."""
+        """
+        Return whether all terms match. `fields` has the object's selectable fields; a missing one counts as empty.
+        """
         return all((fields.get(term.field, "") == term.value) is term.equal for term in self.terms)
 
     def require_known(self, known: Collection[str]) -> None:
-        """Raises BadRequest when a term names a field that the resource cannot be selected by."""
+        """Raise BadRequest if a term uses a field that is not selectable for the resource."""
         for term in self.terms:
             if term.field not in known:
                 listed = ", ".join(f'"{name}"' for name in known)
                 raise BadRequest(f'"{term.field}" is not a known field selector: only {listed}')
 
     def exact(self, field: str) -> str | None:
-        """The value that the field must have, when a term demands one: a name or node to look up by index."""
+        """Return the exact value that the selector requires for a field, if any, for index lookups."""
         return next((term.value for term in self.terms if term.equal and term.field == field), None)
 
     @property

@@ -1,8 +1,8 @@
 """
-Lists and maps that a client gave, and empty.
+Track lists and maps that a client explicitly sent as empty.
 
-What is stored knows no difference between them and none, and most rules neither. But who gives an empty list owns the
-field, and a refusal shows what was given: so the write path puts them back for these two.
+Storage and most validation rules treat an empty collection like an absent one. But a client that sends an empty list
+owns the field, and validation errors show the submitted value, so the write path restores them for those two purposes.
 """
 
 from collections.abc import Iterable
@@ -13,15 +13,15 @@ from cluster.machinery.objects import Object
 
 class GivenEmpty(NamedTuple):
     path: tuple[str | int, ...]
-    """Keys and indexes, from the object on; the last is the field's name."""
+    """Keys and indexes from the object's root. The last element is the field name."""
     value: Any
     """`[]` or `{}`."""
     written: bool
-    """The field is there even without a value, as null. Others are left out when they are empty."""
+    """Whether the field is serialized as null when empty. Other fields are omitted."""
 
 
 def put_back(obj: Object, found: Iterable[GivenEmpty]) -> list[tuple[Object, str]]:
-    """Where nothing has come in their place, in place. Returns what was changed: objects with a key of theirs."""
+    """Restore, in place, the empty values whose fields are still unset. Return each changed (parent, key)."""
     changed = []
     for given in found:
         holder = _holder(obj, given)
@@ -33,16 +33,16 @@ def put_back(obj: Object, found: Iterable[GivenEmpty]) -> list[tuple[Object, str
 
 
 def is_left(obj: Object, given: GivenEmpty) -> bool:
-    """Nothing has come in its place, no default either."""
+    """Return whether the field is still unset, even after defaulting."""
     return _holder(obj, given) is not None
 
 
 def _holder(obj: Object, given: GivenEmpty) -> Object | None:
-    """What it was in, where it is missing now."""
+    """Return the field's parent object if the field is currently unset."""
     holder: Any = obj
     try:
         for key in given.path[:-1]:
             holder = holder[key]
     except (KeyError, IndexError, TypeError):
-        return None  # what it was a part of has been replaced since
+        return None  # an ancestor has been replaced
     return holder if isinstance(holder, dict) and holder.get(given.path[-1]) is None else None

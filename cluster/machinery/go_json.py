@@ -1,7 +1,7 @@
 """
-Why a text is not JSON, in the words of Go's encoding/json, because clients and people know those.
+Describe JSON syntax errors with the messages of Go's encoding/json, which clients and users expect.
 
-Only for the error path: orjson decides what is valid, this says where it stops being so.
+Used only on the error path: orjson decides whether the input is valid, and this module locates the error.
 """
 
 import re
@@ -14,16 +14,16 @@ _HEX = frozenset(b"0123456789abcdefABCDEF")
 _DIGITS = frozenset(b"0123456789")
 _LITERALS = {ord("t"): b"true", ord("f"): b"false", ord("n"): b"null"}
 SCAN_LIMIT = 256 * 1024
-"""Bytes. Scanning is slow; a client that sends more than this gets the short text."""
+"""Size limit in bytes. Scanning is slow, so larger inputs get a generic message."""
 END = "unexpected end of JSON input"
 
 
 class _Stop(Exception):
-    """The scan has found the fault."""
+    """The scanner found a syntax error."""
 
 
 def syntax_error(data: bytes) -> str:
-    """Go's text for the first syntax fault; empty when Go would see none."""
+    """Return Go's message for the first syntax error, or an empty string if Go would accept the input."""
     if len(data) > SCAN_LIMIT:
         return "invalid JSON"
     try:
@@ -35,7 +35,7 @@ def syntax_error(data: bytes) -> str:
 
 
 class _Scanner:
-    """One pass with a stack of open brackets; nothing recursive, so depth costs nothing."""
+    """A single-pass scanner with an explicit bracket stack, so deep nesting causes no recursion."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -53,7 +53,7 @@ class _Scanner:
                 return
 
     def _enter(self, opened: int, stack: list[int]) -> bool:
-        """After `{` or `[`: True when it is closed at once, False when a value follows."""
+        """After `{` or `[`: return True if it closes immediately, False if a value follows."""
         closing = ord("}") if opened == ord("{") else ord("]")
         if self._byte(peek=True) == closing:
             self._at += 1

@@ -1,4 +1,4 @@
-"""Values as Go's `%v` prints them, for the messages that show them so."""
+"""Format values like Go's `%v`, for error messages that match upstream."""
 
 from typing import Any
 

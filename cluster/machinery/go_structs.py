@@ -1,8 +1,7 @@
 """
-What JSON does not show of Go's structs, and errors about a value of the wrong type do: structs inside structs, and the
-names of types that are texts.
+Go type details that appear in type errors but not in JSON: embedded structs and named string types.
 
-`tables/named_texts.json` has a struct a row, its fields as `name:type`. Source: k8s.io/api.
+`tables/named_texts.json` has one row per struct, with its fields as `name:type`. Source: k8s.io/api.
 """
 
 import functools
@@ -27,7 +26,7 @@ _NAMED: Mapping[str, Mapping[str, tuple[str, ...]]] = {
     "v1.DeviceClaimConfiguration": _DEVICES,
     "v1.DeviceAllocationConfiguration": _DEVICES,
 }
-"""A struct's inner ones, and the fields that are theirs."""
+"""For each struct, its embedded structs and their fields."""
 _OWN: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "v1.Volume": (("VolumeSource",), ("name",)),
     "v1.EphemeralContainer": (("EphemeralContainerCommon",), ("targetContainerName",)),
@@ -40,11 +39,11 @@ _OWN: Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
         ),
     ),
 }  # fmt: skip
-"""Structs with one inside that has most of the fields: its name, and the fields that are not in it."""
+"""Structs whose fields mostly belong to one embedded struct: that struct's name, and the fields outside it."""
 
 
 def embedding(owner: str, name: str) -> tuple[str, ...]:
-    """The structs between `owner` (`v1.Volume`) and its field, from the outside."""
+    """Return the embedded structs between `owner` (such as `v1.Volume`) and its field, outermost first."""
     if owner == "v1.NamedRuleWithOperations" and name != "resourceNames":
         return "RuleWithOperations", *embedding("v1.RuleWithOperations", name)
     inner, own = _OWN.get(owner, ((), ()))
@@ -59,7 +58,7 @@ def _named_texts() -> dict[str, str]:
     return rows
 
 
-def text_type(owner: str, name: str) -> str:
-    """The type of a struct's text, or of the texts in its list: `v1.Capability`, mostly `string`."""
+def string_type(owner: str, name: str) -> str:
+    """Return the Go type of a string field or of a string list's items: usually `string`, or e.g. `v1.Capability`."""
     fields = dict(field.split(":") for field in _named_texts().get(owner, "").split())
     return fields.get(name, "string")

@@ -1,6 +1,4 @@
-"""
-JSON texts as values, with the limits and the duplicate keys that orjson does not tell about.
-"""
+"""Parse JSON, adding the depth limit and duplicate key detection that orjson lacks."""
 
 import json
 from collections.abc import Sequence
@@ -13,14 +11,14 @@ from cluster.machinery import go_json
 from cluster.machinery.objects import Object
 
 DEPTH_LIMIT = 200
-"""Nesting. Go allows 10,000; no real object needs more than 40, and ours is walked recursively."""
+"""Maximum nesting depth. Go allows 10,000, but real objects need at most 40 and Hanse traverses them recursively."""
 
 # Escapes that make counting `":` unreliable.
 _ODD_ESCAPES = (b"\\u0022", b"\\u003a", b"\\u003A")
 
 
 def load(data: bytes) -> tuple[Any, list[str]]:
-    """Any JSON value, and its duplicate keys. Raises ValueError with Go's text."""
+    """Return a JSON value and its duplicate keys. Raises ValueError with Go's message."""
     try:
         value = orjson.loads(data)
     except orjson.JSONDecodeError as error:
@@ -31,7 +29,7 @@ def load(data: bytes) -> tuple[Any, list[str]]:
 
 
 def in_reading_order(data: bytes, faults: Sequence[str]) -> list[str]:
-    """Repeated and unknown fields of a JSON text in the order in which a reader meets them, as Go's decoder tells."""
+    """Sort duplicate and unknown field errors by their position in the JSON input, as Go's decoder reports them."""
     met: dict[str, int] = {}
 
     def walk(value: Any, path: str) -> None:
@@ -52,13 +50,13 @@ def in_reading_order(data: bytes, faults: Sequence[str]) -> list[str]:
 
 @dataclass(frozen=True)
 class _Pairs:
-    """An object whose repeated keys are all there."""
+    """A JSON object that keeps its duplicate keys."""
 
     pairs: list[tuple[str, Any]]
 
 
 def go_kind(value: Any) -> str:
-    """How Go's errors call a JSON value."""
+    """Return the name that Go's error messages use for a JSON value's type."""
     match value:
         case bool():
             return "bool"
@@ -75,7 +73,7 @@ def go_kind(value: Any) -> str:
 
 
 def is_too_deep(value: Any) -> bool:
-    """Nested deeper than DEPTH_LIMIT? Level by level instead of recursively: the depth is what is in question."""
+    """Return whether the value is nested deeper than DEPTH_LIMIT. Iterative, since recursion could overflow."""
     level = [value]
     for _ in range(DEPTH_LIMIT + 1):
         below: list[Any] = []
@@ -92,12 +90,13 @@ def is_too_deep(value: Any) -> bool:
 
 def _duplicate_fields(data: bytes, value: Any) -> list[str]:
     """
-    Paths of keys that occur twice in one object.
+    Return an error for each key that occurs twice in one object.
 
-    orjson keeps the last one silently. Its output has one `":` a key that is left, so the same count in the
-    input proves that none was lost; only otherwise the body is read again, slowly, with every pair in view.
+    orjson silently keeps the last value. Its output has one `":` per remaining key, so an equal count in the input
+    proves that there were no duplicates. Only otherwise is the body parsed again with the slower parser that sees all
+    pairs.
     """
-    if data.count(b'":') == orjson.dumps(value).count(b'":') and not _is_oddly_spelt(data):
+    if data.count(b'":') == orjson.dumps(value).count(b'":') and not _has_unusual_syntax(data):
         return []
     repeated: dict[int, list[str]] = {}
     kept = []
@@ -114,8 +113,8 @@ def _duplicate_fields(data: bytes, value: Any) -> list[str]:
     return _duplicate_paths(tree, "", repeated) if repeated else []
 
 
-def _is_oddly_spelt(data: bytes) -> bool:
-    """Whether counting `":` may mislead: rare, and then the slow, exact way is taken."""
+def _has_unusual_syntax(data: bytes) -> bool:
+    """Return whether counting `":` may be unreliable. This is rare and forces the slow, exact check."""
     if b" :" in data or b"\n:" in data or b"\t:" in data or b"\r:" in data:
         return True
     return b"\\u00" in data and any(odd in data for odd in _ODD_ESCAPES)

@@ -1,7 +1,7 @@
 """
-Label selectors, as text (`app in (a,b),!canary`) and as LabelSelector objects, and what labels may look like.
+Label selectors, as strings (`app in (a,b),!canary`) and as LabelSelector objects, and label validation.
 
-Source: k8s.io/apimachinery, pkg/labels/selector.go; the error texts are upstream's.
+Source: k8s.io/apimachinery, pkg/labels/selector.go. Error messages match upstream.
 """
 
 import re
@@ -64,12 +64,12 @@ class Requirement:
 
 @dataclass(frozen=True, slots=True)
 class Selector:
-    """All requirements must hold; none select everything, `nothing` selects nothing at all."""
+    """A conjunction of requirements. With no requirements it selects everything, unless `nothing` is set."""
 
     requirements: tuple[Requirement, ...] = ()
     nothing: bool = False
     _equal: Mapping[str, str] = field(init=False, repr=False, compare=False)
-    """Labels that must have exactly one value; compared in one step, since most selectors are just these."""
+    """The equality requirements, compared in one step because most selectors have no others."""
     _others: tuple[Requirement, ...] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -86,12 +86,12 @@ class Selector:
 
     @staticmethod
     def parse(text: str) -> "Selector":
-        """Raises BadRequest with upstream's text for anything that is not a selector."""
+        """Parse a selector string. Raises BadRequest with upstream's message if it is invalid."""
         return Selector(tuple(_Parser(text).requirements())) if text else Selector()
 
     @staticmethod
     def from_labels(labels: Labels) -> "Selector":
-        """As a ReplicationController's or Service's `selector` map is meant."""
+        """Build a selector from a label map, such as the `selector` of a Service or ReplicationController."""
         return Selector(tuple(Requirement(key, "in", frozenset([value])) for key, value in labels.items()))
 
     def matches(self, labels: Labels | None) -> bool:
@@ -104,7 +104,7 @@ class Selector:
 
     @property
     def only_equal(self) -> Mapping[str, str] | None:
-        """The labels that must have these values when nothing else is required, else None."""
+        """The required label values if the selector has only equality requirements, otherwise None."""
         return None if self._others or self.nothing else self._equal
 
     @property
@@ -121,9 +121,9 @@ NOTHING = Selector(nothing=True)
 
 def selector_of(label_selector: Object | None) -> Selector:
     """
-    The selector that a LabelSelector object stands for: none selects nothing, an empty one everything.
+    Convert a LabelSelector object. None selects nothing; an empty object selects everything.
 
-    Raises ValueError with upstream's text for one that validation would refuse.
+    Raises ValueError with upstream's message if the object is invalid.
     """
     if label_selector is None:
         return NOTHING
@@ -139,7 +139,7 @@ def selector_of(label_selector: Object | None) -> Selector:
 
 
 def validate_labels(labels: Any, path: str) -> list[FieldError]:
-    """Keys and values of a `labels` map."""
+    """Validate the keys and values of a `labels` map."""
     faults = []
     for key, value in (labels or {}).items():
         faults += [field_errors.invalid(path, key, fault) for fault in names.qualified_name(key)]
@@ -148,7 +148,7 @@ def validate_labels(labels: Any, path: str) -> list[FieldError]:
 
 
 def validate_annotations(annotations: Any, path: str) -> list[FieldError]:
-    """Keys of an `annotations` map, and its size altogether."""
+    """Validate the keys and the total size of an `annotations` map."""
     faults = []
     size = 0
     for key, value in (annotations or {}).items():
@@ -160,7 +160,7 @@ def validate_annotations(annotations: Any, path: str) -> list[FieldError]:
 
 
 def validate_label_selector(label_selector: Any, path: str) -> list[FieldError]:
-    """A LabelSelector object in a spec."""
+    """Validate a LabelSelector object."""
     if not label_selector:
         return []
     faults = validate_labels(label_selector.get("matchLabels"), f"{path}.matchLabels")
@@ -198,9 +198,9 @@ def _is_int64(text: str) -> bool:
 
 
 def requirement(key: str, operator: str, values: Iterable[str]) -> Requirement:
-    """A requirement whose key and values are valid. Raises ValueError with all faults."""
+    """Build a validated requirement. Raises ValueError that lists all errors."""
     ordered = sorted(set(values))
-    faults = [str(_key_fault(key))] if names.qualified_name(key) else []
+    faults = [str(_key_error(key))] if names.qualified_name(key) else []
     if operator in ("in", "notin") and not ordered:
         faults.append(
             str(field_errors.invalid("values", ordered, "for 'in', 'notin' operators, values set can't be empty"))
@@ -221,12 +221,12 @@ def requirement(key: str, operator: str, values: Iterable[str]) -> Requirement:
     return Requirement(key, operator, frozenset(ordered))
 
 
-def _key_fault(key: str) -> FieldError:
+def _key_error(key: str) -> FieldError:
     return field_errors.invalid("key", key, "; ".join(names.qualified_name(key)))
 
 
 def _tokens(text: str) -> list[str]:
-    """The words and signs of a selector, with an empty one for its end. Raises ValueError for `=!` and the like."""
+    """Split a selector into tokens, followed by an empty string as the end marker."""
     found: list[str] = []
     position = 0
     while True:
@@ -234,14 +234,14 @@ def _tokens(text: str) -> list[str]:
         if match is None or not match[1]:
             return [*found, ""]
         token = match[1]
-        # A run of signs is cut greedily: `=!x` is `=` and `!`, `!=` stays one.
+        # Operator characters are split greedily: `=!x` gives `=` and `!`, while `!=` stays one token.
         length = next((n for n in (2, 1) if n <= len(token) and token[:n] in _SYMBOLS), len(token))
         found.append(token[:length])
         position = match.start(1) + length
 
 
 class _Parser:
-    """Recursive descent over the words. `in` and `notin` are operators only where one is expected."""
+    """A recursive descent parser. `in` and `notin` are operators only where an operator is expected."""
 
     def __init__(self, text: str) -> None:
         self._tokens = _tokens(text)
@@ -285,7 +285,7 @@ class _Parser:
         if not key or key in _SYMBOLS:
             raise ValueError(f"found '{key}', expected: identifier")
         if names.qualified_name(key):
-            raise ValueError(str(_key_fault(key)))
+            raise ValueError(str(_key_error(key)))
         if negated:
             return Requirement(key, "!")
         if self._peek() in ("", ","):

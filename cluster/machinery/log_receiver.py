@@ -1,10 +1,10 @@
 """
-Where logs go, as one address:
+Parse the URL of a log receiver:
 
     kafka://b1:9092,b2:9092/TOPIC          kafka+tls://…
     gelf://graylog:12201                   gelf+tls://…, gelf+udp://…, gelf+http://…:12201/gelf, gelf+https://…
     loki://loki:3100                       loki+https://…
-    opensearch://search:9200/INDEX         opensearch+https://…; elasticsearch means the same
+    opensearch://search:9200/INDEX         opensearch+https://…; elasticsearch is an alias
     http://collector:8080/PATH             https://…
 """
 
@@ -13,18 +13,18 @@ from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
 _PORTS = {"kafka": 9092, "gelf": 12201, "loki": 3100, "opensearch": 9200, "http": 80}
-_WAYS = {
+_TRANSPORTS = {
     "kafka": ("tcp", "tls"),
     "gelf": ("tcp", "tls", "udp", "http", "https"),
     "loki": ("http", "https"),
     "opensearch": ("http", "https"),
     "http": ("http", "https"),
 }
-"""How each is reached; the first where the address does not say."""
+"""The transports of each receiver type. The first is the default."""
 
 
 class ReceiverError(ValueError):
-    """The address names no receiver. Remedy: correct it as the message says."""
+    """The receiver URL is invalid."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -35,14 +35,16 @@ class Receiver:
     """tcp, tls, udp, http or https."""
     servers: tuple[tuple[str, int], ...]
     path: str = ""
-    """Of the URL, without the first slash: a topic, an index, or all that a plain HTTP server is asked by."""
+    """The URL path without its leading slash: a topic, an index, or an HTTP path with its query string."""
     options: tuple[tuple[str, str], ...] = ()
     credentials_file: Path | None = None
     """`user:password`, or a token."""
     ca_file: Path | None = None
 
     def credentials(self) -> str:
-        """Read each time: they may be renewed. Raises OSError, also for what is not one line of text."""
+        """
+        Read the credentials, which may have been rotated. Raises OSError, also if the file is not one line of text.
+        """
         if self.credentials_file is None:
             return ""
         text = self.credentials_file.read_text(errors="replace").strip()
@@ -56,26 +58,26 @@ class Receiver:
 
 
 def read_receiver(address: str, *, credentials_file: Path | None = None, ca_file: Path | None = None) -> Receiver:
-    """Raises ReceiverError."""
+    """Parse a receiver URL. Raises ReceiverError."""
     scheme, separator, rest = address.partition("://")
     kind, _, way = scheme.partition("+")
     kind = {"elasticsearch": "opensearch", "https": "http"}.get(kind, kind)
     if not separator or kind not in _PORTS:
-        raise ReceiverError(f"{scheme or address!r} is no kind of receiver; there are {', '.join(_PORTS)}")
-    way = "https" if scheme == "https" else way or _WAYS[kind][0]
-    if way not in _WAYS[kind]:
-        raise ReceiverError(f"{kind} is not reached by {way}; there are {', '.join(_WAYS[kind])}")
+        raise ReceiverError(f"unknown receiver type {scheme or address!r}; supported types: {', '.join(_PORTS)}")
+    way = "https" if scheme == "https" else way or _TRANSPORTS[kind][0]
+    if way not in _TRANSPORTS[kind]:
+        raise ReceiverError(f"{kind} does not support the transport {way}; supported: {', '.join(_TRANSPORTS[kind])}")
     listed, _, tail = rest.partition("/")
     if "@" in listed:
-        raise ReceiverError("credentials do not belong into the address; give them as a file")
+        raise ReceiverError("the URL must not contain credentials; use a credentials file")
     servers = tuple(_server(one, kind, way) for one in listed.split(",") if one)
     if not servers or (len(servers) > 1 and kind != "kafka"):
         raise ReceiverError(f"{kind} needs {'a server' if not servers else 'one server, not several'}")
     path, _, query = (tail, "", "") if kind == "http" else tail.partition("?")
     if query and kind != "kafka":
-        raise ReceiverError(f"{kind} takes nothing after a question mark")
+        raise ReceiverError(f"{kind} does not accept query parameters")
     if kind in ("kafka", "opensearch") and (not path or "/" in path):
-        raise ReceiverError(f"{kind} needs a {'topic' if kind == 'kafka' else 'name of an index'} after its servers")
+        raise ReceiverError(f"{kind} needs {'a topic' if kind == 'kafka' else 'an index name'} as the URL path")
     return Receiver(
         kind=kind,
         way=way,
@@ -92,7 +94,7 @@ def _server(text: str, kind: str, way: str) -> tuple[str, int]:
         parts = urlsplit(f"//{text}")
         host, port = parts.hostname, parts.port
     except ValueError as error:
-        raise ReceiverError(f"{text!r} is no server: {error}") from None
+        raise ReceiverError(f"{text!r} is not a valid server address: {error}") from None
     if not host:
-        raise ReceiverError(f"{text!r} is no server")
+        raise ReceiverError(f"{text!r} is not a valid server address")
     return host, port or (443 if (kind, way) == ("http", "https") else _PORTS[kind])

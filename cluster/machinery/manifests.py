@@ -1,7 +1,7 @@
 """
-Files of manifests, as people write them for kubectl -> objects that can be applied, or what is wrong with them. Pure.
+Parse and validate kubectl-style manifest files.
 
-Used by the addon manager, and by `provision` before it sends such files to hosts.
+Used by the addon manager, and by `provision` before it uploads manifests to hosts.
 """
 
 import re
@@ -16,18 +16,18 @@ SUFFIXES = (".yaml", ".yml", ".json")
 MODE_LABEL = "addonmanager.kubernetes.io/mode"
 RECONCILE, ENSURE_EXISTS = "Reconcile", "EnsureExists"
 MODES = (RECONCILE, ENSURE_EXISTS)
-"""It stays as its file says, and goes with it; it is made where it is missing, and is then its users'."""
+"""Reconcile objects follow their file and are deleted with it. EnsureExists objects are only created if missing."""
 MAX_DEPTH = 100
 _NAME = re.compile(r"[^\s/%?#\\]{1,253}")
-"""It becomes a part of a URL."""
+"""A valid object name, which must be safe in a URL path."""
 
 
 class ManifestError(ValueError):
-    """The file cannot be applied as it is. Remedy: correct what the message names."""
+    """The manifest file is invalid."""
 
 
 def read_manifests(content: bytes) -> list[Object]:
-    """Objects in their order, Lists taken apart, each with its mode as a label. Raises ManifestError."""
+    """Return the objects in order, with Lists expanded and the mode label set. Raises ManifestError."""
     try:
         documents = list(yaml_document.load_all(text_file.decode(content).encode(), MAX_DEPTH))
     except ValueError as error:
@@ -44,7 +44,7 @@ def _members(document: Any) -> Iterator[Any]:
 
 def _checked(obj: Any) -> Object:
     if not isinstance(obj, dict):
-        raise ManifestError(f"it holds a {type(obj).__name__} where an object belongs")
+        raise ManifestError(f"expected an object, got a {type(obj).__name__}")
     kind, version, metadata = obj.get("kind"), obj.get("apiVersion"), obj.get("metadata")
     if not (kind and isinstance(kind, str) and version and isinstance(version, str)):
         raise ManifestError("an object lacks its kind or apiVersion")
@@ -52,11 +52,11 @@ def _checked(obj: Any) -> Object:
         raise ManifestError(f"a {kind} lacks metadata.name")
     name, namespace = metadata["name"], metadata.get("namespace") or ""
     if not _NAME.fullmatch(name) or name in (".", ".."):
-        raise ManifestError(f"{name!r} is no name for a {kind}")
+        raise ManifestError(f"{name!r} is not a valid name for a {kind}")
     if not isinstance(namespace, str) or (namespace and not re.fullmatch(r"[a-z0-9-]{1,63}", namespace)):
-        raise ManifestError(f"{namespace!r}, the namespace of {kind} {name}, is none")
+        raise ManifestError(f"{kind} {name}: {namespace!r} is not a valid namespace")
     labels = metadata.get("labels") or {}
     mode = labels.get(MODE_LABEL, RECONCILE) if isinstance(labels, dict) else None
     if mode not in MODES:
-        raise ManifestError(f"{kind} {name}: the label {MODE_LABEL} is {' or '.join(MODES)}")
+        raise ManifestError(f"{kind} {name}: the label {MODE_LABEL} must be {' or '.join(MODES)}")
     return {**obj, "metadata": {**metadata, "labels": {**labels, MODE_LABEL: mode}}}

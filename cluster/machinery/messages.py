@@ -1,9 +1,9 @@
 """
-The message table: number, name and type of every field that travels in protobuf.
+The protobuf message table: number, name and type of every field.
 
-`tables/messages.json` has a row a field, `number name type`; the type may start with `ptr` (absent and zero differ),
-`inline` (its fields belong to the parent), `list` or `map` (from text). Interface facts of Kubernetes 1.36; rows are
-only ever appended.
+`tables/messages.json` has one entry per field, `number name type`. The type may start with `ptr` (absent differs from
+zero), `inline` (its fields belong to the parent), `list` or `map` (with string keys). The table describes the
+Kubernetes 1.36 API and is append-only.
 """
 
 import functools
@@ -54,7 +54,7 @@ def _parse(row: str) -> MessageField:
 
 
 def flattened(message: str) -> dict[str, MessageField]:
-    """By JSON name, inlined messages' fields among them: how the JSON object looks."""
+    """Return a message's fields by JSON name, including the fields of inlined messages."""
     found: dict[str, MessageField] = {}
     for field in fields_of(message):
         if field.inline:

@@ -1,7 +1,7 @@
 """
-What an object, a label or a port may be called. Every check returns the faults' texts, none for a good name.
+Validate the names of objects, labels and ports. Each check returns a list of error messages, empty if valid.
 
-Source: k8s.io/apimachinery, pkg/util/validation and pkg/api/validation/path; the texts are upstream's.
+Source: k8s.io/apimachinery, pkg/util/validation and pkg/api/validation/path. Messages match upstream.
 """
 
 import re
@@ -28,7 +28,7 @@ def too_long(limit: int) -> str:
     return f"must be no more than {limit} bytes"
 
 
-def _regex_fault(text: str, pattern: str, *examples: str) -> str:
+def _regex_error(text: str, pattern: str, *examples: str) -> str:
     """Upstream's RegexError: the rule, examples and the expression itself."""
     if not examples:
         return f"{text} (regex used for validation is '{pattern}')"
@@ -36,40 +36,40 @@ def _regex_fault(text: str, pattern: str, *examples: str) -> str:
     return f"{text} (e.g. {shown}regex used for validation is '{pattern}')"
 
 
-_LABEL_FAULT = _regex_fault(
+_LABEL_ERROR = _regex_error(
     "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', "
     "and must start and end with an alphanumeric character",
     _LABEL.pattern,
     "my-name",
     "123-abc",
 )
-_LABEL_1035_FAULT = _regex_fault(
+_LABEL_1035_ERROR = _regex_error(
     "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, "
     "and end with an alphanumeric character",
     _LABEL_1035.pattern,
     "my-name",
     "abc-123",
 )
-_SUBDOMAIN_FAULT = _regex_fault(
+_SUBDOMAIN_ERROR = _regex_error(
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', "
     "and must start and end with an alphanumeric character",
     _SUBDOMAIN.pattern,
     "example.com",
 )
-_SEARCH_DOMAIN_FAULT = _regex_fault(
+_SEARCH_DOMAIN_ERROR = _regex_error(
     "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', "
     "and must start and end with an alphanumeric character",
     _SEARCH_DOMAIN.pattern,
     "example.com",
 )
-_QUALIFIED_FAULT = _regex_fault(
+_QUALIFIED_ERROR = _regex_error(
     "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character",
     _QUALIFIED.pattern,
     "MyName",
     "my.name",
     "123-abc",
 )
-_LABEL_VALUE_FAULT = _regex_fault(
+_LABEL_VALUE_ERROR = _regex_error(
     "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', "
     "and must start and end with an alphanumeric character",
     _LABEL_VALUE.pattern,
@@ -87,8 +87,8 @@ def dns_label(name: str) -> list[str]:
     """RFC 1123 label: namespaces, containers, volumes."""
     faults = [too_long(LABEL_LIMIT)] if _size(name) > LABEL_LIMIT else []
     if not _LABEL.fullmatch(name):
-        # Upstream lets a subdomain's text win when the dot is the only fault, so that the reader sees which rule it is.
-        faults.append("must not contain dots" if _SUBDOMAIN.fullmatch(name) else _LABEL_FAULT)
+        # As upstream, give a specific message if the name is a valid subdomain and the dots are the only problem.
+        faults.append("must not contain dots" if _SUBDOMAIN.fullmatch(name) else _LABEL_ERROR)
     return faults
 
 
@@ -96,7 +96,7 @@ def dns_1035_label(name: str) -> list[str]:
     """RFC 1035 label: Services, CRD plurals."""
     faults = [too_long(LABEL_LIMIT)] if _size(name) > LABEL_LIMIT else []
     if not _LABEL_1035.fullmatch(name):
-        faults.append(_LABEL_1035_FAULT)
+        faults.append(_LABEL_1035_ERROR)
     return faults
 
 
@@ -104,7 +104,7 @@ def dns_subdomain(name: str) -> list[str]:
     """RFC 1123 subdomain: the names of most objects."""
     faults = [too_long(SUBDOMAIN_LIMIT)] if _size(name) > SUBDOMAIN_LIMIT else []
     if not _SUBDOMAIN.fullmatch(name):
-        faults.append(_SUBDOMAIN_FAULT)
+        faults.append(_SUBDOMAIN_ERROR)
     return faults
 
 
@@ -112,7 +112,7 @@ def dns_search_domain(name: str) -> list[str]:
     """A subdomain that may have underscores, as resolvers' search lists do."""
     faults = [too_long(SUBDOMAIN_LIMIT)] if _size(name) > SUBDOMAIN_LIMIT else []
     if not _SEARCH_DOMAIN.fullmatch(name):
-        faults.append(_SEARCH_DOMAIN_FAULT)
+        faults.append(_SEARCH_DOMAIN_ERROR)
     return faults
 
 
@@ -124,7 +124,7 @@ def path_segment(name: str) -> list[str]:
 
 
 def as_prefix(check: NameCheck) -> NameCheck:
-    """The same rule for a generateName: what is cut off by the suffix may end in a dash."""
+    """Adapt a name check for generateName, which may end in a dash because a suffix follows."""
 
     def check_prefix(prefix: str) -> list[str]:
         return check(prefix[:-1] + "a" if len(prefix) > 1 and prefix.endswith("-") else prefix)
@@ -144,7 +144,7 @@ def qualified_name(name: str) -> list[str]:
             faults.extend(f"prefix part {fault}" for fault in dns_subdomain(prefix))
     elif len(parts) > 2:
         return [
-            f"a valid label key {_QUALIFIED_FAULT.removesuffix(')')})"
+            f"a valid label key {_QUALIFIED_ERROR.removesuffix(')')})"
             " with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
         ]
     if not name:
@@ -152,21 +152,21 @@ def qualified_name(name: str) -> list[str]:
     elif _size(name) > LABEL_LIMIT:
         faults.append(f"name part {too_long(LABEL_LIMIT)}")
     if not _QUALIFIED.fullmatch(name):
-        faults.append(f"name part {_QUALIFIED_FAULT}")
+        faults.append(f"name part {_QUALIFIED_ERROR}")
     return faults
 
 
 def label_value(value: str) -> list[str]:
     faults = [too_long(LABEL_LIMIT)] if _size(value) > LABEL_LIMIT else []
     if not _LABEL_VALUE.fullmatch(value):
-        faults.append(_LABEL_VALUE_FAULT)
+        faults.append(_LABEL_VALUE_ERROR)
     return faults
 
 
 def generate(prefix: str) -> str:
     """A name for a generateName: the prefix, cut to fit, and five random characters."""
     base, suffix = len(_SUFFIX_ALPHABET), ""
-    number = secrets.randbelow(base**GENERATED_SUFFIX)  # once: each question lets other threads go first
+    number = secrets.randbelow(base**GENERATED_SUFFIX)  # one call only: each call releases the GIL
     for _ in range(GENERATED_SUFFIX):
         number, place = divmod(number, base)
         suffix += _SUFFIX_ALPHABET[place]

@@ -1,8 +1,7 @@
 """
-The shape every API object has in memory: the JSON that is on the wire, as plain dicts and lists.
+The in-memory form of API objects: their JSON, as plain dicts and lists.
 
-Used by every room of `cluster`. Objects in an informer's cache or in the store's are shared: read them,
-copy before changing (`copy_object`).
+Objects in an informer's cache or the store's cache are shared. Copy them with `copy_object` before modifying them.
 """
 
 from collections.abc import Iterable
@@ -30,12 +29,12 @@ def key_of(obj: Object) -> Key:
 
 
 def copy_object(obj: Object) -> Object:
-    """A deep copy. Through JSON it takes a seventh of copy.deepcopy's time."""
+    """Return a deep copy. A JSON round trip is seven times faster than copy.deepcopy."""
     copied: Object = orjson.loads(orjson.dumps(obj))
     return copied
 
 
 def newest(objects: Iterable[Object]) -> Object | None:
-    """The youngest; of those made in the same second the first by name."""
+    """Return the most recently created object. Ties go to the first by name."""
     by_name = sorted(objects, key=lambda obj: str(obj["metadata"]["name"]))
     return max(by_name, key=lambda obj: str(obj["metadata"].get("creationTimestamp") or ""), default=None)

@@ -1,9 +1,9 @@
 """
-Protobuf bodies as JSON objects: what client-go's typed clients send for built-in kinds.
+Decode protobuf request bodies, which client-go's typed clients send for built-in kinds, into JSON objects.
 
-Only decoding: answers are always JSON. The envelope is the four bytes `k8s\\0` and a runtime.Unknown; the table of
-fields is `cluster.machinery.messages`. Go writes every scalar that is no pointer, so a zero there means absent.
-Source: k8s.io/apimachinery, pkg/runtime/serializer/protobuf.
+Responses are always JSON. The envelope is the four bytes `k8s` and NUL, followed by a runtime.Unknown. The field table
+is `cluster.machinery.messages`. Go always writes non-pointer scalars, so a zero value there means absent. Source:
+k8s.io/apimachinery, pkg/runtime/serializer/protobuf.
 """
 
 import base64
@@ -26,7 +26,7 @@ _ABSENT: Any = object()
 
 
 class ProtobufError(ValueError):
-    """The bytes are no message of this kind."""
+    """The bytes are not a valid message of this kind."""
 
 
 class _Value(NamedTuple):
@@ -88,7 +88,7 @@ def decode_message(message: str, data: bytes, start: int = 0, end: int | None = 
     for value in _values(data, start, len(data) if end is None else end):
         field = fields.get(value.number)
         if field is None:
-            continue  # of a newer client; upstream drops it too
+            continue  # unknown field from a newer client; upstream drops it too
         if field.many == "list":
             found.setdefault(field.name, []).extend(_items(field.type, data, value, depth))
         elif field.many == "map":
@@ -109,12 +109,12 @@ def _by_number(message: str) -> dict[int, MessageField]:
 
 
 def _is_zero(decoded: Any) -> bool:
-    """Of a scalar: Go would not write it. An empty object stays, it is a struct."""
+    """Return whether a value is a zero scalar, which Go omits from JSON. An empty object is a struct and is kept."""
     return not decoded and not isinstance(decoded, dict)
 
 
 def _items(kind: str, data: bytes, value: _Value, depth: int) -> Iterator[Any]:
-    """The items that one occurrence of a repeated field brings: one, or many when they are packed."""
+    """Yield the items in one occurrence of a repeated field: one, or several if they are packed."""
     if value.wire_type == _LENGTH and kind in ("int32", "int64", "bool"):
         position, end = _range(value)
         while position < end:
@@ -188,7 +188,7 @@ def _decode_message_value(kind: str, data: bytes, value: _Value, depth: int) -> 
 
 
 def _union(kind: str, decoded: Object) -> Any:
-    """A schema, or instead of it a list or a boolean: JSON has no wrapper for the choice."""
+    """Unwrap a JSONSchemaPropsOr… union into its JSON form: a schema, a list or a boolean."""
     if "schema" in decoded:
         return decoded["schema"]
     match kind.rpartition("Or")[2]:
@@ -233,7 +233,7 @@ def _single_integer(data: bytes, start: int, end: int) -> int:
 
 
 def _duration(nanos: int) -> str:
-    """As Go prints a duration of whole seconds; fractions in seconds."""
+    """Format a duration as Go does, except that fractions are always written in seconds."""
     sign, nanos = ("-", -nanos) if nanos < 0 else ("", nanos)
     seconds, fraction = divmod(nanos, 10**9)
     minutes, seconds = divmod(seconds, 60)
@@ -245,7 +245,7 @@ def _duration(nanos: int) -> str:
 
 
 def _raw(data: bytes, start: int, end: int) -> Any:
-    """JSON inside: an embedded object, managed fields, a schema's default."""
+    """Decode embedded JSON, such as a nested object, managed fields or a schema default."""
     for inner in _values(data, start, end):
         if inner.number == 1:
             content = _bytes(data, inner)

@@ -16,7 +16,7 @@ _BINARY_EXPONENTS = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
 _NANOS = 10**9
 _MAX_NANOS = (2**63 - 1) * _NANOS
 _MAX_DIGITS = 4000
-_SYNTAX_TEXT = "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
+_SYNTAX_ERROR = "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 
 DECIMAL_SI = "DecimalSI"
 BINARY_SI = "BinarySI"
@@ -26,29 +26,29 @@ Amount = Union["Quantity", str, int, float, Decimal]
 
 
 class QuantityError(ValueError):
-    """The text is not a quantity; the message is upstream's."""
+    """The string is not a valid quantity. The message matches upstream."""
 
 
 @dataclass(frozen=True, slots=True)
 class Quantity:
-    """An amount in nanos, exactly, and the family of suffixes to write it with."""
+    """An exact amount in nanounits, with the suffix format used to print it."""
 
     nanos: int
     form: str = DECIMAL_SI
 
     @staticmethod
     def parse(value: Amount) -> "Quantity":
-        """From its text or from a JSON number. Raises QuantityError."""
+        """Parse a string or a JSON number. Raises QuantityError."""
         if isinstance(value, Quantity):
             return value
         if isinstance(value, str):
             return _parse(value)
         if isinstance(value, bool) or not isinstance(value, (int, float, Decimal)):
-            raise QuantityError(_SYNTAX_TEXT)
+            raise QuantityError(_SYNTAX_ERROR)
         return _parse(repr(value) if not isinstance(value, Decimal) else str(value))
 
     def __add__(self, other: "Quantity") -> "Quantity":
-        """The sum, written like the left one; a zero takes the other's form."""
+        """Return the sum in the left operand's format, or in the right one's if the left is zero."""
         return Quantity(self.nanos + other.nanos, self.form if self.nanos else other.form)
 
     def __sub__(self, other: "Quantity") -> "Quantity":
@@ -74,7 +74,7 @@ class Quantity:
 
     @property
     def value(self) -> int:
-        """Whole units, rounded up: bytes of memory, a number of pods."""
+        """The amount in integer units, rounded up, such as bytes of memory or a number of Pods."""
         return -(-self.nanos // _NANOS)
 
     @property
@@ -87,11 +87,11 @@ class Quantity:
         return Decimal(self.nanos).scaleb(-9)
 
     def __str__(self) -> str:
-        """The canonical text: no fraction, the largest suffix that allows it."""
+        """Return the canonical form: the largest suffix that needs no fraction."""
         if not self.nanos:
             return "0"
         sign, nanos = ("-", -self.nanos) if self.nanos < 0 else ("", self.nanos)
-        # Binary suffixes cannot say 1.5 or less than 1024, so upstream falls back to decimal ones there.
+        # Binary suffixes cannot express fractions or values below 1024, so upstream falls back to decimal ones.
         if self.form == BINARY_SI and nanos >= 1024 * _NANOS and nanos % _NANOS == 0:
             return sign + _binary(nanos // _NANOS)
         return sign + _decimal(nanos, exponent_form=self.form == DECIMAL_EXPONENT)
@@ -121,10 +121,10 @@ def _decimal(nanos: int, *, exponent_form: bool) -> str:
 def _parse(text: str) -> Quantity:
     match = _SYNTAX.fullmatch(text)
     if match is None or not (match[2] or match[3]) or len(text) > _MAX_DIGITS:
-        raise QuantityError(_SYNTAX_TEXT)
-    sign, whole, fraction, suffix = match[1], match[2], match[3] or "", match[4] or ""
+        raise QuantityError(_SYNTAX_ERROR)
+    sign, integer_part, fraction, suffix = match[1], match[2], match[3] or "", match[4] or ""
     form = DECIMAL_SI
-    numerator, denominator = int(whole + fraction or "0"), 10 ** len(fraction)
+    numerator, denominator = int(integer_part + fraction or "0"), 10 ** len(fraction)
     if suffix in _BINARY_EXPONENTS:
         form = BINARY_SI
         numerator <<= _BINARY_EXPONENTS[suffix]
@@ -147,7 +147,7 @@ def _canonical(text: str) -> str:
 
 
 def canonical(value: str | int | float) -> str:
-    """What the API answers for this input: `0.5` is `500m`. Raises QuantityError."""
+    """Return the canonical form that the API returns: `0.5` becomes `500m`. Raises QuantityError."""
     return _canonical(value) if isinstance(value, str) else str(Quantity.parse(value))
 
 
@@ -159,15 +159,15 @@ def _resource_amount(text: str) -> str:
 
 
 def resource_amount(value: str | int | float) -> str:
-    """The same in a list of resources, which knows nothing finer than thousandths: they are rounded up."""
+    """Return the canonical form for a ResourceList, which rounds up to thousandths."""
     return _resource_amount(value if isinstance(value, str) else repr(value))
 
 
 def parse_quantity(value: Amount) -> Decimal:
-    """The amount alone. Raises QuantityError."""
+    """Parse a quantity into a Decimal. Raises QuantityError."""
     return Quantity.parse(value).decimal
 
 
 def format_quantity(amount: Decimal, form: str = DECIMAL_SI) -> str:
-    """The canonical text of an amount."""
+    """Format an amount as a canonical quantity."""
     return str(Quantity(int(amount.scaleb(9).to_integral_value(rounding="ROUND_UP")), form))

@@ -1,9 +1,9 @@
 """
-What an object of a kind looks like: its fields, and how lists and maps in it merge.
+Shapes: compiled schemas that describe a kind's fields and how its lists and maps merge.
 
-A shape is compiled, field by field when first asked for, from an OpenAPI schema with the `x-kubernetes-` extensions;
-the same for built-in kinds and for CRDs. Two keys are ours, written by `cluster.api.build_schema`:
-`x-presence` (what an absent field means, see Field) and `x-go` (the type's name in error texts).
+A shape is compiled lazily, field by field, from an OpenAPI schema with the `x-kubernetes-` extensions, for built-in
+kinds and CRDs alike. `cluster.api.build_schema` adds two Hanse-specific keys: `x-presence` (the meaning of an absent
+field, see Field) and `x-go` (the Go type name for error messages).
 """
 
 from collections.abc import Callable, Mapping
@@ -31,11 +31,11 @@ class Field(NamedTuple):
     shape: "Shape"
     presence: str = NONNULL
     """
-    Which values are written: `nonnull` all but null (a Go pointer), `nonzero` also not empty or zero,
-    `always` even when the client left it out (a Go struct inside another), `null` the same, as null.
+    When the field is serialized. `nonnull`: unless it is null (a Go pointer). `nonzero`: unless it is null, empty or
+    zero. `always`: even if the client omitted it (a nested Go struct). `null`: like `always`, but as null.
     """
     patch_strategy: str = ""
-    """Of a strategic merge patch: comma-separated `merge`, `replace`, `retainKeys`."""
+    """The strategic merge patch strategy: a comma-separated list of `merge`, `replace` and `retainKeys`."""
     merge_key: str = ""
 
 
@@ -43,7 +43,7 @@ _MAP_TYPE = "x-kubernetes-map-type"
 
 
 class Shaped(Protocol):
-    """Whatever knows the shape of its objects: `cluster.api.resources.Resource`."""
+    """A resource type that has a shape, such as `cluster.api.resources.Resource`."""
 
     @property
     def api_version(self) -> str: ...
@@ -57,7 +57,7 @@ class Shaped(Protocol):
 
 Resolve = Callable[[str], "Shape"]
 
-# What an object inside another has besides its own fields.
+# The implicit fields of an embedded resource.
 _EMBEDDED: Mapping[str, Any] = {
     "apiVersion": {"type": "string"},
     "kind": {"type": "string"},
@@ -96,21 +96,21 @@ class Shape:
         self.go: str = schema.get("x-go", "")
         """`v1.PodSpec`, `int32`."""
         self.list_type: str = schema.get("x-kubernetes-list-type", "atomic") if self.kind == "list" else ""
-        """Of a list: atomic, set or map."""
+        """For a list: atomic, set or map."""
         self.keys: tuple[str, ...] = tuple(sorted(schema.get("x-kubernetes-list-map-keys", ())))
-        """Of a list that is a map: the fields that tell items apart, sorted."""
+        """For a map-type list: the sorted key fields."""
         self.atomic = schema.get(_MAP_TYPE) == "atomic" or (self.kind == "list" and self.list_type == "atomic")
-        """Owned and replaced as a whole."""
+        """Whether the value is owned and replaced as a unit."""
         self.defaults: Mapping[str, Any] = schema.get("x-key-defaults", {})
-        """Of a list that is a map: values of keys that an item leaves out."""
+        """For a map-type list: the defaults of omitted key fields."""
         self.preserves = bool(schema.get("x-kubernetes-preserve-unknown-fields"))
-        """Unknown fields stay."""
+        """Whether unknown fields are preserved."""
         self.lenient = bool(schema.get("x-lenient"))
-        """Wrong types are left for validation to name: custom resources."""
+        """Whether type errors are left to validation, as for custom resources."""
 
     @property
     def fields(self) -> dict[str, Field]:
-        """Of an object, and of what may be an object or something else; empty otherwise."""
+        """The fields of an object, or of a union that may be an object. Empty otherwise."""
         if self._fields is None:
             properties = self._schema.get("properties") or {}
             if self._schema.get("x-kubernetes-embedded-resource"):
@@ -120,7 +120,7 @@ class Shape:
 
     @property
     def element(self) -> "Shape":
-        """Of a list's items or a map's values; anything when the schema does not say."""
+        """The shape of a list's items or a map's values, or ANY if the schema does not specify it."""
         if self._element is None:
             inner = self._schema.get("items") if self.kind == "list" else self._schema.get("additionalProperties")
             self._element = self._compile(inner) if isinstance(inner, dict) else ANY
@@ -128,7 +128,7 @@ class Shape:
 
     @property
     def schema(self) -> Mapping[str, Any]:
-        """What it was compiled from: CRD validation and defaulting read more of it."""
+        """The source schema, which CRD validation and defaulting also read."""
         return self._schema
 
     def _compile(self, schema: Mapping[str, Any]) -> "Shape":
@@ -161,13 +161,13 @@ class Shape:
 
     @property
     def zero(self) -> Object:
-        """What Go's zero value of the struct is in JSON. Shared: not to be changed."""
+        """The struct's Go zero value as JSON. It is shared, so do not modify it."""
         if self._zero is None:
             self._zero = zero_object(self)
         return self._zero
 
     def child(self, name: str) -> "Shape":
-        """The shape of what is under this key of an object or map."""
+        """Return the shape of the value at this key of an object or map."""
         if self.kind == "object":
             field = self.fields.get(name)
             return field.shape if field is not None else ANY
@@ -207,7 +207,7 @@ ANY = Shape({}, _nothing)
 
 
 def zero_object(shape: Shape) -> Object:
-    """What Go's zero value of a struct is in JSON: fields that are always there, empty lists as null."""
+    """Return a struct's Go zero value as JSON: the fields that are always present, with empty lists as null."""
     found: Object = {}
     for name, field in shape.fields.items():
         if field.presence in (ALWAYS, NULL):

@@ -1,9 +1,8 @@
 """
-Errors of the Kubernetes API: one class a reason, each carrying the Status object that goes over the wire.
+Kubernetes API errors: one class per reason, each carrying the Status object that is sent to the client.
 
-The apiserver raises them, `cluster.client` raises them again from what it received; so a caller catches
-the same class on both sides. Texts are upstream's to the letter, people grep for them.
-Source: k8s.io/apimachinery, pkg/api/errors.
+The API server raises them and `cluster.client` raises them again from the response, so callers catch the same class on
+both sides. Messages match upstream exactly, because users search for them. Source: k8s.io/apimachinery, pkg/api/errors.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,7 +12,7 @@ from cluster.machinery.objects import Object
 
 
 class ApiError(Exception):
-    """Base of all. `status` is the Status object; `code` its HTTP code."""
+    """Base class of all API errors. `status` is the Status object and `code` its HTTP status code."""
 
     code: ClassVar[int] = 500
     reason: ClassVar[str] = "InternalError"
@@ -31,7 +30,7 @@ class ApiError(Exception):
         self.message = message
         self.details = details
         self.retry_after = retry_after
-        """Seconds a client shall wait, sent as Retry-After; None sends no header."""
+        """The Retry-After header in seconds, or None for no header."""
         self.http_code = code if code is not None else self.code
         self.status_reason = reason if reason is not None else self.reason
 
@@ -80,7 +79,7 @@ def method_not_allowed() -> MethodNotAllowed:
 
 
 def nothing_there() -> NotFound:
-    """For a path below a group that is served, where there is nothing."""
+    """Return the 404 error for an unknown path under a served group."""
     return NotFound("the server could not find the requested resource", details={})
 
 
@@ -97,7 +96,7 @@ class Conflict(ApiError):
 
 
 class Gone(ApiError):
-    """The requested version is compacted away: list again."""
+    """The requested resourceVersion has been compacted. The client must list again."""
 
     code, reason = 410, "Expired"
 
@@ -142,14 +141,14 @@ _BY_CODE: Mapping[int, type[ApiError]] = {c.code: c for c in _BY_REASON.values()
 
 
 def from_status(status: Any, code: int) -> ApiError:
-    """Turn what a server answered into the error class it stands for; anything odd becomes a plain ApiError."""
+    """Convert an error response to the matching error class. Unrecognized responses become a plain ApiError."""
     if not isinstance(status, dict) or status.get("kind") != "Status":
-        return _BY_CODE.get(code, ApiError)(f"the server answered {code}: {str(status)[:200]}", code=code)
+        return _BY_CODE.get(code, ApiError)(f"the server responded with {code}: {str(status)[:200]}", code=code)
     reason = status.get("reason") or ""
     kind = _BY_REASON.get(reason) or _BY_CODE.get(code) or ApiError
     details = status.get("details") if isinstance(status.get("details"), dict) else None
     return kind(
-        str(status.get("message") or f"the server answered {code}"),
+        str(status.get("message") or f"the server responded with {code}"),
         details=details,
         retry_after=(details or {}).get("retryAfterSeconds"),
         code=code,

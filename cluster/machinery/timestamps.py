@@ -1,5 +1,5 @@
 """
-Times as they are on the wire: RFC 3339 in UTC, whole seconds for Time, microseconds for MicroTime.
+API timestamps: RFC 3339 in UTC, with second precision for Time and microsecond precision for MicroTime.
 
 Source: k8s.io/apimachinery, pkg/apis/meta/v1 (time.go, micro_time.go).
 """
@@ -33,16 +33,12 @@ def from_unix(seconds: int, nanos: int = 0) -> datetime.datetime:
     )
 
 
-@functools.lru_cache(4096)  # tables tell the age of the same objects again and again
+@functools.lru_cache(4096)  # table output parses the same timestamps repeatedly
 def parse_time(text: str) -> datetime.datetime:
-    """
-    A Time or MicroTime.
-
-    Raises ValueError with the text that Go's time.Parse would give for most wrong inputs.
-    """
+    """Parse a Time or MicroTime. Raises ValueError, with the message of Go's time.Parse for most invalid inputs."""
     match = _RFC3339.fullmatch(text)
     if match is None:
-        raise ValueError(f'parsing time "{text}"{_why(text)}')
+        raise ValueError(f'parsing time "{text}"{_parse_error(text)}')
     year, month, day, hour, minute, second = (int(part) for part in match.groups()[:6])
     fraction = (match[7] or "")[:6].ljust(6, "0")
     offset = datetime.timedelta(0)
@@ -89,8 +85,8 @@ _STEPS = (("2006", r"\d{4}"), ("-", "-"), ("01", r"\d{2}"), ("-", "-"), ("02", r
           ("Z07:00", r"(?:\.\d+)?(?:Z|[+-]\d{2}:\d{2})"))  # fmt: skip
 
 
-def _why(text: str) -> str:
-    """Where parsing stops and what was expected there, as Go says it."""
+def _parse_error(text: str) -> str:
+    """Return Go's description of where parsing failed and what was expected."""
     rest = text
     for expected, pattern in _STEPS:
         match = re.match(pattern, rest, re.ASCII)

@@ -1,5 +1,5 @@
 """
-Does a toleration cover a taint. Pure; the scheduler, the controllers and the kubelet have to agree on it.
+Match tolerations against taints. Shared so that the scheduler, the controllers and the kubelet agree.
 
 Source: k8s.io/component-helpers, scheduling/corev1.
 """
@@ -10,7 +10,7 @@ from cluster.machinery.objects import Object
 
 
 def tolerates(toleration: Object, taint: Object) -> bool:
-    """Whether this one toleration covers the taint. An empty key or effect stands for every one."""
+    """Return whether the toleration matches the taint. An empty key or effect matches all."""
     if toleration.get("effect") and toleration["effect"] != taint.get("effect"):
         return False
     if toleration.get("key") and toleration["key"] != taint.get("key"):
@@ -22,7 +22,7 @@ def tolerates(toleration: Object, taint: Object) -> bool:
 
 
 def first_untolerated(tolerations: Sequence[Object], taints: Iterable[Object], effects: Sequence[str]) -> Object | None:
-    """The first taint of these effects that none of the tolerations covers."""
+    """Return the first taint with one of these effects that is not tolerated."""
     for taint in taints:
         if taint.get("effect") in effects and not any(tolerates(toleration, taint) for toleration in tolerations):
             return taint

@@ -1,8 +1,9 @@
 """
-A decoded body as Go would hold it: wrong types refused, unknown fields and empty values dropped, texts canonical.
+Normalize a decoded body as Go's typed decoding would: reject wrong types, drop unknown fields and empty values, and
+canonicalize strings.
 
-Works in place, on the way from the decode door to admission. What it drops is told as strict faults.
-Source: sigs.k8s.io/json and the Go types of k8s.io/api (omitempty, pointers, custom unmarshallers).
+This works in place, between decoding and admission. Unknown fields are reported as strict decoding errors. Source:
+sigs.k8s.io/json and the Go types of k8s.io/api (omitempty, pointers, custom unmarshallers).
 """
 
 import binascii
@@ -12,7 +13,7 @@ from typing import Any
 
 from cluster.machinery import quantity, timestamps
 from cluster.machinery.given_empty import GivenEmpty
-from cluster.machinery.go_structs import embedding, text_type
+from cluster.machinery.go_structs import embedding, string_type
 from cluster.machinery.json_document import go_kind
 from cluster.machinery.objects import Object
 from cluster.machinery.shapes import ALWAYS, NONNULL, NONZERO, Field, Shape, zero_value
@@ -20,31 +21,31 @@ from cluster.machinery.shapes import ALWAYS, NONNULL, NONZERO, Field, Shape, zer
 _INT_RANGES = {"int32": (-(2**31), 2**31 - 1), "int64": (-(2**63), 2**63 - 1)}
 _NULLABLE = frozenset({"list", "map"})
 _TERSE = frozenset({"v1.LabelSelector", "v1.LabelSelectorRequirement"})
-"""Types that error texts show as they are written, so without what is empty."""
+"""Types that error messages show in serialized form, without empty fields."""
 _NUMBERED = (float, dict, list)
 _LONG_FORM = 1e21
-"""From here on Go writes an exponent."""
-_FAULT_LIMIT = 100
-"""Strict faults an object; upstream stops counting there too."""
+"""The magnitude from which Go uses exponent notation."""
+_ERROR_LIMIT = 100
+"""The maximum number of strict decoding errors per object, as upstream."""
 
 Place = tuple["Place", "str | int", "str | Shape"] | None
 """
-Where we are: what is above, the field, key or index, and how it got there: the struct that has the field, else `key` or
-`index`. Rendered only on a fault.
+A position in the object: the parent position, the field, key or index, and either the struct that has the field or the
+string `key` or `index`. Formatted only when an error occurs.
 """
 
 
-class TypeFault(ValueError):
-    """A value of the wrong type, with Go's text."""
+class TypeMismatchError(ValueError):
+    """A value has the wrong type. The message matches Go's."""
 
     def __init__(self, text: str, converting: str = "") -> None:
         super().__init__(text)
         self.converting = converting or text
-        """What Go says when it comes from a map and not from JSON, as in a strategic merge patch."""
+        """Go's message when converting from a map instead of JSON, as in a strategic merge patch."""
 
 
-class _Faults(list[str]):
-    """The strict faults, and which lists and maps were given empty."""
+class _StrictErrors(list[str]):
+    """The strict decoding errors, and the lists and maps that the client sent as empty."""
 
     __slots__ = ("empty",)
 
@@ -55,14 +56,12 @@ class _Faults(list[str]):
 
 def normalize(shape: Shape, obj: Object, empty: list[GivenEmpty] | None = None) -> list[str]:
     """
-    Bring an object into its canonical form, in place.
+    Convert an object to its canonical form, in place.
 
-    Returns the strict faults: `unknown field "spec.x"`. Raises TypeFault.
-
-    Args:
-        empty: Filled with the lists and maps that were given, and empty.
+    Returns the strict decoding errors, such as `unknown field "spec.x"`. If `empty` is given, it is filled with the
+    lists and maps that the client sent as empty. Raises TypeMismatchError.
     """
-    faults = _Faults()
+    faults = _StrictErrors()
     _object(shape, obj, None, faults)
     if empty is not None:
         empty[:] = [GivenEmpty(_keys(place), value, written) for place, value, written in faults.empty]
@@ -117,7 +116,7 @@ def _go_type(shape: Shape, text: str = "string") -> str:
 
 
 def _field_of(place: Place) -> str:
-    """The innermost field on the way."""
+    """Return the name of the innermost struct field in the position."""
     while place is not None:
         place, name, how = place
         if isinstance(how, Shape):
@@ -125,12 +124,12 @@ def _field_of(place: Place) -> str:
     return ""
 
 
-def _mismatch(owner: Shape, shape: Shape, value: Any, place: Place) -> TypeFault:
+def _mismatch(owner: Shape, shape: Shape, value: Any, place: Place) -> TypeMismatchError:
     shown = go_kind(value)
     if shape.kind == "integer" and shown == "number":
         shown = f"number {value!r}"
-    wanted = _go_type(shape, text_type(owner.go, _field_of(place)))
-    return TypeFault(
+    wanted = _go_type(shape, string_type(owner.go, _field_of(place)))
+    return TypeMismatchError(
         f"json: cannot unmarshal {shown} into Go struct field {_go_field(owner, place)} of type {wanted}",
         _converting(shape, value),
     )
@@ -152,7 +151,7 @@ def _converting(shape: Shape, value: Any) -> str:
             return "cannot convert int64 to string" if type(value) is int else "unrecognized type: string"
 
 
-def _object(shape: Shape, obj: Object, place: Place, faults: _Faults) -> None:
+def _object(shape: Shape, obj: Object, place: Place, faults: _StrictErrors) -> None:
     fields = shape.fields
     dropped: list[str] = []
     for name, value in obj.items():
@@ -160,7 +159,7 @@ def _object(shape: Shape, obj: Object, place: Place, faults: _Faults) -> None:
         if field is None:
             if not shape.preserves and not (place is None and name in ("apiVersion", "kind")):
                 dropped.append(name)
-                if len(faults) < _FAULT_LIMIT:
+                if len(faults) < _ERROR_LIMIT:
                     faults.append(f'unknown field "{_path((place, name, shape))}"')
             elif shape.lenient and type(value) in _NUMBERED:
                 obj[name] = _plain_numbers(value)
@@ -178,7 +177,7 @@ def _object(shape: Shape, obj: Object, place: Place, faults: _Faults) -> None:
                 if field.presence == NONZERO:
                     dropped.append(name)
                 elif nullable:
-                    obj[name] = None  # what is stored knows no difference between an empty list and none
+                    obj[name] = None  # storage does not distinguish an empty list from null
     for name in dropped:
         del obj[name]
     for name, field in shape.always:
@@ -187,11 +186,11 @@ def _object(shape: Shape, obj: Object, place: Place, faults: _Faults) -> None:
 
 
 def _add_zero(obj: Object, name: str, field: Field) -> None:
-    """Go writes a struct without a value as `{}`, a list, a time and whatever may be null as null."""
+    """Add a field's Go zero value: `{}` for a struct, and null for lists, times and other nullable types."""
     match field.shape.kind if field.presence == ALWAYS else "":
         case "object":
             obj[name] = {}
-            _object(field.shape, obj[name], None, _Faults())
+            _object(field.shape, obj[name], None, _StrictErrors())
         case "string":
             obj[name] = ""
         case "integer" | "number" | "int-or-string":
@@ -204,7 +203,7 @@ def _add_zero(obj: Object, name: str, field: Field) -> None:
             obj[name] = None
 
 
-def _value(owner: Shape, shape: Shape, value: Any, place: Place, faults: _Faults) -> Any:
+def _value(owner: Shape, shape: Shape, value: Any, place: Place, faults: _StrictErrors) -> Any:
     """The canonical value; the same object unless a scalar is written differently. `owner` is the innermost struct."""
     kind = shape.kind
     if kind == "string":
@@ -231,7 +230,7 @@ def _value(owner: Shape, shape: Shape, value: Any, place: Place, faults: _Faults
         return value
     if kind == "any":
         if shape.fields:
-            _perhaps_object(shape, value, place, faults)
+            _schema_union(shape, value, place, faults)
         return _plain_numbers(value) if shape.lenient else value
     if shape.lenient:
         return _plain_numbers(value) if type(value) in _NUMBERED else value
@@ -239,7 +238,7 @@ def _value(owner: Shape, shape: Shape, value: Any, place: Place, faults: _Faults
 
 
 def _plain_numbers(value: Any) -> Any:
-    """Custom resources have 1 for 1.0, as Go writes it; in place, but for the value itself."""
+    """Convert 1.0 to 1 in custom resources, as Go serializes it. Nested values are changed in place."""
     if type(value) is float:
         return int(value) if value.is_integer() and abs(value) < _LONG_FORM else value
     if type(value) is dict:
@@ -251,8 +250,8 @@ def _plain_numbers(value: Any) -> Any:
     return value
 
 
-def _perhaps_object(shape: Shape, value: Any, place: Place, faults: _Faults) -> None:
-    """A schema or a boolean, a schema or a list of them: what a CRD may have in some places."""
+def _schema_union(shape: Shape, value: Any, place: Place, faults: _StrictErrors) -> None:
+    """Normalize a CRD schema field that holds a schema, a boolean or a list of schemas."""
     if type(value) is dict:
         _object(shape, value, place, faults)
     elif type(value) is list:
@@ -261,7 +260,7 @@ def _perhaps_object(shape: Shape, value: Any, place: Place, faults: _Faults) -> 
                 _object(shape, item, (place, index, "index"), faults)
 
 
-def _list(owner: Shape, shape: Shape, items: list[Any], place: Place, faults: _Faults) -> None:
+def _list(owner: Shape, shape: Shape, items: list[Any], place: Place, faults: _StrictErrors) -> None:
     element = shape.element
     if element.kind == "string" and not element.lenient:
         for index, item in enumerate(items):
@@ -279,7 +278,7 @@ def _list(owner: Shape, shape: Shape, items: list[Any], place: Place, faults: _F
             items[index] = kept
 
 
-def _map(owner: Shape, shape: Shape, entries: Object, place: Place, faults: _Faults) -> None:
+def _map(owner: Shape, shape: Shape, entries: Object, place: Place, faults: _StrictErrors) -> None:
     element = shape.element
     if element.kind == "quantity":
         for key, value in entries.items():
@@ -295,13 +294,13 @@ def _map(owner: Shape, shape: Shape, entries: Object, place: Place, faults: _Fau
 
 
 def _zero_element(element: Shape) -> Any:
-    """What Go makes of a null in a list or map."""
+    """Return the value that Go decodes from a null in a list or map."""
     if element.lenient:
         return None
     if element.kind != "object":
         return zero_value(element)
     made: Object = {}
-    _object(element, made, None, _Faults())
+    _object(element, made, None, _StrictErrors())
     return made
 
 
@@ -334,11 +333,13 @@ def _scalar(owner: Shape, shape: Shape, value: Any, place: Place) -> Any:
 
 def _quantity(value: Any, canonical: Callable[[str | int | float], str] = quantity.canonical) -> str:
     if type(value) not in (str, int, float):
-        raise TypeFault("quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'")
+        raise TypeMismatchError(
+            "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
+        )
     try:
         return canonical(value)
     except quantity.QuantityError as error:
-        raise TypeFault(str(error)) from None
+        raise TypeMismatchError(str(error)) from None
 
 
 def _int_or_string(owner: Shape, value: Any, place: Place) -> int | str:
@@ -349,13 +350,13 @@ def _int_or_string(owner: Shape, value: Any, place: Place) -> int | str:
         shown = f"number {value!r}" if type(value) in (int, float) else go_kind(value)
         fault = f"json: cannot unmarshal {shown} into Go"
         alone = f"{fault} value of type int32"
-        raise TypeFault(f"{fault} struct field {_go_field(owner, place)} of type int32", alone)
+        raise TypeMismatchError(f"{fault} struct field {_go_field(owner, place)} of type int32", alone)
     return value
 
 
 def _time(value: Any, *, micro: bool) -> str:
     if type(value) is not str:
-        raise TypeFault(f"json: cannot unmarshal {go_kind(value)} into Go value of type string")
+        raise TypeMismatchError(f"json: cannot unmarshal {go_kind(value)} into Go value of type string")
     return _canonical_micro_time(value) if micro else _canonical_time(value)
 
 
@@ -364,7 +365,7 @@ def _canonical_time(text: str) -> str:
     try:
         return timestamps.format_time(timestamps.parse_time(text))
     except ValueError as error:
-        raise TypeFault(str(error)) from None
+        raise TypeMismatchError(str(error)) from None
 
 
 @functools.lru_cache(maxsize=1024)
@@ -372,7 +373,7 @@ def _canonical_micro_time(text: str) -> str:
     try:
         return timestamps.format_micro_time(timestamps.parse_micro_time(text))
     except ValueError as error:
-        raise TypeFault(str(error)) from None
+        raise TypeMismatchError(str(error)) from None
 
 
 def _bytes(text: str) -> str:
@@ -381,15 +382,15 @@ def _bytes(text: str) -> str:
     try:
         binascii.a2b_base64(stripped, strict_mode=True)
     except (binascii.Error, ValueError):
-        raise TypeFault(f"illegal base64 data at input byte {_base64_fault(stripped)}") from None
+        raise TypeMismatchError(f"illegal base64 data at input byte {_base64_error_offset(stripped)}") from None
     return stripped
 
 
 _BASE64 = frozenset("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/")
 
 
-def _base64_fault(text: str) -> int:
-    """Where Go stops: at the wrong character, or at the start of an unfinished group of four."""
+def _base64_error_offset(text: str) -> int:
+    """Return the offset that Go reports: the invalid character, or the start of an incomplete group of four."""
     for position, character in enumerate(text):
         if character in _BASE64:
             continue

@@ -1,10 +1,10 @@
 """
-YAML documents as JSON values, typed as upstream's YAML 1.1 library types them: `y` is true, `010` is eight,
-a date stays text. And values as YAML, so that they are read as the same.
+Convert between YAML and JSON values, with the YAML 1.1 typing of upstream's library: `y` is true, `010` is eight, and a
+date stays a string.
 
-Built from parser events, not by PyYAML's loader: its C composer recurses and dies with the process on 60 kB of `[`,
-and an alias bomb is only seen while counting.
-Source: sigs.k8s.io/yaml, which converts YAML to JSON before anything is decoded.
+Values are built from parser events instead of PyYAML's loader, whose recursive C composer crashes the process on 60 kB
+of `[`, and which cannot count nodes to detect an alias bomb. Source: sigs.k8s.io/yaml, which converts YAML to JSON
+before decoding.
 """
 
 import base64
@@ -18,9 +18,9 @@ import yaml
 
 ALIAS_LIMIT = 100
 NODE_LIMIT = 200_000
-"""Nodes after aliases are followed; 0.3 s of work at worst."""
+"""The maximum number of nodes after alias expansion; at most 0.3 s of work."""
 
-_WORDS: dict[str, Any] = {
+_KEYWORDS: dict[str, Any] = {
     **dict.fromkeys(("y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "true", "True", "TRUE"), True),
     **dict.fromkeys(("n", "N", "no", "No", "NO", "off", "Off", "OFF", "false", "False", "FALSE"), False),
     **dict.fromkeys(("", "~", "null", "Null", "NULL"), None),
@@ -36,21 +36,21 @@ _WIDTH = 1 << 20
 
 
 def load(data: bytes, depth_limit: int) -> tuple[Any, list[str]]:
-    """The first document and the strict faults of its duplicate keys. Raises ValueError."""
+    """Return the first document and the strict decoding errors for its duplicate keys. Raises ValueError."""
     builder = _Builder(depth_limit)
     try:
         for event in yaml.parse(data, Loader=yaml.CSafeLoader):
             if builder.take(event):
                 break
     except yaml.YAMLError as error:
-        raise ValueError(f"error converting YAML to JSON: yaml: {_why(error)}") from None
+        raise ValueError(f"error converting YAML to JSON: yaml: {_describe_error(error)}") from None
     faults = builder.duplicates
     document = orjson.loads(orjson.dumps(builder.document)) if builder.aliases else builder.document
     return document, ["yaml: unmarshal errors:\n" + "\n".join(faults)] if faults else []
 
 
 def load_all(data: bytes, depth_limit: int) -> Iterator[Any]:
-    """Every document. Raises ValueError, for a key that is there twice as well."""
+    """Yield every document. Raises ValueError, also for a duplicate key."""
     builder = _Builder(depth_limit)
     try:
         for event in yaml.parse(data, Loader=yaml.CSafeLoader):
@@ -60,11 +60,11 @@ def load_all(data: bytes, depth_limit: int) -> Iterator[Any]:
                 yield orjson.loads(orjson.dumps(builder.document)) if builder.aliases else builder.document
                 builder = _Builder(depth_limit)
     except yaml.YAMLError as error:
-        raise ValueError(f"yaml: {_why(error)}") from None
+        raise ValueError(f"yaml: {_describe_error(error)}") from None
 
 
 def dump(value: Any, *, sort_keys: bool = True) -> str:
-    """A JSON value. No line is folded, and a text of several lines is a block."""
+    """Serialize a JSON value as YAML. Lines are not folded, and multi-line strings use block style."""
     return yaml.dump(
         value, Dumper=_Dumper, default_flow_style=False, allow_unicode=True, width=_WIDTH, sort_keys=sort_keys
     )
@@ -76,7 +76,7 @@ class _Dumper(yaml.CSafeDumper):
 
 
 def _text_node(dumper: _Dumper, text: str) -> yaml.ScalarNode:
-    """By itself PyYAML quotes only what it would take for something else, which `y` and `1e3` are not."""
+    """Quote strings such as `y` and `1e3`, which PyYAML leaves plain but upstream reads as other types."""
     style = "|" if "\n" in text else None if isinstance(resolve(text), str) and text != _MERGE else '"'
     return dumper.represent_scalar(f"{_SHORT_TAG}str", text, style=style)
 
@@ -84,7 +84,7 @@ def _text_node(dumper: _Dumper, text: str) -> yaml.ScalarNode:
 _Dumper.add_representer(str, _text_node)
 
 
-def _why(fault: yaml.YAMLError) -> str:
+def _describe_error(fault: yaml.YAMLError) -> str:
     mark = getattr(fault, "problem_mark", None)
     problem = getattr(fault, "problem", None) or getattr(fault, "reason", None) or "control characters are not allowed"
     return f"line {mark.line + 1}: {problem}" if mark is not None else str(problem)
@@ -107,7 +107,7 @@ class _Collection:
 
 
 class _Builder:
-    """Takes events one by one; `document` holds the result when `take` has said True."""
+    """Builds a document from parser events. `document` is complete once `take` returns True."""
 
     def __init__(self, depth_limit: int) -> None:
         self.document: Any = None
@@ -195,7 +195,7 @@ def _merge_sources(value: Any) -> list[Any]:
 
 
 def _key(value: Any) -> str:
-    """JSON has only text keys; upstream converts what has one obvious text."""
+    """Convert a scalar map key to a string, as upstream does, because JSON keys must be strings."""
     match value:
         case str():
             return value
@@ -211,8 +211,8 @@ def _key(value: Any) -> str:
 
 def resolve(text: str) -> Any:
     """The value of a plain scalar."""
-    if text in _WORDS:
-        return _WORDS[text]
+    if text in _KEYWORDS:
+        return _KEYWORDS[text]
     if text[0] not in "+-.0123456789":
         return text
     digits = text.replace("_", "")

@@ -1,8 +1,8 @@
 """
-The table of every certificate of a cluster: who issues it, what it says, where it lies, which hosts get it.
+The table of all certificates of a cluster: issuer, content, path, and the hosts that receive each one.
 
-Pure data and pure functions. Read by the provisioner (issues and renews), by `provision certs status` and by the docs.
-File names are kubeadm's, relative to `cluster.settings.PKI_DIR`, without `.crt` and `.key`.
+Used by the provisioner to issue and renew certificates, by `provision certs status`, and to generate the docs. File
+names follow kubeadm, relative to `cluster.settings.PKI_DIR` and without `.crt` or `.key`.
 """
 
 import datetime as dt
@@ -18,16 +18,16 @@ from cluster.pki.issue import LEAF_LIFETIME, CertificateContent, Usage
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """What a certificate may say about a host."""
+    """The properties of a host that determine its certificates."""
 
     name: str
     """Its Node's name; also its DNS name."""
     addresses: tuple[str, ...] = ()
-    """IP addresses, and further DNS names, under which others reach it."""
+    """The host's IP addresses and additional DNS names."""
     is_control_plane: bool = False
     is_etcd: bool = False
     is_federation: bool = False
-    """Serves a federation's API: no cluster's, and no node."""
+    """Whether the host serves a federation API. Such a host is not a cluster node."""
     is_ingress: bool = False
     monitors: bool = False
     """Runs the cluster's Prometheus."""
@@ -35,24 +35,24 @@ class HostFacts:
 
 @dataclass(frozen=True, slots=True)
 class ClusterFacts:
-    """What a certificate may say about the cluster."""
+    """The properties of a cluster that appear in its certificates."""
 
     service_address: str = settings.API_SERVICE_ADDRESS
     """Address of the Service default/kubernetes."""
     domain: str = settings.CLUSTER_DOMAIN
     extra_names: tuple[str, ...] = ()
-    """More names or addresses of the apiserver: a virtual address, a load balancer."""
+    """Additional names or addresses of the API server, such as a virtual IP or a load balancer."""
 
 
 class Renewal(StrEnum):
-    """Who sees to it that there is a new certificate before the old one ends. See provisioner/decisions/0010."""
+    """How a certificate is renewed before it expires. See provisioner/decisions/0010."""
 
     HOST = "host"
-    """Its own host signs: it holds the CA's key anyway."""
+    """The host signs it locally, because it already has the CA key."""
     REQUEST = "request"
-    """The kubelet asks the cluster by a CertificateSigningRequest, each time as whom the certificate names."""
+    """The kubelet submits a CertificateSigningRequest, authenticated with the certificate being renewed."""
     OPERATOR = "operator"
-    """The operator's machine: no host holds the CA's key."""
+    """The operator's machine signs it, because no host has the CA key."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class AuthorityEntry:
     path: str
     common_name: str
     key_hosts: Callable[[HostFacts], bool]
-    """Which hosts need its private key. All others get the certificate alone."""
+    """Selects the hosts that need the private key. Other hosts get only the certificate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ class CertificateEntry:
 
     name: str
     path: str
-    """Stem below PKI_DIR; empty for the operator's, which lies on no host."""
+    """The path stem under PKI_DIR. Empty for the operator's certificate, which is not installed on any host."""
     common_name: str
     """May contain `{host}`."""
     hosts: Callable[[HostFacts], bool]
@@ -112,7 +112,7 @@ def split_names(names: tuple[str, ...]) -> tuple[tuple[str, ...], tuple[str, ...
 
 
 def certificates_for(host: HostFacts) -> tuple[CertificateEntry, ...]:
-    """Every leaf that belongs on this host."""
+    """Return all leaf certificates that this host needs."""
     return tuple(entry for entry in CERTIFICATES if entry.path and entry.hosts(host))
 
 
@@ -152,7 +152,7 @@ def _monitoring(host: HostFacts) -> bool:
     return host.monitors
 
 
-def _nobody(host: HostFacts) -> bool:
+def _no_host(host: HostFacts) -> bool:
     return False
 
 
@@ -182,19 +182,17 @@ def _apiserver_names(host: HostFacts, cluster: ClusterFacts) -> tuple[str, ...]:
 
 
 AUTHORITIES: Final = (
-    # Controller managers sign CertificateSigningRequests with it, a federation's those of agents, so their hosts hold
-    # its key.
+    # The controller manager signs CertificateSigningRequests with this CA (for agents, in a federation), so its hosts
+    # need the key.
     AuthorityEntry("ca", "ca", "kubernetes", key_hosts=_apiserver),
-    AuthorityEntry("etcd-ca", "etcd/ca", "etcd-ca", key_hosts=_nobody),
-    AuthorityEntry("front-proxy-ca", "front-proxy-ca", "front-proxy-ca", key_hosts=_nobody),
+    AuthorityEntry("etcd-ca", "etcd/ca", "etcd-ca", key_hosts=_no_host),
+    AuthorityEntry("front-proxy-ca", "front-proxy-ca", "front-proxy-ca", key_hosts=_no_host),
 )
 
 _BOTH: Final = (Usage.SERVER, Usage.CLIENT)
 
 HOST_GROUP: Final = "hanse:host:{host}"
-"""
-A group without any rights, of identities that all nodes share: it tells whose certificate is to be renewed.
-"""
+"""A group without permissions that identifies the host, for renewing certificates whose user name all nodes share."""
 
 CERTIFICATES: Final = (
     CertificateEntry(
@@ -207,7 +205,7 @@ CERTIFICATES: Final = (
         names=_apiserver_names,
     ),
     CertificateEntry(
-        # No group: the ClusterRole system:kubelet-api-admin, bound to this name at bootstrap, is all it needs.
+        # No group is needed: this user is bound to the ClusterRole system:kubelet-api-admin at bootstrap.
         name="apiserver-kubelet-client",
         path="apiserver-kubelet-client",
         common_name="kube-apiserver-kubelet-client",
@@ -297,7 +295,7 @@ CERTIFICATES: Final = (
         names=_host_and_local_names,
     ),
     CertificateEntry(
-        # The Node authorizer knows a kubelet by exactly this name and group.
+        # The Node authorizer identifies a kubelet by exactly this name and group.
         name="kubelet-client",
         path="kubelet-client",
         common_name="system:node:{host}",
@@ -345,7 +343,7 @@ CERTIFICATES: Final = (
         renewal=Renewal.REQUEST,
     ),
     CertificateEntry(
-        # The group may read the metrics of every service, and nothing else; who the nodes are, this name may too.
+        # The group may only read service metrics. The user may also list Nodes.
         name="prometheus",
         path="prometheus",
         common_name="hanse:prometheus",
@@ -363,7 +361,7 @@ CERTIFICATES: Final = (
         names=_host_names,
     ),
     CertificateEntry(
-        # It writes whatever kinds users have, so nothing less would do.
+        # Needs system:masters because it writes arbitrary user-defined kinds.
         name="federation-controller-manager",
         path="federation-controller-manager",
         common_name="federation-controller-manager",
@@ -395,12 +393,12 @@ CERTIFICATES: Final = (
         used_by="api-address",
     ),
     CertificateEntry(
-        # The operator's kubeconfig. system:masters is beyond RBAC, so it works when every binding is lost.
+        # For the operator's kubeconfig. system:masters bypasses RBAC, so it works even if all bindings are lost.
         name="admin",
         path="",
         common_name="kubernetes-admin",
         organizations=("system:masters",),
-        hosts=_nobody,
+        hosts=_no_host,
         used_by="operator",
         renewal=Renewal.OPERATOR,
     ),
@@ -410,8 +408,8 @@ ADMIN: Final = next(entry for entry in CERTIFICATES if entry.name == "admin")
 
 
 def authority_named(name: str) -> AuthorityEntry:
-    """Raises KeyError for a name the table does not have."""
+    """Return the CA entry with this name. Raises KeyError."""
     found = next((entry for entry in AUTHORITIES if entry.name == name), None)
     if found is None:
-        raise KeyError(f"no CA is called {name!r}; there are {', '.join(a.name for a in AUTHORITIES)}")
+        raise KeyError(f"unknown CA {name!r}; known CAs: {', '.join(a.name for a in AUTHORITIES)}")
     return found

@@ -1,8 +1,8 @@
 """
-The key that Secrets are sealed with in etcd, in the file that `--encryption-provider-config` names.
+Generate the `--encryption-provider-config` file, which contains the key that encrypts Secrets in etcd.
 
-Made by the provisioner once a cluster, the same on all masters; read by the apiserver alone. `provision secrets
-rotate-key` replaces it.
+The provisioner creates it once per cluster and installs it on all masters, where only the API server reads it.
+`provision secrets rotate-key` replaces it.
 """
 
 import base64
@@ -14,12 +14,12 @@ _KEY_BYTES = 32
 
 
 def make_encryption_config() -> bytes:
-    """A file with a fresh key. Values from before there was one are read too, and sealed when next written."""
+    """Return a configuration with a new key. Existing plaintext values stay readable and are encrypted when written."""
     return render([("key1", base64.b64encode(secrets.token_bytes(_KEY_BYTES)).decode())])
 
 
 def render(keys: Sequence[tuple[str, str]]) -> bytes:
-    """The file with these (name, base64 of 32 bytes); the first one seals, all of them open."""
+    """Render the file from (name, base64 of 32 bytes) pairs. The first key encrypts; all keys decrypt."""
     listed = "".join(f"      - {{name: {name}, secret: {secret}}}\n" for name, secret in keys)
     return (
         "apiVersion: apiserver.config.k8s.io/v1\n"

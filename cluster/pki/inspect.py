@@ -1,7 +1,7 @@
 """
-What a certificate says, and whether it is to be renewed. Pure.
+Inspect a certificate and decide whether it needs renewal.
 
-Used by the provisioner (`certs status`, renewal on each run) and by hosts that renew what they have.
+Used by the provisioner (`certs status`, renewal on each run) and by hosts that renew their own certificates.
 """
 
 import datetime as dt
@@ -24,7 +24,7 @@ _USAGES_BY_OID = {ExtendedKeyUsageOID.CLIENT_AUTH: Usage.CLIENT, ExtendedKeyUsag
 
 @dataclass(frozen=True, slots=True)
 class CertificateInfo:
-    """One certificate in plain values."""
+    """The fields of a certificate as plain values."""
 
     content: CertificateContent
     issuer: str
@@ -75,13 +75,13 @@ def needs_renewal(
     now: dt.datetime,
 ) -> str:
     """
-    Why the certificate must be issued anew; empty when it is good.
+    Return the reason why the certificate must be reissued, or an empty string if it is fine.
 
     Args:
-        certificate_pem: What the host has.
-        wanted: What the catalogue says it should be.
+        certificate_pem: The host's current certificate.
+        wanted: The content that the catalogue specifies.
         authority_pem: The CA that should have signed it.
-        now: Aware moment.
+        now: The timezone-aware current time.
     """
     try:
         certificate, authority = _load(certificate_pem), _load(authority_pem)
@@ -100,7 +100,7 @@ def needs_renewal(
 
 
 def is_issued_by(certificate_pem: bytes, authorities_pem: bytes) -> bool:
-    """Whether one of the CAs in a bundle has signed it. Raises PkiError when it is no certificate."""
+    """Return whether a CA in the bundle signed the certificate. Raises PkiError for an invalid certificate."""
     return is_signed_by_one_of(_load(certificate_pem), x509.load_pem_x509_certificates(authorities_pem))
 
 
@@ -115,7 +115,7 @@ def is_signed_by_one_of(certificate: x509.Certificate, authorities: Sequence[x50
 
 
 def difference(have: CertificateContent, wanted: CertificateContent) -> str:
-    """What one says and the other does not; empty when they say the same, in whatever order."""
+    """Describe the first difference between two certificate contents, ignoring order. Empty if they are equal."""
     for what, a, b in (
         ("common name", {have.common_name}, {wanted.common_name}),
         ("groups", set(have.organizations), set(wanted.organizations)),
@@ -124,7 +124,7 @@ def difference(have: CertificateContent, wanted: CertificateContent) -> str:
         ("usages", set(have.usages), set(wanted.usages)),
     ):
         if a != b:
-            return f"its {what} are {', '.join(sorted(a)) or 'none'}, wanted are {', '.join(sorted(b)) or 'none'}"
+            return f"its {what} are {', '.join(sorted(a)) or 'none'}, expected {', '.join(sorted(b)) or 'none'}"
     return ""
 
 
@@ -132,7 +132,7 @@ def _load(pem: bytes) -> x509.Certificate:
     try:
         return x509.load_pem_x509_certificate(pem)
     except ValueError as error:
-        raise PkiError(f"it is no PEM certificate ({len(pem)} bytes)") from error
+        raise PkiError(f"not a PEM certificate ({len(pem)} bytes)") from error
 
 
 def _attribute(name: x509.Name, oid: x509.ObjectIdentifier) -> str:

@@ -1,9 +1,8 @@
 """
-Sign a leaf certificate. `issue_certificate` is the one function of the project that does.
+Sign leaf certificates. `issue_certificate` is the only function in the project that does so.
 
-Called by   provisioner (first certificates, renewals), cluster.controller_manager (answers CertificateSigningRequests),
-            cluster.pki.self_signed (pairs of services that were given none).
-Not here    what belongs into which certificate: `cluster.pki.catalogue`.
+Used by the provisioner, the controller manager's CSR signer and `cluster.pki.self_signed`. The content of each
+certificate is defined in `cluster.pki.catalogue`.
 """
 
 import datetime as dt
@@ -36,7 +35,7 @@ _USAGE_OIDS = {Usage.CLIENT: ExtendedKeyUsageOID.CLIENT_AUTH, Usage.SERVER: Exte
 
 @dataclass(frozen=True, slots=True)
 class CertificateContent:
-    """What a leaf says about its holder."""
+    """The subject, alternative names and usages of a leaf certificate."""
 
     common_name: str
     organizations: tuple[str, ...] = ()
@@ -65,17 +64,17 @@ def issue_certificate(
     lifetime: dt.timedelta = LEAF_LIFETIME,
 ) -> bytes:
     """
-    Sign one leaf certificate; returns PEM.
+    Sign a leaf certificate and return it as PEM.
 
     Args:
-        authority: Who signs. The leaf never outlives it.
+        authority: The signing CA. The leaf never outlives it.
         content: Name, groups, alternative names and usages.
-        public_key: The holder's; its private half is not needed here.
-        now: Aware moment. The certificate starts five minutes earlier.
-        lifetime: From `now` on.
+        public_key: The subject's public key.
+        now: The timezone-aware current time. The certificate is backdated by five minutes.
+        lifetime: The validity period, counted from `now`.
 
     Raises:
-        PkiError: The CA is expired, a name is malformed, or the content says nothing at all.
+        PkiError: The CA has expired, a name is malformed, or the content has no name at all.
     """
     ends = min(now + lifetime, authority.certificate.not_valid_after_utc)
     if ends <= now:
@@ -84,7 +83,7 @@ def issue_certificate(
             f"CA {subject} expired at {authority.certificate.not_valid_after_utc}; rotate it, then issue again"
         )
     if not content.common_name and not content.dns_names and not content.ip_addresses:
-        raise PkiError("a certificate without name and addresses identifies nobody; give a common name")
+        raise PkiError("a certificate needs a common name, a DNS name or an IP address")
     builder = (
         x509.CertificateBuilder()
         .subject_name(subject_name(content))
@@ -139,7 +138,7 @@ def alternative_names(content: CertificateContent) -> list[x509.GeneralName]:
         try:
             names.append(x509.IPAddress(ipaddress.ip_address(address)))
         except ValueError as error:
-            raise PkiError(f"{address!r} is no IP address; give host names as dns_names") from error
+            raise PkiError(f"{address!r} is not a valid IP address; pass host names as dns_names") from error
     return names
 
 

@@ -1,7 +1,7 @@
 """
-Endless ServiceAccount tokens, kept in Secrets of type kubernetes.io/service-account-token: they die with the Secret.
+Non-expiring ServiceAccount tokens, stored in kubernetes.io/service-account-token Secrets and revoked with them.
 
-Signed by the controller manager, verified by the apiserver. Source: kubernetes, pkg/serviceaccount/legacy.go.
+Signed by the controller manager and verified by the API server. Source: kubernetes, pkg/serviceaccount/legacy.go.
 """
 
 import datetime
@@ -17,11 +17,11 @@ ISSUER = "kubernetes/serviceaccount"
 CLAIM_PREFIX = "kubernetes.io/serviceaccount/"
 
 LAST_USED = "kubernetes.io/legacy-token-last-used"
-"""Label of a Secret: the day."""
+"""The Secret label with the date on which the token was last used."""
 INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
-"""Label of a Secret whose token is refused: since which day. Who takes it off may use the token again."""
+"""The Secret label with the date since which the token is rejected. Removing the label re-enables the token."""
 TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
-"""ConfigMap in kube-system; `since` is the day from which on uses have been noted."""
+"""A ConfigMap in kube-system whose `since` key is the date on which usage tracking started."""
 
 
 def is_day(text: object) -> TypeGuard[str]:
@@ -35,7 +35,7 @@ def is_day(text: object) -> TypeGuard[str]:
 
 
 class LegacyTokenSigner:
-    """Raises ValueError for what is no private key."""
+    """Signs legacy tokens. The constructor raises ValueError for an invalid private key."""
 
     def __init__(self, signing_key_pem: bytes) -> None:
         self._key = serialization.load_pem_private_key(signing_key_pem, password=None)
@@ -52,4 +52,4 @@ class LegacyTokenSigner:
             "sub": f"system:serviceaccount:{metadata['namespace']}:{metadata['name']}",
         }
         headers = {"kid": self._public.key_id, "typ": None}
-        return jwt.encode(claims, self._key, algorithm=self._public.algorithm, headers=headers)  # type: ignore[arg-type]  # from_public_key has refused other kinds of keys
+        return jwt.encode(claims, self._key, algorithm=self._public.algorithm, headers=headers)  # type: ignore[arg-type]  # from_public_key rejects other key types

@@ -1,8 +1,8 @@
 """
-A certificate and its key on a disk, replaced by the next pair under services that read them.
+Replace a certificate and its key on disk while services are reading them.
 
-Two files cannot change in one instant. Services keep the pair that they have while what lies there does not fit
-together, and `finish` at the next start completes a change that the host did not live to complete.
+Two files cannot be replaced atomically. Services keep their current pair while the files do not match, and `finish`
+completes an interrupted replacement at the next start.
 """
 
 import os
@@ -15,7 +15,7 @@ from cluster.pki.validity import Validity, read_validity
 
 @dataclass(frozen=True, slots=True)
 class PairFiles:
-    """Where the two lie."""
+    """The paths of a certificate and its key."""
 
     certificate: Path
     key: Path
@@ -34,20 +34,15 @@ class PairFiles:
         return self.key.with_name(f"{self.key.name}.next")
 
     def validity(self) -> Validity:
-        """Raises OSError, ValueError."""
+        """Return the certificate's validity period. Raises OSError or ValueError."""
         return read_validity(self.certificate.read_bytes())
 
     def install(self, certificate_pem: bytes, key_pem: bytes, *, instead_of: bytes) -> bool:
         """
-        Put the next pair in place, with the owners and modes of the former.
+        Install a new pair with the owners and modes of the current files. Return whether it was installed.
 
-        Args:
-            certificate_pem: The certificate.
-            key_pem: Its key.
-            instead_of: The certificate that it follows. When another lies there by now, the operator was faster and
-                nothing is written: theirs may be of another CA.
-
-        Returns whether it was installed. Raises OSError.
+        `instead_of` is the certificate being replaced. If the file has changed in the meantime, nothing is written: the
+        operator installed a new one, possibly from another CA. Raises OSError.
         """
         if self.certificate.read_bytes() != instead_of:
             return False
@@ -58,17 +53,17 @@ class PairFiles:
         return True
 
     def finish(self) -> None:
-        """Complete an `install` that was cut off between its two files, or forget it. Raises OSError."""
+        """Complete or discard an `install` that was interrupted between its two files. Raises OSError."""
         self._next_certificate.unlink(missing_ok=True)
         if not self._next_key.exists():
             return
-        if _fit(self.certificate, self._next_key):
+        if _key_matches(self.certificate, self._next_key):
             self._next_key.replace(self.key)
         else:
             self._next_key.unlink()
 
 
-def _fit(certificate: Path, key: Path) -> bool:
+def _key_matches(certificate: Path, key: Path) -> bool:
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key)
     except (ssl.SSLError, OSError):
@@ -77,7 +72,7 @@ def _fit(certificate: Path, key: Path) -> bool:
 
 
 def _write_like(model: Path, path: Path, content: bytes) -> None:
-    """As the model's owner has it, and never readable by others before that."""
+    """Write a file with the owner and mode of `model`. It is private until those are set."""
     status = model.stat()
     path.unlink(missing_ok=True)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)

@@ -1,7 +1,7 @@
 """
-Pins of CAs: how somebody who has nothing but a short text knows the right CA when it is shown. Pure.
+CA pins: short public key hashes that let a client verify the CA that a server presents.
 
-The form is kubeadm's: `sha256:` and the hexadecimal SHA-256 of the certificate's SubjectPublicKeyInfo in DER.
+The format is kubeadm's: `sha256:` and the hexadecimal SHA-256 of the certificate's DER SubjectPublicKeyInfo.
 """
 
 import hashlib
@@ -25,15 +25,15 @@ def pin_of(certificate: x509.Certificate) -> str:
 
 
 def pins_of(bundle_pem: bytes) -> tuple[str, ...]:
-    """Of every certificate in a bundle. Raises PkiError."""
+    """Return the pin of every certificate in a bundle. Raises PkiError."""
     return tuple(pin_of(one) for one in _load(bundle_pem))
 
 
 def check_pin(text: str) -> str:
-    """The pin in lower case. Raises PkiError."""
+    """Validate a pin and return it in lowercase. Raises PkiError."""
     pin = text.strip().lower()
     if not _PIN.fullmatch(pin):
-        raise PkiError(f"{text!r} is no pin of a CA; write sha256: and 64 hexadecimal digits")
+        raise PkiError(f"{text!r} is not a valid CA pin; expected sha256: and 64 hexadecimal digits")
     return pin
 
 
@@ -41,7 +41,7 @@ def pinned(bundle_pem: bytes, pins: Collection[str]) -> bytes:
     """The certificates of a bundle that are pinned, as PEM. Raises PkiError when none is."""
     good = [one for one in _load(bundle_pem) if any(hmac.compare_digest(pin_of(one), pin) for pin in pins)]
     if not good:
-        raise PkiError(f"none of the CAs that were shown is pinned; wanted {', '.join(sorted(pins))}")
+        raise PkiError(f"none of the presented CAs matches a pin; expected {', '.join(sorted(pins))}")
     return b"".join(one.public_bytes(serialization.Encoding.PEM) for one in good)
 
 
@@ -49,4 +49,4 @@ def _load(pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError as error:
-        raise PkiError(f"what was shown as CA is no PEM ({len(pem)} bytes)") from error
+        raise PkiError(f"the presented CA is not valid PEM ({len(pem)} bytes)") from error

@@ -1,9 +1,9 @@
 """
-`renew-certificates`: on a host that holds the cluster CA's key, sign what is due on this host anew. Started by a timer.
+`renew-certificates`: renew this host's due certificates with the local cluster CA key. A systemd timer runs it.
 
-Each certificate is followed by one that says the same and lasts as long. Services read their files again by themselves.
-Asks nobody, so it works while there is no API. What has ended already is left to the operator: the host slept for a
-month, or its clock is wrong, and then a new certificate would begin when nobody else believes it has.
+Each new certificate has the same content and lifetime as the old one, and services reload it automatically. Renewal
+needs no API server. Expired certificates are left to the operator: either the host was off for a month, or its clock is
+wrong and other hosts would consider a new certificate not yet valid.
 """
 
 import argparse
@@ -26,14 +26,10 @@ log = logging.getLogger("renew-certificates")
 
 def renew_due(pki: Path, now: dt.datetime) -> tuple[list[str], list[str]]:
     """
-    Renew what is to be renewed by now, of all that this host signs itself.
+    Renew the due certificates that this host signs itself.
 
-    Args:
-        pki: /etc/kubernetes/pki, with `ca.crt` and `ca.key`.
-        now: Aware moment.
-
-    Returns the names of what is new, and a sentence for each that could not be. Raises PkiError, OSError when the CA
-    cannot be used.
+    `pki` is the directory with `ca.crt` and `ca.key`, and `now` is timezone-aware. Returns the names of the renewed
+    certificates and an error message for each failure. Raises PkiError or OSError if the CA is unusable.
     """
     authority = load_authority((pki / "ca.crt").read_bytes(), (pki / "ca.key").read_bytes())
     renewed, faults = [], []
@@ -57,7 +53,7 @@ def _renew(files: PairFiles, authority: Authority, now: dt.datetime) -> bool:
         return False
     if life.not_after <= now:
         raise PkiError(
-            f"it ended at {life.not_after:%Y-%m-%d %H:%M}Z by this host's clock; compare `date` with other hosts, then"
+            f"expired at {life.not_after:%Y-%m-%d %H:%M}Z by this host's clock; compare `date` with other hosts, then"
             " run `provision certs rotate --due` on the operator's machine"
         )
     pair = issue_key_pair(authority, inspect_certificate(former).content, now=now, lifetime=life.lifetime)
@@ -66,16 +62,16 @@ def _renew(files: PairFiles, authority: Authority, now: dt.datetime) -> bool:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="renew-certificates", description=__doc__)
-    parser.add_argument("--pki-dir", type=Path, default=Path(settings.PKI_DIR), help="where ca.key and all others lie")
+    parser.add_argument("--pki-dir", type=Path, default=Path(settings.PKI_DIR), help="directory with the PKI files")
     options = parser.parse_args()
     logging.basicConfig(level=logging.INFO, format="%(message)s")
     try:
         renewed, faults = renew_due(options.pki_dir, dt.datetime.now(dt.UTC))
     except (PkiError, OSError) as error:
-        log.error("nothing can be renewed here: %s", error)
+        log.error("cannot load the cluster CA, so no certificate was renewed: %s", error)
         return 1
     for name in renewed:
-        log.info("%s is renewed", name)
+        log.info("renewed %s", name)
     for text in faults:
         log.error("%s", text)
     return 1 if faults else 0

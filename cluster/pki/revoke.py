@@ -1,7 +1,7 @@
 """
-A CA's list of certificates that count no longer before their time is over. Pure: PEM in, PEM out.
+Create and read certificate revocation lists (CRLs).
 
-etcd reads such a list at every handshake (--client-crl-file, --peer-crl-file) and compares serial numbers.
+etcd reads its CRL at every handshake (--client-crl-file, --peer-crl-file) and compares serial numbers.
 """
 
 import datetime as dt
@@ -16,17 +16,15 @@ from cluster.pki.validity import BACKDATE
 
 
 def revoked_serials(crl_pem: bytes) -> frozenset[int]:
-    """Raises PkiError when it is no list."""
+    """Return the serial numbers in a CRL. Raises PkiError if the CRL is invalid."""
     return frozenset(entry.serial_number for entry in _loaded(crl_pem))
 
 
 def make_revocations(authority: Authority, serials: Iterable[int], *, now: dt.datetime) -> bytes:
     """
-    The whole list, as PEM. It lasts as long as the CA: a new one follows each change, not each day.
+    Return a complete PEM CRL that revokes `serials`. `now` is timezone-aware.
 
-    Args:
-        serials: Of every certificate of this CA that does not count.
-        now: Aware moment.
+    The CRL is valid as long as the CA, because it is reissued on every change rather than periodically.
     """
     builder = (
         x509.CertificateRevocationListBuilder()
@@ -41,10 +39,10 @@ def make_revocations(authority: Authority, serials: Iterable[int], *, now: dt.da
 
 
 def is_signed_by(crl_pem: bytes, ca_pem: bytes) -> bool:
-    """Whether this CA made the list. Raises PkiError when it is no list."""
+    """Return whether this CA signed the CRL. Raises PkiError if the CRL is invalid."""
     key = x509.load_pem_x509_certificate(ca_pem).public_key()
     try:
-        return _loaded(crl_pem).is_signature_valid(key)  # type: ignore[arg-type]  # a CA's key is one that signs
+        return _loaded(crl_pem).is_signature_valid(key)  # type: ignore[arg-type]  # CA keys are signing keys
     except (InvalidSignature, TypeError):
         return False
 
@@ -53,6 +51,6 @@ def _loaded(crl_pem: bytes) -> x509.CertificateRevocationList:
     try:
         return x509.load_pem_x509_crl(crl_pem)
     except ValueError as error:
-        raise PkiError(f"the list of revoked certificates cannot be read: {error}; remove it, a new one is made") from (
+        raise PkiError(f"cannot read the certificate revocation list: {error}; remove it to have it recreated") from (
             error
         )

@@ -1,8 +1,8 @@
 """
-The serving pair of a service that was given none: signed by an authority of its own, whose key nobody keeps.
+Generate a serving certificate for a service that has none configured, using a throwaway CA.
 
-Called by   cluster.apiserver, cluster.kubelet, at their start. Who wants to verify them takes the file as their CA; the
-            authority stands in it behind the certificate, as upstream has it.
+The API server and the kubelet do this at startup. As upstream, the CA follows the certificate in the same file, so
+clients can use that file as their CA bundle.
 """
 
 import datetime as dt
@@ -15,16 +15,16 @@ from cluster.process.atomic_file import write_atomically
 
 LIFETIME = dt.timedelta(days=365)
 _LONGEST = 64
-"""Characters of a common name; a host's may be longer, and stands among the alternative names as well."""
+"""The maximum length of a common name. A longer host name is truncated there but is complete in the SANs."""
 
 
 def make_self_signed(certificate: Path, key: Path, names: Sequence[str], addresses: Sequence[str]) -> None:
-    """For whoever has these names, the first of which is its own, and addresses. Raises OSError, PkiError."""
+    """Write a pair for these names and addresses. The first name is the common name. Raises OSError or PkiError."""
     now = dt.datetime.now(dt.UTC)
     authority = make_authority(f"{names[0][: _LONGEST - 3]}-ca", now=now, lifetime=LIFETIME)
     content = CertificateContent(names[0][:_LONGEST], (), tuple(names), tuple(addresses), (Usage.SERVER,))
     pair = issue_key_pair(authority, content, now=now, lifetime=LIFETIME)
-    # The certificate goes first and comes last: a pair that is not complete is made anew at the next start.
+    # Delete the certificate first and write it last, so that an incomplete pair is regenerated at the next start.
     certificate.unlink(missing_ok=True)
     write_atomically(key, pair.key_pem)
     write_atomically(certificate, pair.certificate_pem + authority.certificate_pem, mode=0o644)

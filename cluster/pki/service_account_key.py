@@ -1,7 +1,7 @@
 """
-The key pair that signs and verifies ServiceAccount tokens: `sa.key`, `sa.pub`. ECDSA P-256, so ES256.
+The ECDSA P-256 (ES256) key pair that signs and verifies ServiceAccount tokens: `sa.key` and `sa.pub`.
 
-Made by the provisioner once a cluster; read by the apiserver (signs and verifies) and the controller manager.
+The provisioner creates it once per cluster. The API server and the controller manager read it.
 """
 
 import base64
@@ -24,7 +24,7 @@ def make_service_account_key() -> tuple[bytes, bytes]:
 
 def key_ids(public_pem: bytes) -> tuple[str, ...]:
     """
-    What tokens that these keys signed name in their header, `kid`. Raises ValueError for what is no public key.
+    Return the key IDs (the `kid` token header) of these public keys. Raises ValueError for an invalid key.
 
     Source: kubernetes/pkg/serviceaccount/jwt.go: SHA-256 over the DER of the public key.
     """

@@ -1,8 +1,4 @@
-"""
-The keys behind ServiceAccount tokens: which algorithm goes with which key, and how they are published.
-
-Called by   cluster.apiserver.authentication.service_account_tokens, /openid/v1/jwks, the apiserver's start (key files).
-"""
+"""Load ServiceAccount token verification keys, select their algorithms, and publish them at /openid/v1/jwks."""
 
 import base64
 import hashlib
@@ -20,7 +16,7 @@ _CURVE_ALGORITHMS = {"secp256r1": "ES256", "secp384r1": "ES384", "secp521r1": "E
 
 @dataclass(frozen=True, slots=True)
 class VerificationKey:
-    """A public key with the algorithm that it, and nothing else, may be used with."""
+    """A public key with the only algorithm that it may be used with."""
 
     key: ec.EllipticCurvePublicKey | rsa.RSAPublicKey
     algorithm: str
@@ -42,9 +38,9 @@ class VerificationKey:
 
 def load_verification_keys(pem: bytes) -> list[VerificationKey]:
     """
-    Every key of a `--service-account-key-file`: public keys, or private ones whose public half is meant.
+    Load all keys of a `--service-account-key-file`. For a private key, its public key is used.
 
-    Raises ValueError when there is none.
+    Raises ValueError if there is none.
     """
     keys = []
     for block in _pem_blocks(pem):
@@ -54,7 +50,7 @@ def load_verification_keys(pem: bytes) -> list[VerificationKey]:
             else:
                 public = serialization.load_pem_private_key(block, password=None).public_key()
         except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-            raise ValueError(f"a ServiceAccount key cannot be read: {error}; give PEM keys") from error
+            raise ValueError(f"a ServiceAccount key cannot be read: {error}; provide PEM keys") from error
         keys.append(VerificationKey.from_public_key(public))
     if not keys:
         raise ValueError("the ServiceAccount key file has no PEM key")
@@ -85,7 +81,7 @@ def _pem_blocks(pem: bytes) -> list[bytes]:
         if line.startswith(b"-----BEGIN "):
             current = []
         current.append(line)
-        # EC PARAMETERS precede a key in files that openssl wrote, and are no key.
+        # Skip the EC PARAMETERS block that openssl writes before a key.
         if line.startswith(b"-----END ") and b"KEY-----" in line:
             blocks.append(b"\n".join(current) + b"\n")
     return blocks

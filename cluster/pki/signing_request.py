@@ -1,7 +1,7 @@
 """
-PKCS #10 requests, as they travel in CertificateSigningRequest objects. Pure.
+Create and read the PKCS #10 requests in CertificateSigningRequest objects.
 
-Made by the kubelet (renewal), read by the apiserver's admission and the controller manager's signer.
+The kubelet creates them for renewal. API server admission and the controller manager's signer read them.
 """
 
 import base64
@@ -24,16 +24,16 @@ KUBELET_SERVING = "kubernetes.io/kubelet-serving"
 
 @dataclass(frozen=True, slots=True)
 class SigningRequest:
-    """What a request asks for. Its usages are in the API object, not here."""
+    """The content of a certificate request. The usages are in the API object instead."""
 
     content: CertificateContent
     public_key: PublicKey
     other_names: tuple[str, ...] = ()
-    """E-mail addresses and URIs among the alternative names; no signer of ours accepts any."""
+    """Email addresses and URIs among the alternative names. Hanse's signers reject them."""
 
 
 def signer_of(content: CertificateContent) -> str:
-    """Which of Kubernetes' signers a node asks for such a certificate."""
+    """Return the Kubernetes signer name that a node uses for this certificate."""
     if Usage.SERVER in content.usages:
         return KUBELET_SERVING
     return KUBELET_CLIENT if content.common_name.startswith("system:node:") else CLIENT_SIGNER
@@ -84,7 +84,7 @@ def read_signing_request(pem: bytes) -> SigningRequest:
 def decode_request_field(value: object) -> bytes:
     """`spec.request` of a CertificateSigningRequest: base64 of PEM. Raises PkiError when it is not."""
     if not isinstance(value, str):
-        raise PkiError(f"spec.request is a {type(value).__name__}, wanted base64 text")
+        raise PkiError(f"spec.request: expected a base64 string, got {type(value).__name__}")
     try:
         return base64.b64decode(value, validate=True)
     except (binascii.Error, ValueError) as error:

@@ -1,10 +1,8 @@
 """
-When a certificate starts, when it ends and when the next one is due. Pure.
+A certificate's validity period and renewal schedule, shared by the kubelet and the provisioner.
 
-Reads the two dates without the library that reads all else: that one costs a service 9 MB for as long as it runs, and
-most looks at a certificate end with "not yet".
-
-Used by   cluster.kubelet.node.certificates (looks often), cluster.pki.inspect and the provisioner (the same rules).
+The dates are parsed without the cryptography library, which would permanently add 9 MB to a service although most
+checks find that no renewal is due.
 """
 
 import base64
@@ -14,18 +12,18 @@ import re
 from dataclasses import dataclass
 
 BACKDATE = dt.timedelta(minutes=5)
-"""How far before now a certificate starts, for hosts whose clocks are behind. Source: kubeadm."""
+"""How far certificates are backdated, for hosts whose clocks are behind. Source: kubeadm."""
 
 RENEW_AT_REMAINING = 1 / 3
-"""Share of the lifetime that is left when a certificate is due: 30 of 90 days."""
+"""The fraction of the lifetime that remains when renewal is due: 30 of 90 days."""
 
 RENEW_BETWEEN = (0.60, 0.66)
 """
-Shares of the lifetime between which holders renew by themselves: not all at once, and before the operator's side, for
-which it is due a little later, would do it for them.
+The range of the lifetime in which holders renew automatically. It spreads renewals out and ends before the provisioner
+considers them due.
 """
 WARN_AT = (30, 14, 7)
-"""Days before the end at which people are told that something was not renewed."""
+"""Days before expiry at which to warn that a certificate was not renewed."""
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----(.+?)-----END CERTIFICATE-----", re.DOTALL)
 _INTEGER, _SEQUENCE, _VERSION = 0x02, 0x30, 0xA0
 _TIME_FORMATS = {0x17: "%y%m%d%H%M%SZ", 0x18: "%Y%m%d%H%M%SZ"}
@@ -33,7 +31,7 @@ _TIME_FORMATS = {0x17: "%y%m%d%H%M%SZ", 0x18: "%Y%m%d%H%M%SZ"}
 
 @dataclass(frozen=True, slots=True)
 class Validity:
-    """The life of one certificate."""
+    """The validity period of a certificate."""
 
     not_before: dt.datetime
     not_after: dt.datetime
@@ -41,33 +39,33 @@ class Validity:
 
     @property
     def lifetime(self) -> dt.timedelta:
-        """From when it was issued, which is a little after it starts."""
+        """The lifetime counted from the time of issue, without the backdating."""
         return self.not_after - self._issued
 
     @property
     def renew_at(self) -> dt.datetime:
         """
-        When its holder asks for the next one: between 60 and 66 % of its life, each certificate at its own moment.
+        When the holder requests a renewal: between 60 and 66 % of the lifetime.
 
-        The moment follows from the serial number, which is random: a restart does not draw another one.
+        The exact time is derived from the random serial number, so it is stable across restarts.
         """
         first, last = RENEW_BETWEEN
         return self._issued + self.lifetime * (first + (last - first) * (self.serial % 1009) / 1009)
 
     @property
     def due_at(self) -> dt.datetime:
-        """When nobody should have the old one any more."""
+        """When the certificate should already have been replaced."""
         return self.not_after - self.lifetime * RENEW_AT_REMAINING
 
     def days_left(self, now: dt.datetime) -> float:
-        """Negative once it has ended."""
+        """Return the days until expiry, negative once expired."""
         return (self.not_after - now).total_seconds() / 86400
 
     def warning(self, now: dt.datetime) -> int:
         """
-        Of WARN_AT the last that was passed, in days; 0 while all is well.
+        Return the most recently passed WARN_AT threshold in days, or 0 if no warning is needed.
 
-        Nobody is told of what is about to be renewed: a day of ninety is left for that once it is due.
+        Warnings start only after a grace period of 1/90 of the lifetime past the due time.
         """
         if now < self.due_at + self.lifetime / 90:
             return 0
@@ -79,10 +77,10 @@ class Validity:
 
 
 def read_validity(pem: bytes) -> Validity:
-    """Of the first certificate in a PEM file. Raises ValueError when there is none."""
+    """Read the validity of the first certificate in a PEM file. Raises ValueError if there is none."""
     found = _PEM.search(pem)
     if found is None:
-        raise ValueError(f"it is no PEM certificate ({len(pem)} bytes)")
+        raise ValueError(f"not a PEM certificate ({len(pem)} bytes)")
     try:
         der = base64.b64decode(b"".join(found[1].split()), validate=True)
         # Certificate ::= SEQUENCE { TBSCertificate ::= SEQUENCE { [0] version, serial, algorithm, issuer, validity, …
@@ -92,15 +90,15 @@ def read_validity(pem: bytes) -> Validity:
             content = content[1:]
         (kind, serial), validity = content[0], content[3]
         if kind != _INTEGER or validity[0] != _SEQUENCE:
-            raise ValueError("its fields are not those of a certificate")
+            raise ValueError("the DER structure is not a certificate")
         starts, ends = (_moment(tag, value) for tag, value in _elements(validity[1]))
     except (binascii.Error, IndexError, KeyError) as error:
-        raise ValueError(f"it is damaged ({len(pem)} bytes)") from error
+        raise ValueError(f"the certificate is corrupt ({len(pem)} bytes)") from error
     return Validity(starts, ends, int.from_bytes(serial, "big"))
 
 
 def _elements(data: bytes) -> list[tuple[int, bytes]]:
-    """(tag, content) of the DER elements that lie one after the other. Raises IndexError when they are cut off."""
+    """Return (tag, content) of consecutive DER elements. Raises IndexError if they are truncated."""
     found, at = [], 0
     while at < len(data):
         tag, length = data[at], data[at + 1]

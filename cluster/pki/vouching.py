@@ -1,8 +1,8 @@
 """
-The operator's word for a host, on its Node: that it belongs to the cluster, and under which addresses. Pure.
+The Node label with which the operator confirms that a host belongs to the cluster, and which addresses it has.
 
-A kubelet writes its Node's addresses itself, so they prove nothing when it asks for a certificate for them. This label
-it may not touch (NodeRestriction), nor set when it registers anew: a host that was removed is vouched for no more.
+A kubelet writes its Node's addresses itself, so they cannot authorize a serving certificate. NodeRestriction stops it
+from changing this label or setting it when it registers again, so a removed host stays unconfirmed.
 """
 
 import ipaddress
@@ -12,12 +12,12 @@ LABEL = "node-restriction.kubernetes.io/hanse-address"
 
 
 def address_label(*addresses: str) -> str:
-    """What the label says of a host's address, or of one of each family; colons are not allowed there."""
+    """Encode a host's addresses (one per IP family) as a label value, which must not contain colons."""
     return "_".join(ipaddress.ip_address(address).exploded.replace(":", "-") for address in addresses)
 
 
 def vouched_addresses(labels: Mapping[str, str]) -> tuple[str, ...]:
-    """The addresses that a Node's labels vouch for; none when nobody does."""
+    """Return the addresses that a Node's label confirms, or nothing if the label is missing or invalid."""
     try:
         told = labels.get(LABEL, "").replace("-", ":").split("_")
         return tuple(str(ipaddress.ip_address(address)) for address in told)

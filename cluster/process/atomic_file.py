@@ -1,7 +1,7 @@
 """
-A file is written whole or not at all: whoever reads it, or is killed writing it, never leaves or sees half of one.
+Write files atomically, so that neither a reader nor a crash ever exposes a partial file.
 
-Used by the provisioner for what it remembers, and by services for what they keep beside themselves.
+Used for the provisioner's state and for the local state of services.
 """
 
 import os
@@ -11,9 +11,9 @@ from pathlib import Path
 
 def write_atomically(path: Path, content: bytes, *, mode: int = 0o600, durable: bool = True) -> None:
     """
-    Others cannot read it before it has its mode. Folders above it are made. Raises OSError.
+    Write a file atomically, creating parent directories. It is private until `mode` is set. Raises OSError.
 
-    What is not `durable` may be damaged after a power cut, and keeps no disk busy: for what is written all the time.
+    `durable=False` skips fsync, for frequently written files that may be corrupted by a power loss.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")

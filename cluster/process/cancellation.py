@@ -1,8 +1,8 @@
 """
-Cancelling a task that waits inside a library, or in the middle of what must not stay half done.
+Helpers for cancelling tasks that wait inside a library or run work that must not be interrupted.
 
-Until Python 3.12, `asyncio.wait_for` forgets that it was cancelled when its result comes at the same moment; dnspython
-waits by it. A loop that goes on after that is waited for in vain by whoever ends it.
+Before Python 3.12, `asyncio.wait_for`, which dnspython uses, loses a cancellation that coincides with its result. A
+loop then keeps running and the task that cancelled it waits forever.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ Result = TypeVar("Result")
 
 
 async def remember_cancelling(waited_for: Awaitable[Result]) -> Result:
-    """Its result or error, or CancelledError when we were cancelled meanwhile, whatever it made of that."""
+    """Await a result, but raise CancelledError if the task was cancelled meanwhile, even if the awaitable hid that."""
     task = asyncio.current_task()
     before = task.cancelling() if task is not None else 0
     try:
@@ -24,12 +24,12 @@ async def remember_cancelling(waited_for: Awaitable[Result]) -> Result:
 
 
 async def finished(work: Awaitable[Result]) -> Result:
-    """Its result. Who cancels us waits until the work is done: half of it would leave something broken behind."""
+    """Await work that must not be interrupted. A cancellation is delayed until the work is done."""
     task = asyncio.ensure_future(work)
     try:
         return await asyncio.shield(task)
     except asyncio.CancelledError:
         await asyncio.wait({task})
         if not task.cancelled():
-            task.exception()  # looked at: nobody else will
+            task.exception()  # mark the exception as retrieved
         raise

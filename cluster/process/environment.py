@@ -1,8 +1,7 @@
 """
-The process that a command of ours runs in is the same whichever shell started it: text is UTF-8, new files can be read
-by the services they are made for, and standard streams are open.
+Normalize the process environment, whichever shell started it: UTF-8, a fixed umask, and open standard streams.
 
-Called by   the entry points of `provision` and `federate`, before anything else.
+The entry points of `provision` and `federate` call this first.
 """
 
 import locale
@@ -10,21 +9,21 @@ import os
 import sys
 
 UMASK = 0o022
-"""Services run as users of their own and have to read what is laid down. What is secret says so where it is made."""
+"""Services run as separate users and must be able to read installed files. Secret files set their own mode."""
 
 
 def set_up_process() -> None:
-    """Starts the program anew, once, where Python would take another encoding than UTF-8 from the locale."""
+    """Set up the process. Re-executes the program once if the locale's encoding is not UTF-8."""
     _open_standard_streams()
     if not sys.flags.utf8_mode and locale.getencoding().lower().replace("-", "") != "utf8":
-        # Names, arguments and every file would be decoded by that; it cannot be changed in a process that runs.
+        # The encoding applies to file names, arguments and files, and cannot be changed in a running process.
         again = [sys.executable, "-X", "utf8", *sys.orig_argv[1:]]
         os.execve(sys.executable, again, {**os.environ, "PYTHONUTF8": "1"})  # noqa: S606 - the variable is for children
     os.umask(UMASK)
 
 
 def _open_standard_streams() -> None:
-    """One that the shell has closed (`>&-`) would be the number of the next file or connection that is opened."""
+    """Open closed standard streams (`>&-`) on /dev/null, so that no file or socket reuses their descriptors."""
     for number, name in enumerate(("stdin", "stdout", "stderr")):
         if getattr(sys, name) is None:
             mode = os.O_RDONLY if number == 0 else os.O_WRONLY

@@ -1,4 +1,4 @@
-"""Values of flags that every service of ours reads alike; argparse names the flag in front of what is wrong."""
+"""argparse value types shared by all services. argparse prefixes each error message with the flag name."""
 
 import argparse
 import ipaddress
@@ -7,19 +7,19 @@ HIGHEST_PORT = 65535
 
 
 def port(text: str) -> int:
-    """0 is one too: a free port, or none. Raises ArgumentTypeError: the kernel would take another without a word."""
+    """Parse a port, including 0. Raises ArgumentTypeError if out of range, where bind could silently use another."""
     if not (text.isascii() and text.isdigit()) or int(text) > HIGHEST_PORT:
-        raise argparse.ArgumentTypeError(f"{text!r} is no port; give a number from 0 to {HIGHEST_PORT}")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid port; expected a number from 0 to {HIGHEST_PORT}")
     return int(text)
 
 
 def address(text: str) -> str:
-    """Raises ArgumentTypeError."""
+    """Validate an IP address. Raises ArgumentTypeError."""
     try:
         ipaddress.ip_address(text)
     except ValueError:
         example = "127.0.0.1" if text == "localhost" else "127.0.0.1 or ::"
-        raise argparse.ArgumentTypeError(f"{text!r} is no IP address; give one such as {example}") from None
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid IP address; use one such as {example}") from None
     return text
 
 

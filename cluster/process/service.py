@@ -1,8 +1,7 @@
 """
-A service as a process: its log, and how SIGTERM and SIGINT end its work.
+Run a service process: logging setup and shutdown on SIGTERM or SIGINT.
 
-Called by the __main__ of services whose work is one coroutine. The kubelet and the apiservers let go in steps of
-their own.
+Used by services whose work is a single coroutine. The kubelet and the API servers have their own shutdown sequences.
 """
 
 import asyncio
@@ -16,7 +15,7 @@ from cluster.process.systemd import notify_stopping
 
 
 def start_logging(verbosity: int) -> None:
-    """To standard error. 4 and more shows debug messages, as upstream's `--v` does."""
+    """Log to standard error. Verbosity 4 or higher enables debug messages, like upstream's `--v`."""
     logging.basicConfig(
         level=logging.DEBUG if verbosity >= 4 else logging.INFO,
         format="%(asctime)s %(levelname).1s %(name)s %(message)s",
@@ -26,15 +25,15 @@ def start_logging(verbosity: int) -> None:
 
 
 def run_service(work: Coroutine[object, object, None]) -> None:
-    """Blocks until `work` has ended, on the faster of the event loops. Raises what it raises."""
-    import uvloop  # who only asks for --help does not wait for it
+    """Run `work` to completion on uvloop. Its exceptions propagate."""
+    import uvloop  # imported lazily to keep --help fast
 
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(work)
 
 
 async def work_until_told_to_stop(work: Coroutine[object, object, None], name: str) -> None:
-    """Cancels `work` at the first signal and waits for its end. Raises what it raises."""
+    """Run `work`, cancel it on the first signal, and wait for it to finish. Its exceptions propagate."""
     task, waiting = asyncio.create_task(work, name=name), asyncio.current_task()
 
     def stop() -> None:

@@ -1,7 +1,7 @@
 """
-A service's TLS, from files that are replaced while it serves: certificate, key and the CA of its clients.
+A server TLS context that reloads its certificate, key and client CA when the files are replaced.
 
-Called by   cluster.client.health_server, cluster.kubelet.server.app, cluster.apiserver.serving_certificate.
+Used by the health server, the kubelet and the API server.
 """
 
 import logging
@@ -15,16 +15,16 @@ from typing import Self
 log = logging.getLogger(__name__)
 
 CHECK_INTERVAL = 5.0
-"""Seconds between looks at the files; a look is a stat call each, made when somebody connects."""
+"""The minimum number of seconds between file checks, which happen on new connections."""
 
 
 class RenewedContext(ssl.SSLContext):
     """
-    What the listener holds; each new connection takes the context of the files as they are now.
+    A listener context that gives each new connection a context built from the current files.
 
-    While they cannot be used (a key that does not fit its certificate yet) the last good one stays. A context is made
-    anew and not changed, because one that is in use cannot forget an authority, and finds the wrong one of two of the
-    same name.
+    While the files are unusable (the key does not match the certificate yet), the last valid context stays in use. The
+    context is rebuilt rather than modified, because an existing one cannot drop a CA and picks the wrong one of two CAs
+    with the same name.
     """
 
     _make: Callable[[], ssl.SSLContext]
@@ -36,15 +36,13 @@ class RenewedContext(ssl.SSLContext):
     @classmethod
     def of(cls, make: Callable[[], ssl.SSLContext], files: Sequence[Path] = ()) -> Self:
         """
-        Args:
-            files: are looked at when somebody connects. Who watches them already names none, and calls `renew`.
+        Create the context. Raises OSError or ssl.SSLError if the files are unusable.
 
-        Raises:
-            OSError, ssl.SSLError: the files cannot be used.
+        `files` are checked on new connections. A caller that watches the files itself passes none and calls `renew`.
         """
         context = cls(ssl.PROTOCOL_TLS_SERVER)
         context._make, context._files = make, tuple(files)
-        context._seen = context._look()
+        context._seen = context._file_versions()
         context.renew()
         context._checked = time.monotonic()
         return context
@@ -57,27 +55,27 @@ class RenewedContext(ssl.SSLContext):
         server_hostname: str | bytes | None = None,
         session: ssl.SSLSession | None = None,
     ) -> ssl.SSLObject:
-        self._look_again()
+        self._reload_if_changed()
         return self._current.wrap_bio(incoming, outgoing, server_side, server_hostname, session)
 
     def renew(self) -> None:
-        """From the files as they are now. Raises OSError or ssl.SSLError, and the former context stays."""
+        """Rebuild the context. Raises OSError or ssl.SSLError, keeping the previous context."""
         self._current = self._make()
 
-    def _look_again(self) -> None:
+    def _reload_if_changed(self) -> None:
         now = time.monotonic()
         if not self._files or now - self._checked < CHECK_INTERVAL:
             return
         self._checked = now
         try:
-            seen = self._look()
+            seen = self._file_versions()
             if seen == self._seen:
                 return
             self.renew()
             self._seen = seen
-            log.info("%s changed and were read again", ", ".join(map(str, self._files)))
+            log.info("reloaded %s", ", ".join(map(str, self._files)))
         except (OSError, ssl.SSLError) as error:
-            log.warning("the serving certificate changed and cannot be used, the former stays in use: %s", error)
+            log.warning("the serving certificate changed but is invalid, keeping the previous one: %s", error)
 
-    def _look(self) -> tuple[tuple[int, int], ...]:
+    def _file_versions(self) -> tuple[tuple[int, int], ...]:
         return tuple((status.st_ino, status.st_mtime_ns) for status in map(os.stat, self._files))

@@ -1,6 +1,8 @@
 """
-What was told to stop ends, also when a part of it did not hear: a task whose cancelling was lost to an error of the
-same moment, a thread that waits for ever. systemd would wait for a minute and a half, and nobody would learn for what.
+Force a process to exit when graceful shutdown hangs.
+
+A task can lose its cancellation to a simultaneous error, and a thread can block forever. systemd would wait 90 seconds
+and not report the cause.
 """
 
 import asyncio
@@ -11,38 +13,40 @@ from typing import Any
 
 log = logging.getLogger(__name__)
 
-PATIENCE = 10.0
-"""Seconds for an orderly end; a master hands the API's address over in 5."""
-AGAIN = 2.0
-LAST_PATIENCE = 10.0
-"""Seconds after that until the process ends wherever it is, and tells where its threads were."""
+GRACE_PERIOD = 10.0
+"""Seconds allowed for graceful shutdown. A master needs 5 to hand over the API's virtual IP."""
+CANCEL_INTERVAL = 2.0
+FORCED_EXIT_DELAY = 10.0
+"""Additional seconds until the process dumps its threads' stacks and exits."""
 
 
-def insist_on_end(waiting: "asyncio.Task[Any]", *, patience: float = PATIENCE) -> None:
+def insist_on_end(waiting: "asyncio.Task[Any]", *, grace_period: float = GRACE_PERIOD) -> None:
     """
-    Call it when all work has been told to end; returns at once.
+    Schedule forced shutdown and return immediately. Call this after cancelling all work.
 
     Args:
-        waiting: Who waits for the work, and ends after it.
-        patience: Seconds that it may take.
+        waiting: The task that waits for the work to finish. It is not cancelled.
+        grace_period: Seconds allowed for graceful shutdown.
     """
     loop = waiting.get_loop()
 
     def cancel_again() -> None:
         for task in asyncio.all_tasks(loop) - {waiting}:
-            log.warning("told to stop and still there: %s at %s", task.get_name(), place_of(task))
+            log.warning(
+                "task still running after shutdown was requested: %s at %s", task.get_name(), task_location(task)
+            )
             task.cancel()
-        loop.call_later(AGAIN, cancel_again)
+        loop.call_later(CANCEL_INTERVAL, cancel_again)
 
-    loop.call_later(patience, cancel_again)
-    faulthandler.dump_traceback_later(patience + LAST_PATIENCE, exit=True)
+    loop.call_later(grace_period, cancel_again)
+    faulthandler.dump_traceback_later(grace_period + FORCED_EXIT_DELAY, exit=True)
 
 
-def place_of(task: "asyncio.Task[Any]") -> str:
-    """Where a task that waits does so, the innermost of its coroutines first: "file.py:12, called at main.py:3"."""
+def task_location(task: "asyncio.Task[Any]") -> str:
+    """Return where a task is suspended, innermost coroutine first: "file.py:12, called at main.py:3"."""
     places = []
     coroutine: Any = task.get_coro()
     while inspect.iscoroutine(coroutine) and coroutine.cr_frame is not None:
         places.append(f"{coroutine.cr_frame.f_code.co_filename}:{coroutine.cr_frame.f_lineno}")
         coroutine = coroutine.cr_await
-    return ", called at ".join(reversed(places)) or "an unknown place"
+    return ", called at ".join(reversed(places)) or "an unknown location"

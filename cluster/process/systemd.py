@@ -1,18 +1,18 @@
 """
-Tell systemd how a service is: READY=1 once it serves, STOPPING=1 when it goes.
+Report service state to systemd: READY=1 once serving, STOPPING=1 on shutdown.
 
-Every service calls `notify_ready` once. Without NOTIFY_SOCKET (started by hand) it does nothing.
+Every service calls `notify_ready` once. Without NOTIFY_SOCKET (when started manually) nothing is sent.
 """
 
 import os
 import socket
 
 FAILING = "failing: "
-"""So begins the status of a service that runs, and cannot do its work. `provision` looks for it."""
+"""The status prefix of a service that is running but cannot do its work. `provision` checks for it."""
 
 
 def notify(state: str) -> bool:
-    """Send one state, e.g. "READY=1" or "STATUS=…". Returns whether systemd listens at all."""
+    """Send one state, such as "READY=1" or "STATUS=…". Return whether NOTIFY_SOCKET is set."""
     address = os.environ.get("NOTIFY_SOCKET", "")
     if not address:
         return False
@@ -28,12 +28,12 @@ def notify_ready() -> bool:
 
 
 def notify_failing(why: str) -> bool:
-    """Empty: no more."""
+    """Report why the service is failing. An empty reason clears the status."""
     return notify(f"STATUS={FAILING}{' '.join(why.split())[:300]}" if why else "STATUS=")
 
 
 def fault_in(status: str) -> str:
-    """What `notify_failing` was told; empty for any other status."""
+    """Return the reason passed to `notify_failing`, or an empty string for any other status."""
     return status.removeprefix(FAILING) if status.startswith(FAILING) else ""
 
 

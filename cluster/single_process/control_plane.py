@@ -1,8 +1,8 @@
 """
-Apiserver, controller manager and scheduler in this process, on an embedded store: a control plane without etcd.
+Run the API server, controller manager and scheduler in one process, on an embedded store instead of etcd.
 
-The three are the same as on a master, and talk through the API over loopback; there is one of each, so nobody is
-elected.
+The components are the same as on a master and use the API over loopback. There is one of each, so there is no leader
+election.
 """
 
 import asyncio
@@ -39,41 +39,41 @@ log = logging.getLogger(__name__)
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 _CONTEXT = "hanse"
 RESTART_SECONDS = 1.0
-"""From the failure of a part to its next start."""
+"""The delay before a failed component is restarted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
     data_dir: Path | None = None
-    """None: objects are in memory, keys in a temporary directory, and all is gone in the end."""
+    """If None, objects are kept in memory and keys in a temporary directory, and both are discarded on exit."""
     bind_address: str = "127.0.0.1"
     secure_port: int = settings.APISERVER_PORT
-    """0 takes one that is free."""
+    """0 picks a free port."""
     service_cluster_ip_range: str = settings.SERVICE_CIDR
     kubeconfig_out: Path | None = None
     """None: `kubeconfig` in the data directory."""
     hollow_nodes: int = 0
-    """Ready Nodes without machines, so that Pods are bound."""
+    """The number of simulated Ready Nodes that Pods can be scheduled on."""
 
 
 @dataclass(frozen=True, slots=True)
 class ControlPlane:
-    """One that runs."""
+    """A running control plane."""
 
     url: str
     kubeconfig: Path
     run_parts: Callable[[], Awaitable[None]]
-    """Controllers, scheduler and hollow nodes, until cancelled."""
+    """Runs the controllers, the scheduler and the hollow nodes until cancelled."""
 
 
 @contextlib.asynccontextmanager
 async def running(wanted: Settings) -> AsyncIterator[ControlPlane]:
     """
-    Its apiserver serves while the block runs.
+    Run the API server for the duration of the block.
 
     Raises:
-        OSError: The port is taken, or the data directory cannot be written.
-        ValueError: A file in the data directory, or a setting, cannot be used.
+        OSError: The port is in use, or the data directory is not writable.
+        ValueError: A setting or a file in the data directory is invalid.
     """
     with contextlib.ExitStack() as stack:
         directory = wanted.data_dir
@@ -126,7 +126,7 @@ def _flags(wanted: Settings, store: str, directory: Path, identity: Identity) ->
 
 
 def _kubeconfig(url: str, identity: Identity) -> bytes:
-    """JSON, which is YAML too: nothing needs to be loaded to write it."""
+    """Return the kubeconfig as JSON, which is valid YAML and avoids importing a YAML library."""
     authority = base64.b64encode(identity.ca.read_bytes()).decode()
     config = {
         "apiVersion": "v1",
@@ -140,7 +140,7 @@ def _kubeconfig(url: str, identity: Identity) -> bytes:
 
 
 async def _register_nodes(url: str, identity: Identity, number: int) -> None:
-    """First, so that whoever sees the control plane ready finds its nodes."""
+    """Register the hollow Nodes before the control plane reports that it is ready."""
     from cluster.single_process.hollow_nodes import HollowNodes
 
     config = ClientConfig(servers=(url,), ca_file=identity.ca, token=identity.tokens[NODES])
@@ -149,7 +149,7 @@ async def _register_nodes(url: str, identity: Identity, number: int) -> None:
 
 
 async def _run_parts(url: str, identity: Identity, wanted: Settings) -> None:
-    """Their code is loaded beside the server that already answers."""
+    """Import and run the components in the background while the API server is already serving."""
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:
 
         async def client(user: str, agent: str) -> ApiClient:
@@ -184,10 +184,10 @@ async def _run_parts(url: str, identity: Identity, wanted: Settings) -> None:
 
 
 async def keep_running(name: str, part: Callable[[], Awaitable[None]]) -> None:
-    """Until cancelled. A part that fails begins anew, as it does where it is a service, and the others go on."""
+    """Run a component until cancelled. Restart it on failure, as systemd would, without affecting the others."""
     while True:
         try:
             await part()
         except Exception:
-            log.exception("%s failed and start again", name)
+            log.exception("%s failed, restarting", name)
         await asyncio.sleep(RESTART_SECONDS)

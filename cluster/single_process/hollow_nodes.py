@@ -1,7 +1,7 @@
 """
-Nodes without machines: they are Ready, and the Pods that are bound to them say that they run until they are deleted.
+Simulated Nodes: they are Ready, and Pods bound to them are reported as Running until deleted.
 
-Nothing is started anywhere. For tests of what happens in the API: scheduling, controllers, operators.
+No containers are started. Intended for tests of scheduling, controllers and operators.
 """
 
 import asyncio
@@ -19,14 +19,14 @@ from cluster.machinery.timestamps import format_micro_time, format_time
 log = logging.getLogger(__name__)
 
 RENEW_SECONDS = 10.0
-"""As a kubelet renews its Lease."""
+"""The kubelet's Lease renewal interval."""
 LEASE_SECONDS = 40
 LEASES_NAMESPACE = "kube-node-lease"
-_ROOM = {"cpu": "32", "memory": "256Gi", "pods": "110", "ephemeral-storage": "1Ti"}
+_CAPACITY = {"cpu": "32", "memory": "256Gi", "pods": "110", "ephemeral-storage": "1Ti"}
 
 
 class HollowNodes:
-    """node-1, node-2, … of a control plane: `register` once, then `run` in a task."""
+    """The simulated Nodes node-1, node-2, … Call `register` once, then start `run` in a task."""
 
     def __init__(self, client: ApiClient, number: int) -> None:
         self._client = client
@@ -36,33 +36,33 @@ class HollowNodes:
         self._pods.add_handler(self._controller.enqueue, lambda _, new: self._controller.enqueue(new))
 
     async def register(self) -> None:
-        """They are there, and Ready, when this returns. Raises ApiError."""
+        """Create the Nodes and mark them Ready. Raises ApiError."""
         for name in self._names:
             await self._register(name)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Renew the Leases and update Pod statuses until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._pods.run(), name="hollow pods")
             tasks.create_task(self._controller.run(), name="hollow kubelets")
-            tasks.create_task(self._renew_for_ever(), name="hollow leases")
+            tasks.create_task(self._renew_leases(), name="hollow leases")
 
     async def _register(self, name: str) -> None:
         try:
             await self._client.create(resources.NODES, node(name))
         except AlreadyExists:
-            log.debug("node %s is there already", name)
+            log.debug("node %s already exists", name)
         await self._client.patch(
             resources.NODES, name, {"status": node_status(name, dt.datetime.now(dt.UTC))}, subresource="status"
         )
 
-    async def _renew_for_ever(self) -> None:
+    async def _renew_leases(self) -> None:
         while True:
             for name in self._names:
                 try:
                     await self._renew(name)
                 except ApiError as error:
-                    log.warning("the Lease of node %s is not renewed: %s", name, error)
+                    log.warning("cannot renew the Lease of node %s: %s", name, error)
             await asyncio.sleep(RENEW_SECONDS)
 
     async def _renew(self, name: str) -> None:
@@ -92,7 +92,7 @@ class HollowNodes:
                 running["status"] = {**(pod.get("status") or {}), **running_status(pod, dt.datetime.now(dt.UTC))}
                 await self._client.update(resources.PODS, running, subresource="status")
         except NotFound:
-            log.debug("pod %s/%s is gone already", namespace, name)
+            log.debug("pod %s/%s is already deleted", namespace, name)
 
 
 def node(name: str) -> Object:
@@ -104,20 +104,20 @@ def node_status(name: str, now: dt.datetime) -> Object:
     moment = format_time(now)
     times = {"lastHeartbeatTime": moment, "lastTransitionTime": moment}
     healthy = [
-        {"type": kind, "status": "False", "reason": "HollowNode", "message": "there is no machine", **times}
+        {"type": kind, "status": "False", "reason": "HollowNode", "message": "this node is simulated", **times}
         for kind in ("MemoryPressure", "DiskPressure", "PIDPressure")
     ]
-    ready = {"type": "Ready", "status": "True", "reason": "HollowNode", "message": "there is no machine", **times}
+    ready = {"type": "Ready", "status": "True", "reason": "HollowNode", "message": "this node is simulated", **times}
     return {
-        "capacity": _ROOM,
-        "allocatable": _ROOM,
+        "capacity": _CAPACITY,
+        "allocatable": _CAPACITY,
         "conditions": [*healthy, ready],
         "addresses": [{"type": "Hostname", "address": name}],
     }
 
 
 def running_status(pod: Object, now: dt.datetime) -> Object:
-    """What a kubelet would report of a Pod whose containers have all started."""
+    """Return the status that a kubelet would report for a Pod whose containers have all started."""
     moment = format_time(now)
     conditions = [
         {"type": kind, "status": "True", "lastTransitionTime": moment}

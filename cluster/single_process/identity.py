@@ -1,6 +1,6 @@
 """
-What a control plane needs to be itself, in its data directory: a CA, a serving certificate, the ServiceAccount keys,
-tokens of its administrator and of its own parts. Made on the first start, kept on the next.
+The credentials of a single-process control plane: CA, serving certificate, ServiceAccount keys, and tokens for the
+administrator and the components. They are created in the data directory on first start and reused afterwards.
 """
 
 import csv
@@ -19,7 +19,7 @@ from cluster.pki.service_account_key import make_service_account_key
 from cluster.process.atomic_file import write_atomically
 
 SERVING_LIFETIME = dt.timedelta(days=365)
-"""Renewed at a start in its last third; this process is not meant to run for a year."""
+"""The certificate is renewed only at startup, in the last third of its lifetime."""
 
 ADMIN, CONTROLLER_MANAGER, SCHEDULER, NODES = (
     "admin",
@@ -51,16 +51,16 @@ def ensure_identity(
     directory: Path, *, addresses: tuple[str, ...], service_address: str, users: Mapping[str, str] = _GROUPS
 ) -> Identity:
     """
-    Make what is missing below `directory`, and the serving certificate when it does not fit any more.
+    Create missing credentials under `directory`, and reissue the serving certificate if it is outdated.
 
     Args:
-        addresses: Under which the apiserver is reached besides loopback; host names too.
-        service_address: Of the Service default/kubernetes.
-        users: Who gets a token, and in which group each is.
+        addresses: The API server's addresses and host names, in addition to loopback.
+        service_address: The address of the Service default/kubernetes.
+        users: The users that get a token, each with its group.
 
     Raises:
-        OSError: The directory cannot be written.
-        PkiError: A file in it is no key material.
+        OSError: The directory is not writable.
+        PkiError: An existing file is not valid key material.
     """
     pki = directory / "pki"
     pki.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -88,7 +88,7 @@ def _authority(identity: Identity) -> Authority:
         return load_authority(identity.ca.read_bytes(), identity.ca_key.read_bytes())
     authority = make_authority("kubernetes", now=dt.datetime.now(dt.UTC))
     write_atomically(identity.ca_key, authority.key_pem)
-    # Last: a pair that is not complete is made anew.
+    # Write the certificate last, so that an incomplete pair is regenerated.
     write_atomically(identity.ca, authority.certificate_pem)
     return authority
 
@@ -111,7 +111,7 @@ def _serving_certificate(identity: Identity, authority: Authority, wanted: Certi
 
 
 def _tokens(path: Path, users: Mapping[str, str]) -> dict[str, str]:
-    """Of all users that we have; the file may name more, which are left alone."""
+    """Return a token for each user, creating missing ones. Other users in the file are left unchanged."""
     text = path.read_text() if path.exists() else ""
     known = {row[1]: row[0] for row in csv.reader(io.StringIO(text)) if len(row) > 1}
     missing = [user for user in users if user not in known]

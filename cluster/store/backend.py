@@ -1,14 +1,12 @@
 """
-What a store is: keys with revisions, transactions, leases and watches, as etcd's v3 API has them.
+The storage backend interface: keys with revisions, transactions, leases and watches, as in etcd's v3 API.
 
-`etcd_client` is one over the network, for clusters; `embedded` is one in this process, for a control plane of a
-single process. Callers get theirs from `opening.open_backend` and never ask which it is.
+`etcd_client` implements it over the network, and `embedded` in process for the single-process control plane. Callers
+get a backend from `opening.open_backend` and do not depend on which one it is.
 
-Answers are etcd's own protobuf messages, and so are the parts of a transaction. The alternative, dataclasses of
-ours, would have to be filled for every key that etcd sends, on the path of every write and of every event, to say
-the same again; etcd's wire contract is the one description of these semantics that is written down, tested and
-stable, and the embedded store fills the messages it needs in C just as well. The Protocols below name the fields
-that callers may rely on, so that nobody needs the .proto to read them.
+Responses and transaction parts are etcd's own protobuf messages. Converting them to dataclasses would add work for
+every key on every write and event, and etcd's wire contract is already documented, tested and stable. The embedded
+store builds the same messages cheaply in C. The Protocols below list the fields that callers may rely on.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -21,19 +19,19 @@ from cluster.store.generated import etcd_pb2 as pb
 
 @dataclass(frozen=True, slots=True)
 class WatchControl:
-    """What can be done to an open watch."""
+    """The operations available on an open watch."""
 
     ask_progress: Callable[[], Awaitable[None]]
-    """Asks for an answer without events that says how far this watch is."""
+    """Requests a progress notification: a response without events that carries the watch's revision."""
     abandon: Callable[[], None]
-    """End it with a StoreError: who serves it does not seem to answer."""
+    """Ends the watch with a StoreError, for use when the member seems unresponsive."""
 
 
 class Header(Protocol):
     cluster_id: int
-    """Another one than before means another history: the store was restored or replaced."""
+    """A changed cluster ID means a different history: the store was restored or replaced."""
     revision: int
-    """The store's when it answered; of a write, the write's own."""
+    """The store's revision at the time of the response. For a write, the revision of that write."""
 
 
 class KeyValue(Protocol):
@@ -42,24 +40,24 @@ class KeyValue(Protocol):
     create_revision: int
     mod_revision: int
     version: int
-    """How often the key was written since it was created: 1 after that."""
+    """The number of writes to the key since its creation, starting at 1."""
     lease: int
 
 
-class RangeAnswer(Protocol):
+class RangeResponse(Protocol):
     header: Header
     kvs: Sequence[KeyValue]
     more: bool
-    """Whether the limit left keys out."""
+    """Whether the limit truncated the result."""
     count: int
-    """Keys in the range, with those that the limit left out."""
+    """The number of keys in the range, ignoring the limit."""
 
 
-class TxnAnswer(Protocol):
+class TxnResponse(Protocol):
     header: Header
     succeeded: bool
     responses: Sequence[Any]
-    """One a request of the branch that was taken, in its order: `response_range`, `response_put`, …"""
+    """One response per request of the executed branch, in order: `response_range`, `response_put`, …"""
 
 
 class Event(Protocol):
@@ -68,35 +66,35 @@ class Event(Protocol):
     kv: KeyValue
 
 
-class WatchAnswer(Protocol):
+class WatchResponse(Protocol):
     header: Header
     created: bool
-    """The first answer: the watch stands."""
+    """True in the first response, which confirms the watch."""
     fragment: bool
-    """More events of the same revision follow in the next answer."""
+    """Whether more events of the same revision follow in the next response."""
     events: Sequence[Event]
-    """In the order of revisions. None of them, in an answer that is not the first: how far the watch is."""
+    """The events in revision order. A response without events, other than the first, is a progress notification."""
 
 
 class Backend(Protocol):
     """
-    Call from one event loop; `close` when done.
+    A key-value store. Use it from one event loop and `close` it when done.
 
-    Every call raises StoreError. A range ends before `end`; without `end` it is one key; an end of one zero byte
-    means all keys from `key` on.
+    Every call may raise StoreError. Ranges exclude `end`. An empty `end` selects one key, and an `end` of one zero byte
+    selects all keys from `key` on.
     """
 
     async def close(self) -> None: ...
 
     async def use_new_certificate(self) -> None:
-        """The files of our identity changed: what needs one shows the new one from now on."""
+        """Reload the client certificate after its files changed."""
 
     def use_endpoints(self, endpoints: Sequence[str]) -> None:
-        """The members are these from now on. Raises ValueError when they cannot be."""
+        """Replace the list of member endpoints. Raises ValueError if the list is not usable."""
 
     @property
     def endpoints(self) -> int:
-        """How many members could serve the next watch when this one's breaks."""
+        """The number of members that can serve a watch."""
 
     async def range(
         self,
@@ -107,33 +105,33 @@ class Backend(Protocol):
         revision: int = 0,
         keys_only: bool = False,
         count_only: bool = False,
-    ) -> RangeAnswer:
-        """A linearizable read, now or as of `revision`; a compacted one raises with `compacted`. Keys in order."""
+    ) -> RangeResponse:
+        """Read keys in order, linearizably or at `revision`. A compacted revision raises with `compacted` set."""
 
-    async def txn(self, compare: Sequence[Any], success: Sequence[Any], failure: Sequence[Any] = ()) -> TxnAnswer:
+    async def txn(self, compare: Sequence[Any], success: Sequence[Any], failure: Sequence[Any] = ()) -> TxnResponse:
         """
-        If all of `compare` hold then `success`, otherwise `failure`: atomic, under one revision.
+        Atomically run `success` if all comparisons are true, otherwise `failure`, in one revision.
 
-        The parts are made by `compare_mod`, `put` and so on. A write may be done although this raises `ambiguous`.
+        Build the parts with `compare_mod`, `put` and so on. After an `ambiguous` error the write may have been applied.
         """
 
     async def commit(
         self, compare: Sequence[Any], success: Sequence[Any], failure: Sequence[Any]
-    ) -> tuple[TxnAnswer, bool]:
+    ) -> tuple[TxnResponse, bool]:
         """
-        A transaction that is repeated when its outcome is unknown; its conditions no longer hold once it was executed.
+        Run a transaction and retry it if its outcome is unknown. Its comparisons must fail once it has been applied.
 
-        Returns the last try's answer, and whether an earlier one may have been executed.
+        Returns the last attempt's response, and whether an earlier attempt may have been applied.
         """
 
     async def delete(self, key: bytes, end: bytes = b"") -> Any:
-        """The answer's `deleted` says how many keys there were."""
+        """Delete a key or range. The response's `deleted` is the number of deleted keys."""
 
     async def compact(self, revision: int) -> None:
-        """Forget what is only needed for reads and watches before `revision`."""
+        """Discard the history before `revision`."""
 
     async def grant_lease(self, seconds: int) -> int:
-        """Keys put with it are deleted, with events, once it has ended."""
+        """Create a lease. When it expires, its keys are deleted, with watch events."""
 
     async def status(self) -> Any:
         """`version` and `db_size` (bytes)."""
@@ -143,12 +141,12 @@ class Backend(Protocol):
 
     def watch(
         self, key: bytes, end: bytes, start_revision: int, on_open: Callable[[WatchControl], None]
-    ) -> AsyncIterator[WatchAnswer]:
+    ) -> AsyncIterator[WatchResponse]:
         """
-        Every change from `start_revision` on, until the watch breaks (StoreError) or the caller stops.
+        Yield every change from `start_revision` on, until the watch fails (StoreError) or the caller stops.
 
-        `on_open` is called when the watch stands. All changes of one revision come together, as long as the answers
-        before the last say `fragment`. A compacted start raises with `compacted`.
+        `on_open` is called once the watch is established. The changes of one revision arrive together; if they span
+        several responses, all but the last have `fragment` set. A compacted start revision raises with `compacted` set.
         """
 
 

@@ -11,7 +11,7 @@ HERE = Path(__file__).parent
 
 
 def build() -> Path:
-    """Returns the generated module's path. Raises RuntimeError with protoc's exit code when it refuses."""
+    """Generate the module and return its path. Raises RuntimeError if protoc fails."""
     from grpc_tools import protoc
 
     out = HERE / "generated"
@@ -19,7 +19,7 @@ def build() -> Path:
     (out / "__init__.py").touch()
     code = protoc.main(["protoc", f"--proto_path={HERE}", f"--python_out={out}", str(HERE / "etcd.proto")])
     if code != 0:
-        raise RuntimeError(f"protoc ended with {code} on {HERE / 'etcd.proto'}; its message is above")
+        raise RuntimeError(f"protoc exited with code {code} on {HERE / 'etcd.proto'}; its message is above")
     return out / "etcd_pb2.py"
 
 

@@ -1,9 +1,9 @@
 """
-Everything in the store, in memory, fed by one watch over the whole prefix.
+An in-memory cache of the entire store, fed by a single watch on the key prefix.
 
-One watch for all kinds makes the cache's revision exact: whatever was written up to it has been seen, for every
-kind. A consistent read is then a question for the current revision, which all readers of the moment share, and
-an answer from memory once the cache has got there.
+One watch for all kinds makes the cache's revision exact: it contains every write up to that revision. A consistent read
+fetches the store's current revision, in one request shared by all concurrent readers, and is served from memory once
+the cache has reached that revision.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from cluster.store.encryption import Sealing, UnreadableError, plain_entry
 from cluster.store.generated import etcd_pb2 as pb
 from cluster.store.keys import PREFIX
 from cluster.store.own_writes import OwnWrites
-from cluster.store.watch_cache import Hidden, WatchCache
+from cluster.store.watch_cache import UnreadableValue, WatchCache
 
 log = logging.getLogger(__name__)
 
@@ -26,27 +26,27 @@ LOAD_PAGE = 2000
 WAIT_TIMEOUT = 3.0
 """Seconds a read waits for a revision that the cache has not seen yet."""
 _PROGRESS_AFTER = 0.05
-_SILENCE = 1.0
-"""Seconds that a watch may leave progress requests without an answer before another member is tried."""
+_PROGRESS_TIMEOUT = 1.0
+"""Seconds without a response to progress requests before the watch moves to another member."""
 _MAX_PAUSE = 2.0
 _BOOKMARK_SECONDS = 60.0
 
 
-Told = Callable[[bool], None]
+CatchUpCallback = Callable[[bool], None]
 
 
 class TooNewError(Exception):
-    """The asked revision did not appear in time."""
+    """The cache did not reach the requested revision in time."""
 
-    def __init__(self, asked: int, current: int) -> None:
-        super().__init__(f"Too large resource version: {asked}, current: {current}")
+    def __init__(self, requested: int, current: int) -> None:
+        super().__init__(f"Too large resource version: {requested}, current: {current}")
 
 
 class Cacher:
-    """`run` in a task; `wait_ready` before the first read."""
+    """The cache of all resources. Start `run` in a task and await `wait_ready` before the first read."""
 
     def __init__(self, client: Backend, prefix: str = PREFIX, sealing: Sealing | None = None) -> None:
-        """`sealing` opens what is encrypted at rest; None when nothing is."""
+        """`sealing` decrypts values that are encrypted at rest. It is None if encryption is not configured."""
         self._client = client
         self._sealing = sealing
         if sealing is not None:
@@ -55,29 +55,29 @@ class Cacher:
         self._caches: dict[str, WatchCache] = {}
         self._unclaimed: dict[str, tuple[bytes, int]] = {}
         self.own_writes = OwnWrites()
-        """What an object store may say of what it writes, to save the cache from reading it again."""
+        """Writes registered by the object store, which the cache then does not need to parse again."""
         self.revision = 0
         """Every change up to this one has been applied."""
         self.compacted = 0
-        """The store has forgotten what was before this revision, as far as it is known here."""
+        """The last known compaction revision of the store."""
         self._cluster_id = 0
-        self._lively = False
-        """Whether the present watch has answered."""
+        self._watch_responded = False
+        """Whether the current watch has received a response."""
         self._ready = asyncio.Event()
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._order = itertools.count()
-        self._asked: asyncio.Future[int] | None = None
-        self._asking: asyncio.Task[None] | None = None
-        self._listeners: list[Told] = []
-        """Who asked to be told by the next read of the store's revision."""
+        self._revision_future: asyncio.Future[int] | None = None
+        self._revision_task: asyncio.Task[None] | None = None
+        self._listeners: list[CatchUpCallback] = []
+        """The callbacks waiting for the next read of the store's revision."""
         self._control: WatchControl | None = None
-        self._heard = 0.0
-        """When the watch last said anything (loop time)."""
+        self._last_response_at = 0.0
+        """The loop time of the watch's last response."""
         self._applied_revision = 0
         self._applied_keys: set[bytes] = set()
         """Which keys of that revision have been applied: a watch may break in the middle of one."""
         self._progress_task: asyncio.Task[None] | None = None
-        self._gone: list[tuple[str, Callable[[], None]]] = []
+        self._deletion_callbacks: list[tuple[str, Callable[[], None]]] = []
         self._bookmarks: dict[int, Callable[[int], None]] = {}
 
     @property
@@ -88,48 +88,50 @@ class Cacher:
         await self._ready.wait()
 
     def register(self, place: str) -> WatchCache:
-        """The cache of one place; kinds may be added while running (custom resources)."""
+        """Return the cache for a storage prefix, creating it if needed. Custom resources are added at run time."""
         found = self._caches.get(place)
         if found is None:
             found = self._caches[place] = WatchCache(place)
             entries: dict[str, Entry] = {}
-            hidden: dict[str, Hidden] = {}
+            hidden: dict[str, UnreadableValue] = {}
             for path in [k for k in self._unclaimed if k.startswith(place + "/")]:
-                self._sort_in(place, path[len(place) + 1 :], *self._unclaimed.pop(path), entries, hidden)
+                self._decode_into(place, path[len(place) + 1 :], *self._unclaimed.pop(path), entries, hidden)
             self._fill(found, entries, self.revision, hidden)
         return found
 
     # Reading.
 
     async def catch_up(self) -> int:
-        """Wait until the cache holds all that was written before this call. Returns the revision reached."""
+        """Wait until the cache contains all writes made before this call. Return the revision reached."""
         revision = await self.read_revision()
         await self.wait_for(revision)
         return revision
 
     async def read_revision(self) -> int:
-        """The store's revision now: one quorum read for all who ask at the same time."""
-        if self._asked is None:
-            self._asked = asyncio.get_running_loop().create_future()
-            self._begin_asking()
-        return await asyncio.shield(self._asked)
+        """Return the store's current revision, using one quorum read for all concurrent callers."""
+        if self._revision_future is None:
+            self._revision_future = asyncio.get_running_loop().create_future()
+            self._start_revision_read()
+        return await asyncio.shield(self._revision_future)
 
-    def when_current(self, told: Told) -> None:
+    def when_current(self, callback: CatchUpCallback) -> None:
         """
-        As `catch_up`, without a task for each who waits: `told(True)` is called once the cache holds all that was
-        written before this call, `told(False)` when the store does not say so in time.
+        Like `catch_up`, but with a callback instead of a task per waiter.
+
+        The callback gets True once the cache contains all writes made before this call, or False on an error or
+        timeout.
         """
-        self._listeners.append(told)
-        self._begin_asking()
+        self._listeners.append(callback)
+        self._start_revision_read()
 
-    def _begin_asking(self) -> None:
-        if self._asking is None or self._asking.done():
-            self._asking = asyncio.create_task(self._ask(), name="revision-reads")
+    def _start_revision_read(self) -> None:
+        if self._revision_task is None or self._revision_task.done():
+            self._revision_task = asyncio.create_task(self._read_revisions(), name="revision-reads")
 
-    async def _ask(self) -> None:
-        """Answer all who asked before each read began with that one read."""
-        while self._asked is not None or self._listeners:
-            waiting, self._asked = self._asked, None
+    async def _read_revisions(self) -> None:
+        """Read the store's revision, serving all callers that arrived before each read with that read."""
+        while self._revision_future is not None or self._listeners:
+            waiting, self._revision_future = self._revision_future, None
             listeners, self._listeners = self._listeners, []
             try:
                 revision = await self._client.current_revision()
@@ -137,29 +139,29 @@ class Cacher:
                 if waiting is not None:
                     waiting.set_exception(error)
                     waiting.exception()
-                for told in listeners:
-                    told(False)
+                for callback in listeners:
+                    callback(False)
             else:
                 if waiting is not None:
                     waiting.set_result(revision)
                 if listeners:
-                    self._tell_at(revision, listeners)
+                    self._notify_at(revision, listeners)
 
-    def _tell_at(self, revision: int, listeners: list[Told]) -> None:
-        """Tell them when the cache is at `revision`."""
+    def _notify_at(self, revision: int, listeners: list[CatchUpCallback]) -> None:
+        """Call the listeners when the cache reaches `revision`."""
         if revision <= self.revision:
-            for told in listeners:
-                told(True)
+            for callback in listeners:
+                callback(True)
             return
         future = self._when_at(revision)
         expiry = asyncio.get_running_loop().call_later(WAIT_TIMEOUT, future.cancel)
 
-        def tell(done: asyncio.Future[None]) -> None:
+        def notify(done: asyncio.Future[None]) -> None:
             expiry.cancel()
-            for told in listeners:
-                told(not done.cancelled())
+            for callback in listeners:
+                callback(not done.cancelled())
 
-        future.add_done_callback(tell)
+        future.add_done_callback(notify)
 
     async def wait_for(self, revision: int, seconds: float = WAIT_TIMEOUT) -> None:
         """Return once the cache is at `revision` or later. Raises TooNewError."""
@@ -172,15 +174,15 @@ class Cacher:
             raise TooNewError(revision, self.revision) from None
 
     def _when_at(self, revision: int) -> asyncio.Future[None]:
-        """Done when the cache is at `revision`."""
+        """Return a future that completes when the cache reaches `revision`."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         heapq.heappush(self._waiting, (revision, next(self._order), future))
         if self._progress_task is None or self._progress_task.done():
-            self._progress_task = asyncio.create_task(self._press(), name="watch-progress")
+            self._progress_task = asyncio.create_task(self._request_progress(), name="watch-progress")
         return future
 
-    async def _press(self) -> None:
-        """While somebody waits, ask etcd how far its watch is: keys outside our prefix move the revision silently."""
+    async def _request_progress(self) -> None:
+        """Request watch progress while readers wait. Writes outside the prefix advance the revision without events."""
         loop = asyncio.get_running_loop()
         began = loop.time()
         while self._waiting:
@@ -190,14 +192,14 @@ class Cacher:
             control = self._control
             if not self._waiting or control is None:
                 continue
-            if loop.time() - max(began, self._heard) > _SILENCE:
+            if loop.time() - max(began, self._last_response_at) > _PROGRESS_TIMEOUT:
                 control.abandon()
                 began = loop.time()
                 continue
             try:
                 await control.ask_progress()
             except Exception as error:
-                log.debug("no progress request on a broken watch: %s", error)
+                log.debug("cannot request progress on a broken watch: %s", error)
 
     def subscribe_bookmarks(self, deliver: Callable[[int], None]) -> Callable[[], None]:
         """`deliver` gets the cache's revision about once a minute. Call the result to stop."""
@@ -209,35 +211,35 @@ class Cacher:
 
         return stop
 
-    def on_gone(self, place: str, tell: Callable[[], None]) -> None:
-        """`tell` is called when a key of a place that holds no objects is deleted or its lease ended."""
-        self._gone.append((place + "/", tell))
+    def on_gone(self, place: str, notify: Callable[[], None]) -> None:
+        """Register a callback for when a non-object key under this prefix is deleted or its lease expires."""
+        self._deletion_callbacks.append((place + "/", notify))
 
-    # Feeding.
+    # Keeping the cache current.
 
     async def run(self) -> None:
-        """Load, then follow the store, for ever: broken watches go on where they stopped, compacted ones load anew."""
+        """Load the store, then watch it until cancelled. Resume broken watches, and reload after a compaction."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._send_bookmarks())
             failures = 0
             while True:
-                self._lively = False
+                self._watch_responded = False
                 try:
                     if self.revision == 0:
                         await self._load()
                     await self._follow()
                 except StoreError as error:
-                    failures = 0 if self._lively else failures + 1
+                    failures = 0 if self._watch_responded else failures + 1
                     if error.compacted:
-                        log.warning("the watch fell behind compaction, loading everything again")
+                        log.warning("the watch fell behind compaction, reloading the cache")
                         self.revision = 0
                         continue
-                    pause = self._pause(failures)
-                    log.warning("the watch broke, trying again in %.1f s: %s", pause, error)
+                    pause = self._retry_delay(failures)
+                    log.warning("the watch failed, retrying in %.1f s: %s", pause, error)
                     await asyncio.sleep(pause)
 
-    def _pause(self, failures: int) -> float:
-        """Seconds before the next try: none while there are members that have not been asked."""
+    def _retry_delay(self, failures: int) -> float:
+        """Return the retry delay in seconds: zero until every member has been tried."""
         rounds = failures // self._client.endpoints
         return min(0.1 * 2.0 ** (rounds - 1), _MAX_PAUSE) if rounds else 0.0
 
@@ -255,14 +257,16 @@ class Cacher:
                 break
             key = page.kvs[-1].key + b"\0"
         self.own_writes.clear()
-        sorted_in: dict[str, tuple[dict[str, Entry], dict[str, Hidden]]] = {place: ({}, {}) for place in self._caches}
+        sorted_in: dict[str, tuple[dict[str, Entry], dict[str, UnreadableValue]]] = {
+            place: ({}, {}) for place in self._caches
+        }
         self._unclaimed = {}
         for path, (value, mod_revision) in values.items():
             cache, rest = self._locate(path)
             if cache is None:
                 self._unclaimed[path] = (value, mod_revision)
             else:
-                self._sort_in(cache.place, rest, value, mod_revision, *sorted_in[cache.place])
+                self._decode_into(cache.place, rest, value, mod_revision, *sorted_in[cache.place])
         for place, (entries, hidden) in sorted_in.items():
             self._fill(self._caches[place], entries, revision, hidden)
         self._applied_revision = revision
@@ -276,10 +280,10 @@ class Cacher:
         loop = asyncio.get_running_loop()
         try:
             async for response in stream:
-                self._heard = loop.time()
-                self._lively = True
+                self._last_response_at = loop.time()
+                self._watch_responded = True
                 if self._cluster_id and response.header.cluster_id != self._cluster_id:
-                    log.error("etcd has another cluster id than before: it was restored; loading everything again")
+                    log.error("the etcd cluster ID changed, so etcd was restored; reloading the cache")
                     self.revision = 0
                     return
                 for event in response.events:
@@ -298,7 +302,9 @@ class Cacher:
         self._control = control
 
     def _is_new(self, revision: int, key: bytes) -> bool:
-        """False for what a watch tells again after it broke in the middle of a revision or of a long answer."""
+        """
+        Return False for an event that is redelivered after a watch broke within a revision or fragmented response.
+        """
         if revision <= self.revision or revision < self._applied_revision:
             return False
         if revision > self._applied_revision:
@@ -317,9 +323,9 @@ class Cacher:
         if cache is None:
             if deleted:
                 self._unclaimed.pop(path, None)
-                for prefix, tell in self._gone:
+                for prefix, notify in self._deletion_callbacks:
                     if path.startswith(prefix):
-                        tell()
+                        notify()
             else:
                 self._unclaimed[path] = (event.kv.value, revision)
             return
@@ -333,9 +339,9 @@ class Cacher:
         try:
             entry = self._entry(cache.place, event.kv.key, event.kv.value, revision)
         except UnreadableError as error:
-            # One unreadable value must not stop everybody's view of the rest.
+            # One unreadable value must not block the other objects.
             log.error("%s", error)
-            cache.hide(rest, Hidden(event.kv.value, revision, error))
+            cache.hide(rest, UnreadableValue(event.kv.value, revision, error))
             return
         cache.put(rest, entry)
 
@@ -344,33 +350,33 @@ class Cacher:
             return plain_entry(key, value, revision)
         return self._sealing.entry(place, key, value, revision)
 
-    def _sort_in(
+    def _decode_into(
         self,
         place: str,
         rest: str,
         value: bytes,
         revision: int,
         entries: dict[str, Entry],
-        hidden: dict[str, Hidden],
+        hidden: dict[str, UnreadableValue],
     ) -> None:
         try:
             entries[rest] = self._entry(place, self._prefix + f"{place}/{rest}".encode(), value, revision)
         except UnreadableError as error:
-            hidden[rest] = Hidden(value, revision, error)
+            hidden[rest] = UnreadableValue(value, revision, error)
 
     @staticmethod
-    def _fill(cache: WatchCache, entries: dict[str, Entry], revision: int, hidden: dict[str, Hidden]) -> None:
+    def _fill(cache: WatchCache, entries: dict[str, Entry], revision: int, hidden: dict[str, UnreadableValue]) -> None:
         cache.load(entries, revision, hidden)
         if hidden:
             example = next(iter(hidden.values())).fault
             log.error("%d objects of %s cannot be read, for example: %s", len(hidden), cache.place, example)
 
     def _retry_unreadable(self) -> None:
-        """There are other keys now."""
+        """Retry the unreadable values after the encryption keys changed."""
         for cache in self._caches.values():
             readable: dict[str, Entry] = {}
             for rest, (value, revision, _) in cache.unreadable.items():
-                self._sort_in(cache.place, rest, value, revision, readable, {})
+                self._decode_into(cache.place, rest, value, revision, readable, {})
             if readable:
                 log.info("%d objects of %s can be read again", len(readable), cache.place)
                 cache.reveal(readable, self.revision)

@@ -1,8 +1,8 @@
 """
-Forget old revisions every five minutes, so that etcd's database does not grow for ever.
+Compact old revisions every five minutes so that etcd's database does not grow without bound.
 
-Several apiservers agree by a compare-and-swap on one key: who writes it compacts to the revision that was written
-there five minutes ago; the others wait. Key and protocol are upstream's, so both kinds of server can share a store.
+API servers coordinate with a compare-and-swap on one key: the winner compacts to the revision that was current five
+minutes earlier. Key and protocol match upstream, so Hanse and upstream API servers can share a store.
 """
 
 import asyncio
@@ -17,24 +17,26 @@ log = logging.getLogger(__name__)
 KEY = b"compact_rev_key"
 
 
-async def run(client: Backend, interval: float, tell: Callable[[int], None] = lambda revision: None) -> None:
+async def run(client: Backend, interval: float, on_compacted: Callable[[int], None] = lambda revision: None) -> None:
     """
-    For ever.
+    Compact periodically until cancelled.
 
     Args:
-        interval: Seconds; 0 never compacts.
-        tell: Hears up to which revision history is forgotten, whoever did it.
+        interval: Seconds between compactions; 0 disables them.
+        on_compacted: Called with the compacted revision, whichever API server compacted.
     """
     version, revision = 0, 0
     while interval > 0:
         await asyncio.sleep(interval)
         try:
-            version, revision = await _compact(client, version, revision, tell)
+            version, revision = await _compact(client, version, revision, on_compacted)
         except StoreError as error:
-            log.warning("compaction is put off: %s", error)
+            log.warning("compaction failed and will be retried: %s", error)
 
 
-async def _compact(client: Backend, version: int, revision: int, tell: Callable[[int], None]) -> tuple[int, int]:
+async def _compact(
+    client: Backend, version: int, revision: int, on_compacted: Callable[[int], None]
+) -> tuple[int, int]:
     value = str(revision).encode()
     answer = await client.txn([backend.compare_version(KEY, version)], [backend.put(KEY, value)], [backend.get(KEY)])
     now = int(answer.header.revision)
@@ -42,10 +44,10 @@ async def _compact(client: Backend, version: int, revision: int, tell: Callable[
         kvs = answer.responses[0].response_range.kvs
         if not kvs:
             return 0, now
-        tell(int(kvs[0].value))
+        on_compacted(int(kvs[0].value))
         return int(kvs[0].version), now
     if revision > 0:
         await client.compact(revision)
         log.info("compacted to revision %d", revision)
-        tell(revision)
+        on_compacted(revision)
     return version + 1, now

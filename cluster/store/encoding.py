@@ -1,9 +1,9 @@
 """
-An object's bytes, kept so that answers are spliced together instead of encoded again.
+Keep objects as encoded bytes, so that responses are concatenated instead of encoded again.
 
-A stored value is JSON without a resourceVersion, and begins `{"kind":K,"apiVersion":V,"metadata":{…`. Of that an
-`Entry` keeps `item`: the same bytes without kind and apiVersion, with the resourceVersion put in: what a list of a
-built-in kind holds per item. The whole object is a fixed prefix per kind in front of it.
+A stored value is JSON without a resourceVersion and starts with `{"kind":K,"apiVersion":V,"metadata":{…`. An `Entry`
+keeps it as `item`: the same bytes without kind and apiVersion and with the resourceVersion added, as a list item of a
+built-in kind appears. The complete object is `item` with a fixed prefix per kind.
 """
 
 import sys
@@ -21,7 +21,7 @@ class OwnerReference(msgspec.Struct, frozen=True):
 
 
 class Metadata(msgspec.Struct, frozen=True):
-    """The few fields that selecting and finding need."""
+    """The metadata fields needed for selectors and lookups."""
 
     name: str = ""
     namespace: str = ""
@@ -33,18 +33,18 @@ class _Header(msgspec.Struct, frozen=True):
     metadata: Metadata
 
 
-_KNOWN = 2048
-"""Heads and label sets that are remembered, so that objects alike share them."""
+_CACHE_SIZE = 2048
+"""The size of the caches of value prefixes and label sets, which similar objects share."""
 _NO_LABELS: dict[str, str] = {}
 _kinds: dict[bytes, tuple[str, str]] = {}
 _label_sets: dict[tuple[tuple[str, str], ...], dict[str, str]] = {}
 
 
 def _kind_of(head: bytes) -> tuple[str, str]:
-    """(kind, apiVersion) of a value's beginning."""
+    """Return (kind, apiVersion) from the start of a value."""
     known = _kinds.get(head)
     if known is None:
-        if len(_kinds) >= _KNOWN:
+        if len(_kinds) >= _CACHE_SIZE:
             _kinds.clear()
         first = orjson.loads(head + b"}")
         known = _kinds[head] = sys.intern(str(first["kind"])), sys.intern(str(first["apiVersion"]))
@@ -52,11 +52,11 @@ def _kind_of(head: bytes) -> tuple[str, str]:
 
 
 def _shared(labels: dict[str, str]) -> dict[str, str]:
-    """The same labels, in one dictionary for all who have them: Pods of one controller do."""
+    """Return a shared dictionary for these labels. The Pods of one controller have identical labels."""
     key = tuple(labels.items())
     known = _label_sets.get(key)
     if known is None:
-        if len(_label_sets) >= _KNOWN:
+        if len(_label_sets) >= _CACHE_SIZE:
             _label_sets.clear()
         known = _label_sets[key] = {sys.intern(name): value for name, value in key}
     return known
@@ -66,7 +66,7 @@ _decode_header = msgspec.json.Decoder(_Header).decode
 
 
 def encode_stored(obj: Object) -> bytes:
-    """What goes into etcd: the first three keys in fixed order, no resourceVersion."""
+    """Encode an object for etcd: the first three keys in a fixed order, and no resourceVersion."""
     metadata = obj["metadata"]
     if "resourceVersion" in metadata or "selfLink" in metadata:
         metadata = {k: v for k, v in metadata.items() if k not in ("resourceVersion", "selfLink")}
@@ -76,7 +76,7 @@ def encode_stored(obj: Object) -> bytes:
 
 
 class Entry:
-    """One object at one revision, as bytes, with what selectors need next to it. Shared and never changed."""
+    """One object at one revision, as bytes, with the fields that selectors need. Shared and immutable."""
 
     __slots__ = ("_decoded", "api_version", "fields", "item", "kind", "labels", "name", "namespace", "revision", "uid")
 
@@ -84,14 +84,14 @@ class Entry:
         self.revision = revision
         self._decoded: Object | None = None
         self.fields: dict[str, str] | None = None
-        """What field selectors see; filled when first asked."""
+        """The values for field selectors, computed on first use."""
         head, separator, tail = value.partition(_METADATA)
         if not separator or len(head) > 200 or not head.startswith(b'{"kind":"') or b'"apiVersion"' not in head:
-            # Written by another apiserver, in another order: bring it into ours once.
+            # Written by another API server with a different key order: re-encode it once.
             obj = orjson.loads(value)
             head, _, tail = encode_stored(obj).partition(_METADATA)
         self.kind, self.api_version = _kind_of(head)
-        # Revision 0 stands for what was never stored, a dry run's answer: it has no resourceVersion.
+        # Revision 0 marks an object that was never stored, such as a dry-run result. It has no resourceVersion.
         spliced = b'"resourceVersion":"%d",' % revision if revision else b""
         self.item = b'{"metadata":{' + spliced + tail
         metadata = _decode_header(self.item).metadata
@@ -102,7 +102,7 @@ class Entry:
 
     @classmethod
     def of(cls, obj: Object, value: bytes, revision: int) -> "Entry":
-        """The entry of an object whose `encode_stored` is `value`: nothing is read again."""
+        """Build an entry from an object and its `encode_stored` value, without parsing the value."""
         entry = cls.__new__(cls)
         entry.revision = revision
         entry._decoded = entry.fields = None
@@ -118,7 +118,7 @@ class Entry:
 
     @property
     def whole(self) -> bytes:
-        """The object as GET answers it."""
+        """The complete object, as a GET returns it."""
         return b'{"kind":"%s","apiVersion":"%s",' % (self.kind.encode(), self.api_version.encode()) + self.item[1:]
 
     @property
@@ -133,19 +133,19 @@ class Entry:
 
     @property
     def shared(self) -> Object:
-        """The object, decoded once for all who read it. Nobody may change it."""
+        """The decoded object, shared by all readers. Do not modify it."""
         if self._decoded is None:
             self._decoded = self.decode()
         return self._decoded
 
     @property
     def value(self) -> bytes:
-        """What `encode_stored` made of it."""
+        """The stored form, as produced by `encode_stored`."""
         _, _, tail = self.item.partition(b",")
         return b'{"kind":"%s","apiVersion":"%s"%s' % (self.kind.encode(), self.api_version.encode(), _METADATA + tail)
 
     def at_revision(self, revision: int) -> "Entry":
-        """The same object under another revision: what a DELETED event carries."""
+        """Return the same object at another revision, as a DELETED event carries it."""
         return Entry(self.value, revision)
 
 

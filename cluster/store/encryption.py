@@ -1,12 +1,10 @@
 """
-Values sealed at rest: what etcd holds of chosen kinds is encrypted, in the form that upstream reads and writes.
+Encryption at rest for selected kinds, in upstream's storage format.
 
-A stored value says in its head who can open it: `k8s:enc:secretbox:v1:KEYNAME:`. The first provider of a kind writes,
-all of them read; what the first key did not write is stale and is sealed anew by the next write, a no-op included.
-Without configuration nothing here is loaded.
+A stored value's prefix identifies its provider and key: `k8s:enc:secretbox:v1:KEYNAME:`. The first provider of a kind
+encrypts, and all providers decrypt. A value not written with the first key is stale and is re-encrypted by the next
+write, even a no-op update. No cipher is loaded unless it is configured; see encryption_config.py.
 
-Called by   object_store (both ways) and cacher (reading), at the border to etcd.
-Not here    the configuration file (encryption_config.py).
 Source: k8s.io/apiserver, pkg/storage/value.
 """
 
@@ -26,34 +24,39 @@ _AES_BLOCK = 16
 
 
 class UnreadableError(InternalError):
-    """A value that no configured key opens. Remedy: give the key it was sealed with; the object is still there."""
+    """No configured key decrypts a value. The object still exists and is readable once its key is configured."""
 
     def __init__(self, key: str, why: str) -> None:
         super().__init__(f'Internal error occurred: unable to transform key "{key}": {why}')
         self.key = key
 
 
-class OpenError(Exception):
-    """This provider cannot open this value; another one may."""
+class DecryptionError(Exception):
+    """This provider cannot decrypt the value, but another one may."""
 
 
 class Cipher(Protocol):
-    """One key of one provider. `context` is the etcd key, which some bind to the value."""
+    """One key of one provider. `context` is the etcd key, which some ciphers authenticate with the value."""
 
     def seal(self, plain: bytes, context: bytes) -> bytes: ...
 
     def open(self, sealed: bytes, context: bytes) -> bytes:
-        """Raises OpenError."""
+        """Decrypt a value. Raises DecryptionError."""
 
 
 class Secretbox:
-    """XSalsa20-Poly1305, the nonce in front."""
+    """XSalsa20-Poly1305, with the nonce as a prefix."""
 
     def __init__(self, key: bytes) -> None:
         from nacl.bindings import crypto_secretbox, crypto_secretbox_open
         from nacl.exceptions import CryptoError
 
-        self._key, self._seal, self._open, self._fault = key, crypto_secretbox, crypto_secretbox_open, CryptoError
+        self._key, self._seal, self._open, self._crypto_error = (
+            key,
+            crypto_secretbox,
+            crypto_secretbox_open,
+            CryptoError,
+        )
 
     def seal(self, plain: bytes, context: bytes) -> bytes:
         nonce = os.urandom(_SECRETBOX_NONCE)
@@ -61,15 +64,15 @@ class Secretbox:
 
     def open(self, sealed: bytes, context: bytes) -> bytes:
         if len(sealed) < _SECRETBOX_NONCE + _SECRETBOX_TAG:
-            raise OpenError("the stored data was shorter than the required size")
+            raise DecryptionError("the stored data was shorter than the required size")
         try:
             return self._open(sealed[_SECRETBOX_NONCE:], sealed[:_SECRETBOX_NONCE], self._key)
-        except self._fault:
-            raise OpenError("output array was not large enough for encryption") from None  # upstream's words
+        except self._crypto_error:
+            raise DecryptionError("output array was not large enough for encryption") from None  # upstream's message
 
 
 class AesGcm:
-    """AES-GCM, a random nonce in front; bound to the etcd key, so a value copied to another name does not open."""
+    """AES-GCM with a random nonce prefix. The etcd key is authenticated, so a copied value does not decrypt."""
 
     def __init__(self, key: bytes) -> None:
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -84,11 +87,11 @@ class AesGcm:
         from cryptography.exceptions import InvalidTag
 
         if len(sealed) < _GCM_NONCE + _GCM_TAG:
-            raise OpenError("the stored data was shorter than the required size")
+            raise DecryptionError("the stored data was shorter than the required size")
         try:
             return self._cipher.decrypt(sealed[:_GCM_NONCE], sealed[_GCM_NONCE:], context)
         except InvalidTag:
-            raise OpenError("cipher: message authentication failed") from None
+            raise DecryptionError("cipher: message authentication failed") from None
 
 
 class AesCbc:
@@ -111,33 +114,33 @@ class AesCbc:
         from cryptography.hazmat.primitives.ciphers import Cipher as BlockCipher, modes
 
         if len(sealed) < 2 * _AES_BLOCK:
-            raise OpenError("the stored data was shorter than the required size")
+            raise DecryptionError("the stored data was shorter than the required size")
         if len(sealed) % _AES_BLOCK:
-            raise OpenError("the stored data is not a multiple of the block size")
+            raise DecryptionError("the stored data is not a multiple of the block size")
         worker = BlockCipher(self._algorithm, modes.CBC(sealed[:_AES_BLOCK])).decryptor()
         padded = worker.update(sealed[_AES_BLOCK:]) + worker.finalize()
         missing = padded[-1]
         if not 1 <= missing <= _AES_BLOCK or padded[-missing:] != bytes([missing]) * missing:
-            raise OpenError("invalid padding on input")
+            raise DecryptionError("invalid padding on input")
         return padded[:-missing]
 
 
 class Identity:
-    """No encryption; refuses what is encrypted, so that a provider behind it gets its turn."""
+    """No encryption. Rejects encrypted values so that the next provider is tried."""
 
     def seal(self, plain: bytes, context: bytes) -> bytes:
         return plain
 
     def open(self, sealed: bytes, context: bytes) -> bytes:
         if sealed.startswith(ENCRYPTED_HEAD):
-            raise OpenError("identity transformer tried to read encrypted data")
+            raise DecryptionError("identity transformer tried to read encrypted data")
         return sealed
 
 
 @dataclass(frozen=True, slots=True)
 class Key:
     head: bytes
-    """What its values begin with; empty for identity."""
+    """The prefix of values encrypted with this key. Empty for identity."""
     cipher: Cipher
 
 
@@ -146,13 +149,13 @@ class Provider:
     head: bytes
     """`k8s:enc:aescbc:v1:`; empty for identity."""
     title: str
-    """As upstream's messages call it."""
+    """The provider's name in upstream's messages."""
     keys: tuple[Key, ...]
-    """The first writes."""
+    """The first key encrypts."""
 
 
-class Opened:
-    """A value as it is, and whether it is to be sealed anew when next written."""
+class Decrypted:
+    """A decrypted value, and whether the next write must re-encrypt it."""
 
     __slots__ = ("plain", "stale")
 
@@ -171,8 +174,8 @@ class Chain:
     def seal(self, plain: bytes, key: bytes) -> bytes:
         return self._first.head + self._first.cipher.seal(plain, key)
 
-    def open(self, value: bytes, key: bytes) -> Opened:
-        """Raises UnreadableError, which names the object and never what is in it."""
+    def open(self, value: bytes, key: bytes) -> Decrypted:
+        """Decrypt a value. Raises UnreadableError, which names the object but never reveals its content."""
         faults = []
         for number, provider in enumerate(self._providers):
             if not value.startswith(provider.head):
@@ -180,8 +183,8 @@ class Chain:
             fitting = [(at, one) for at, one in enumerate(provider.keys) if value.startswith(one.head)]
             for at, one in fitting:
                 try:
-                    return Opened(one.cipher.open(value[len(one.head) :], key), number > 0 or at > 0)
-                except OpenError as error:
+                    return Decrypted(one.cipher.open(value[len(one.head) :], key), number > 0 or at > 0)
+                except DecryptionError as error:
                     if provider.head:
                         faults.append(str(error))
             if not fitting:
@@ -190,27 +193,31 @@ class Chain:
 
 
 def _reduced(faults: Sequence[str]) -> str:
-    """Several faults as upstream aggregates them."""
+    """Aggregate several errors as upstream does."""
     different = list(dict.fromkeys(faults))
     return different[0] if len(different) < 2 and different else f"[{', '.join(different)}]" if different else ""
 
 
 _PLAIN = Chain([Provider(b"", "Identity", (Key(b"", Identity()),))])
-"""A kind that the configuration does not name: values are plain, and sealed ones are an error, not garbage."""
+"""The chain for unconfigured kinds: values are plaintext, and encrypted ones cause an error rather than garbage."""
 
 
 def plain_entry(key: bytes, value: bytes, revision: int) -> Entry:
-    """What a store without encryption makes of a value. Raises UnreadableError for one that is sealed or broken."""
+    """Build an entry from a plaintext value. Raises UnreadableError if the value is encrypted or corrupt."""
     try:
         return Entry(value, revision)
     except ValueError as error:
         sealed = value.startswith(ENCRYPTED_HEAD)
-        why = "identity transformer tried to read encrypted data" if sealed else f"it holds no JSON object: {error}"
+        why = (
+            "identity transformer tried to read encrypted data"
+            if sealed
+            else f"the value is not a JSON object: {error}"
+        )
         raise UnreadableError(key.decode(errors="replace"), why) from None
 
 
 class Sealing:
-    """Which chain a place has. `use` changes it while running; `on_change` is told."""
+    """Maps each storage prefix to its provider chain. `use` replaces the chains and calls the `on_change` callbacks."""
 
     def __init__(self, chains: Mapping[str, Chain]) -> None:
         """`chains` by `secrets`, `deployments.apps`, `*.apps`, `*.` (the core group) or `*.*`."""
@@ -221,21 +228,21 @@ class Sealing:
     def use(self, chains: Mapping[str, Chain]) -> None:
         self._chains = dict(chains)
         self._of_place.clear()
-        for tell in self._watchers:
-            tell()
+        for callback in self._watchers:
+            callback()
 
-    def on_change(self, tell: Callable[[], None]) -> None:
-        self._watchers.append(tell)
+    def on_change(self, callback: Callable[[], None]) -> None:
+        self._watchers.append(callback)
 
     def seal(self, place_name: str, key: bytes, plain: bytes) -> bytes:
         return self._chain(place_name).seal(plain, key)
 
-    def open(self, place_name: str, key: bytes, value: bytes) -> Opened:
-        """Raises UnreadableError."""
+    def open(self, place_name: str, key: bytes, value: bytes) -> Decrypted:
+        """Decrypt a value. Raises UnreadableError."""
         return self._chain(place_name).open(value, key)
 
     def entry(self, place_name: str, key: bytes, value: bytes, revision: int) -> Entry:
-        """What a cache keeps of a stored value. Raises UnreadableError."""
+        """Decrypt a stored value into a cache entry. Raises UnreadableError."""
         return plain_entry(key, self.open(place_name, key, value).plain, revision)
 
     def _chain(self, place_name: str) -> Chain:

@@ -1,9 +1,8 @@
 """
-The file of `--encryption-provider-config`: which kinds are sealed, by which providers, with which keys.
+Load the `--encryption-provider-config` file: which kinds are encrypted, with which providers and keys.
 
-Every fault of the file is told at once, with its path, and no message ever holds a secret.
-Called by   cluster.apiserver.sealing.
-Source: k8s.io/apiserver, pkg/apis/apiserver/validation/validation_encryption.go.
+All errors are reported together with their paths, and no message contains a secret. Source: k8s.io/apiserver,
+pkg/apis/apiserver/validation/validation_encryption.go.
 """
 
 import base64
@@ -34,43 +33,45 @@ _EVENTS = (
 
 def load(data: bytes, path: str) -> dict[str, Chain]:
     """
-    The chains by resource name, as `encryption.Sealing` takes them.
+    Return the provider chains by resource name.
 
     Args:
         data: The file's content, YAML or JSON.
-        path: Its name, for messages.
+        path: The file's name, for messages.
 
     Raises:
-        ValueError: It is no valid EncryptionConfiguration; says every fault, and none of the secrets.
+        ValueError: The file is not a valid EncryptionConfiguration. The message lists all errors but no secrets.
     """
     try:
         found, duplicates = decode.decode_yaml(text_file.decode(data).encode())
     except text_file.TextError as error:
         raise ValueError(f"{path}, {error}") from None
     except ValueError as error:
-        # The parser's message quotes the line, which may hold a key.
+        # The parser's message quotes the line, which may contain a key.
         wanted = "write an EncryptionConfiguration (apiserver.config.k8s.io/v1)"
-        raise ValueError(f"{path}{text_file.place(error)} is no YAML: {wanted}") from None
+        raise ValueError(f"{path}{text_file.place(error)} is not valid YAML: {wanted}") from None
     if not isinstance(found, dict):
-        raise ValueError(f"{path} holds no object; write an EncryptionConfiguration (apiserver.config.k8s.io/v1)")
+        raise ValueError(
+            f"{path} does not contain an object; write an EncryptionConfiguration (apiserver.config.k8s.io/v1)"
+        )
     if found.get("kind") != "EncryptionConfiguration" or found.get("apiVersion") not in _API_VERSIONS:
         raise ValueError(
             f"{path}: no kind {found.get('kind')!r} is registered for version {found.get('apiVersion')!r};"
             " write kind EncryptionConfiguration, apiVersion apiserver.config.k8s.io/v1"
         )
-    reading = _Reading()
+    reading = _Parser()
     chains = reading.chains(found.get("resources"))
-    faults = [*duplicates, *map(str, reading.faults)]
-    if faults:
-        raise ValueError(f"{path} is no valid EncryptionConfiguration: {'; '.join(faults)}")
+    errors = [*duplicates, *map(str, reading.errors)]
+    if errors:
+        raise ValueError(f"{path} is not a valid EncryptionConfiguration: {'; '.join(errors)}")
     return chains
 
 
-class _Reading:
-    """One pass over the file, collecting what is wrong."""
+class _Parser:
+    """Parses the file in one pass and collects all errors."""
 
     def __init__(self) -> None:
-        self.faults: list[FieldError] = []
+        self.errors: list[FieldError] = []
 
     def chains(self, given: Any) -> dict[str, Chain]:
         chains: dict[str, Chain] = {}
@@ -83,33 +84,33 @@ class _Reading:
                 for number, one in self._items(entry.get("providers"), f"{path}.providers")
                 if (provider := self._provider(one, f"{path}.providers[{number}]")) is not None
             ]
-            if self.faults or not providers:
+            if self.errors or not providers:
                 continue
             chain = Chain(providers)
             for name in names:
-                # The first entry that names a resource decides, as upstream.
+                # As upstream, the first entry that lists a resource wins.
                 chains.setdefault(name, chain)
         return chains
 
     def _items(self, given: Any, path: str, kind: type = dict) -> list[tuple[int, Any]]:
         if not given:
-            self.faults.append(required(path, f"at least one {path} is required"))
+            self.errors.append(required(path, f"at least one {path} is required"))
             return []
         if not isinstance(given, list) or not all(isinstance(one, kind) for one in given):
-            self.faults.append(FieldError("FieldValueTypeInvalid", path, f"Invalid value: must be a list of {kind}"))
+            self.errors.append(FieldError("FieldValueTypeInvalid", path, f"Invalid value: must be a list of {kind}"))
             return []
         return list(enumerate(given))
 
     def _check_names(self, names: list[str], path: str) -> None:
         for at, name in enumerate(names):
-            if fault := _name_fault(name):
-                self.faults.append(invalid(f"{path}[{at}]", name, fault))
+            if fault := _name_error(name):
+                self.errors.append(invalid(f"{path}[{at}]", name, fault))
         if len(set(names)) < len(names):
-            self.faults.append(invalid(path, names, "the same resource cannot be specified multiple times"))
-        plain, whole = [n for n in names if not n.startswith("*.")], [n for n in names if n.startswith("*.")]
-        masking = "*.*" in whole and len(names) > 1
-        if masking or any(f"*.{name.partition('.')[2]}" in whole for name in plain):
-            self.faults.append(invalid(path, names, _MASKED))
+            self.errors.append(invalid(path, names, "the same resource cannot be specified multiple times"))
+        plain, wildcards = [n for n in names if not n.startswith("*.")], [n for n in names if n.startswith("*.")]
+        masking = "*.*" in wildcards and len(names) > 1
+        if masking or any(f"*.{name.partition('.')[2]}" in wildcards for name in plain):
+            self.errors.append(invalid(path, names, _MASKED))
 
     def _provider(self, given: dict[str, Any], path: str) -> Provider | None:
         kinds = [name for name in given if name in (*_CIPHERS, "identity", "kms")]
@@ -120,13 +121,13 @@ class _Reading:
                 if len(kinds) > 1
                 else "provider does not contain any of the expected providers: AESGCM, AESCBC, Secretbox, Identity"
             )
-            self.faults.append(FieldError("FieldValueInvalid", path, f"Invalid value: {sorted(given)}: {why}"))
+            self.errors.append(FieldError("FieldValueInvalid", path, f"Invalid value: {sorted(given)}: {why}"))
             return None
         kind = kinds[0]
         if kind == "identity":
             return Provider(b"", "Identity", (Key(b"", Identity()),))
         if kind == "kms":
-            self.faults.append(
+            self.errors.append(
                 FieldError("FieldValueForbidden", f"{path}.kms", "Forbidden: use secretbox, aesgcm or aescbc")
             )
             return None
@@ -143,25 +144,25 @@ class _Reading:
     def _secret(self, key: dict[str, Any], path: str, sizes: tuple[int, ...]) -> bytes | None:
         name, text = key.get("name"), key.get("secret")
         if not isinstance(name, str) or not name:
-            self.faults.append(required(f"{path}.name", "name is a mandatory field for a key"))
+            self.errors.append(required(f"{path}.name", "name is a mandatory field for a key"))
             return None
         if not isinstance(text, str) or not text:
-            self.faults.append(required(f"{path}.secret", "secret is a mandatory field for a key"))
+            self.errors.append(required(f"{path}.secret", "secret is a mandatory field for a key"))
             return None
         try:
             secret = base64.b64decode(text, validate=True)
         except (binascii.Error, ValueError):
-            self.faults.append(invalid(f"{path}.secret", "REDACTED", "secrets must be base64 encoded"))
+            self.errors.append(invalid(f"{path}.secret", "REDACTED", "secrets must be base64 encoded"))
             return None
         if len(secret) not in sizes:
             wanted = " ".join(map(str, sizes))
             why = f"secret is not of the expected length, got {len(secret)}, expected one of [{wanted}]"
-            self.faults.append(invalid(f"{path}.secret", "REDACTED", why))
+            self.errors.append(invalid(f"{path}.secret", "REDACTED", why))
             return None
         return secret
 
 
-def _name_fault(name: str) -> str:
+def _name_error(name: str) -> str:
     plural, _, group = name.partition(".")
     if name != name.lower():
         return "resource name should not contain capital letters"

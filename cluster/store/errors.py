@@ -1,18 +1,18 @@
-"""What goes wrong in the store; apart from the rest, for those who have to know it and no store."""
+"""Store errors, in a separate module so that callers can catch them without importing a store."""
 
 
 class StoreError(Exception):
-    """The store refused or did not answer. `ambiguous` means that a write may have happened all the same."""
+    """The store rejected a request or did not respond. If `ambiguous`, a write may still have been applied."""
 
     def __init__(self, message: str, *, ambiguous: bool = False, compacted: bool = False, full: bool = False) -> None:
         super().__init__(message)
         self.ambiguous = ambiguous
         self.compacted = compacted
-        """The revision that was asked for is forgotten."""
+        """Whether the requested revision has been compacted."""
         self.full = full
-        """No space is left: the store takes deletes and no more."""
+        """Whether the store is out of space and accepts only deletes."""
 
     @property
     def too_large(self) -> bool:
-        """The request was larger than the store takes; etcd says it in two ways, by how much it was."""
+        """Whether the request exceeded the size limit. etcd has two messages for this, depending on the size."""
         return "request is too large" in str(self) or "message larger than max" in str(self)

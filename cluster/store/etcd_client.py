@@ -1,9 +1,9 @@
 """
-A small etcd client: the calls the object store needs, with several endpoints and TLS.
+A minimal etcd client for the object store, with endpoint failover and TLS.
 
-Used only inside `cluster.store`. Reads go to the next endpoint when one does not answer; a write is repeated
-elsewhere only when it surely was not executed, because a repeated create would report its own first try as a
-conflict. Watches have a channel of their own, so that a burst of events does not delay requests.
+A read moves to the next endpoint when one does not respond. A write is retried elsewhere only if it was certainly not
+applied, because a retried create would conflict with its own first attempt. Watches use a separate channel, so that a
+burst of events does not delay requests.
 """
 
 import asyncio
@@ -16,25 +16,25 @@ from google.protobuf.message import DecodeError
 from cluster.net.grpc.channel import Channel, TlsFiles
 from cluster.net.grpc.errors import GrpcError
 from cluster.store.backend import StoreError, WatchControl
-from cluster.store.etcd_progress import part_of_whole, tells_progress_truly
+from cluster.store.etcd_progress import filter_to_range, has_reliable_progress
 from cluster.store.generated import etcd_pb2 as pb
 
 REQUEST_TIMEOUT = 10.0
 """Seconds for one write on one endpoint."""
 READ_TIMEOUT = 2.0
-"""Seconds for a read on one endpoint while there are others to ask."""
+"""The timeout in seconds for a read on one endpoint while others remain to be tried."""
 COMMIT_TIMEOUT = 3.0
-"""Seconds for a write that may be repeated. etcd itself waits for 7 s for a proposal that a dead leader took along."""
+"""The timeout in seconds for a retryable write. etcd itself waits 7 s for a proposal lost with a dead leader."""
 WATCH_OPEN_TIMEOUT = 2.0
-"""Seconds until a member has to confirm a watch."""
+"""The timeout in seconds for a member to confirm a watch."""
 _REQUIRE_LEADER = (("hasleader", "true"),)
-"""A member that has lost the others ends the watch instead of being silent."""
+"""Makes a member without a leader end the watch instead of going silent."""
 _ASK_PROGRESS = pb.WatchRequest(progress_request=pb.WatchProgressRequest()).SerializeToString()
 
 KEEPALIVE = 6.0
-"""Seconds of silence until a member is asked whether it is there. etcd allows one question in 5 s."""
+"""Idle seconds before a keepalive ping. etcd allows one ping every 5 s."""
 MAX_MESSAGE = 2**31
-"""Bytes. A page holds up to 2,000 objects, and each may have more than a megabyte."""
+"""The maximum message size in bytes. A page has up to 2,000 objects, each possibly over a megabyte."""
 
 _UNARY = {
     "Range": ("/etcdserverpb.KV/Range", pb.RangeResponse.FromString),
@@ -47,20 +47,20 @@ _UNARY = {
 }
 _READS = frozenset({"Range", "Status"})
 
-# What etcd says when a request was refused before anything could have been written.
+# etcd errors that mean a request was rejected before anything was written.
 _SURELY_NOT_EXECUTED = ("etcdserver: no leader", "not leader", "etcdserver: too many requests")
-_ANOTHER_MAY_ANSWER = frozenset({"UNAVAILABLE", "DEADLINE_EXCEEDED"})
-_OUTCOME_UNKNOWN = _ANOTHER_MAY_ANSWER | {"CANCELLED", "UNKNOWN", "INTERNAL", "ABORTED", "DATA_LOSS"}
-"""Every other code is etcd's considered refusal."""
+_FAILOVER_CODES = frozenset({"UNAVAILABLE", "DEADLINE_EXCEEDED"})
+_OUTCOME_UNKNOWN = _FAILOVER_CODES | {"CANCELLED", "UNKNOWN", "INTERNAL", "ABORTED", "DATA_LOSS"}
+"""Any other code is a definite rejection by etcd."""
 
 
 class EtcdError(StoreError):
-    """etcd refused or did not answer."""
+    """etcd rejected a request or did not respond."""
 
 
 @dataclass(frozen=True, slots=True)
 class EtcdTLS:
-    """Files of the client's identity; all empty means plain text."""
+    """The client's TLS files. If all are empty, connections are plaintext."""
 
     ca_file: str = ""
     cert_file: str = ""
@@ -72,7 +72,7 @@ def _target(url: str) -> str:
 
 
 class EtcdClient:
-    """Call from one event loop; `close` when done."""
+    """An etcd backend. Use it from one event loop and `close` it when done."""
 
     def __init__(self, endpoints: Sequence[str], tls: EtcdTLS | None = None) -> None:
         if not endpoints:
@@ -81,28 +81,28 @@ class EtcdClient:
         self._tls = TlsFiles(files.ca_file, files.cert_file, files.key_file)
         self._urls = list(endpoints)
         self._channels = [self._channel(url) for url in endpoints]
-        self._leaving: set[asyncio.Task[None]] = set()
-        """Channels of members that are none any more, until what runs on them has ended."""
+        self._closing: set[asyncio.Task[None]] = set()
+        """Tasks that close the channels to removed etcd members after their calls have finished."""
         self._current = 0
         self._watching: dict[str, Callable[[], None]] = {}
-        """Which member's watch is open, and how to end it."""
+        """For each member with an open watch, a function that ends the watch."""
 
     def _channel(self, url: str) -> Channel:
         tls = self._tls if url.startswith("https://") else None
         return Channel(_target(url), tls, max_message=MAX_MESSAGE, keepalive=KEEPALIVE)
 
     async def close(self) -> None:
-        for leaving in self._leaving:
+        for leaving in self._closing:
             leaving.cancel()
-        await asyncio.gather(*self._leaving, return_exceptions=True)
+        await asyncio.gather(*self._closing, return_exceptions=True)
         for channel in self._channels:
             await channel.close()
 
     def use_endpoints(self, endpoints: Sequence[str]) -> None:
         """
-        Members came or went. Who stays is not disturbed; calls to others end as they would have, watches go elsewhere.
+        Replace the endpoints. Raises ValueError if the list is empty.
 
-        Raises ValueError when none is given.
+        Connections to remaining members are kept. Calls to removed members finish normally, and their watches move.
         """
         if not endpoints:
             raise ValueError("the list of etcd endpoints is empty")
@@ -115,11 +115,11 @@ class EtcdClient:
             if abandon := self._watching.get(url):
                 abandon()
             task = asyncio.get_running_loop().create_task(_close_later(channel), name=f"leave {url}")
-            self._leaving.add(task)
-            task.add_done_callback(self._leaving.discard)
+            self._closing.add(task)
+            task.add_done_callback(self._closing.discard)
 
     async def use_new_certificate(self) -> None:
-        """The files of the identity changed: new connections show the new one, running calls end on the old."""
+        """Reload the client certificate. New connections use it; running calls finish on the old connections."""
         for channel in self._channels:
             channel.renew(REQUEST_TIMEOUT)
 
@@ -128,18 +128,14 @@ class EtcdClient:
         return len(self._urls)
 
     async def _call(self, method: str, request: Any) -> Any:
-        return (await self._tried(method, request, READ_TIMEOUT if method in _READS else 0.0))[0]
+        return (await self._call_with_failover(method, request, READ_TIMEOUT if method in _READS else 0.0))[0]
 
-    async def _tried(self, method: str, request: Any, repeat_after: float) -> tuple[Any, bool]:
+    async def _call_with_failover(self, method: str, request: Any, repeat_after: float) -> tuple[Any, bool]:
         """
-        One unary call, at the endpoint that answered last, then at the others. Raises EtcdError.
+        Make a unary call, starting with the endpoint that responded last. Raises EtcdError.
 
-        Args:
-            repeat_after: Seconds until a call that may be executed twice goes to the next endpoint; 0 for one that
-                may not.
-
-        Returns:
-            The answer, and whether an earlier try may have been executed.
+        `repeat_after` is the timeout in seconds after which a retryable call moves to the next endpoint, or 0 if the
+        call must not run twice. Returns the response, and whether an earlier attempt may have been applied.
         """
         path, decode = _UNARY[method]
         message = request.SerializeToString()
@@ -153,28 +149,28 @@ class EtcdClient:
                 return decode(await channel.unary(path, message, timeout)), repeated
             except GrpcError as error:
                 refusal = _translate(error, url, method)
-                refused = error.code in _ANOTHER_MAY_ANSWER
+                refused = error.code in _FAILOVER_CODES
                 if refused:
-                    self._leave(url)
+                    self._fail_over(url)
                 repeated = repeated or refusal.ambiguous
                 if not refused or attempt == last_try or (refusal.ambiguous and not repeat_after):
-                    # Whatever this try came to: an earlier one may have been executed.
+                    # Whatever this attempt's outcome, an earlier one may have been applied.
                     refusal.ambiguous = repeated
                     raise refusal from error
             except DecodeError as error:
-                why = f"etcd at {url}, {method}: its answer is no message: {error}"
+                why = f"etcd at {url}, {method}: cannot decode the response: {error}"
                 raise EtcdError(why, ambiguous=True) from error
         raise AssertionError("unreachable")
 
-    def _leave(self, url: str) -> None:
-        """That member does not answer: others are asked from now on, and its watch is opened elsewhere."""
-        self._ask_next(url)
+    def _fail_over(self, url: str) -> None:
+        """Fail over from an unresponsive member: send requests to the next one and end its watch."""
+        self._next_endpoint(url)
         abandon = self._watching.get(url)
         if abandon is not None:
             abandon()
 
-    def _ask_next(self, url: str) -> None:
-        """Unless somebody else is asked by now."""
+    def _next_endpoint(self, url: str) -> None:
+        """Switch to the next endpoint, unless that has already happened."""
         if self._urls[self._current] == url:
             self._current = (self._current + 1) % len(self._urls)
 
@@ -201,12 +197,12 @@ class EtcdClient:
 
     async def commit(self, compare: Sequence[Any], success: Sequence[Any], failure: Sequence[Any]) -> tuple[Any, bool]:
         """
-        A transaction that is repeated when its outcome is unknown; its conditions no longer hold once it was executed.
+        Run a transaction and retry it if its outcome is unknown. Its comparisons must fail once it has been applied.
 
-        Returns the last try's answer, and whether an earlier one may have been executed.
+        Returns the last attempt's response, and whether an earlier attempt may have been applied.
         """
         request = pb.TxnRequest(compare=compare, success=success, failure=failure)
-        return await self._tried("Txn", request, COMMIT_TIMEOUT)
+        return await self._call_with_failover("Txn", request, COMMIT_TIMEOUT)
 
     async def delete(self, key: bytes, end: bytes = b"") -> Any:
         return await self._call("DeleteRange", pb.DeleteRangeRequest(key=key, range_end=end))
@@ -238,20 +234,20 @@ class EtcdClient:
         channel = self._channel(url)
         loop = asyncio.get_running_loop()
         try:
-            async with asyncio.timeout(WATCH_OPEN_TIMEOUT) as patience:
+            async with asyncio.timeout(WATCH_OPEN_TIMEOUT) as deadline:
 
                 def abandon() -> None:
-                    if self._watching.get(url) is abandon and not patience.expired():
-                        patience.reschedule(loop.time())
+                    if self._watching.get(url) is abandon and not deadline.expired():
+                        deadline.reschedule(loop.time())
 
                 path, decode = _UNARY["Status"]
                 status = decode(await channel.unary(path, b"", WATCH_OPEN_TIMEOUT))
-                whole = not tells_progress_truly(status.version)
+                watch_all_keys = not has_reliable_progress(status.version)
                 create = pb.WatchCreateRequest(
-                    key=b"\0" if whole else key,
-                    range_end=b"\0" if whole else end,
+                    key=b"\0" if watch_all_keys else key,
+                    range_end=b"\0" if watch_all_keys else end,
                     start_revision=start_revision,
-                    progress_notify=not whole,
+                    progress_notify=not watch_all_keys,
                     fragment=True,
                 )
                 stream = await channel.stream(
@@ -273,29 +269,29 @@ class EtcdClient:
                             compacted=response.compact_revision > 0,
                         )
                     if response.created:
-                        patience.reschedule(None)
+                        deadline.reschedule(None)
                         on_open(WatchControl(ask_progress, abandon))
-                    if not whole or response.created:
+                    if not watch_all_keys or response.created:
                         yield response
                     else:
-                        for part in part_of_whole(response, key, end):
+                        for part in filter_to_range(response, key, end):
                             yield part
                 raise EtcdError(f"etcd at {url} closed the watch")
         except TimeoutError:
-            raise EtcdError(f"etcd at {url} does not answer on the watch") from None
+            raise EtcdError(f"etcd at {url} is not responding on the watch") from None
         except GrpcError as error:
             raise _translate(error, url, "Watch") from error
         except DecodeError as error:
-            raise EtcdError(f"etcd at {url} sent what is no watch answer: {error}") from error
+            raise EtcdError(f"etcd at {url} sent an invalid watch response: {error}") from error
         finally:
             self._watching.pop(url, None)
-            # The next watch begins at once; it has better prospects with another member.
-            self._ask_next(url)
+            # The next watch starts immediately and is more likely to succeed on another member.
+            self._next_endpoint(url)
             await channel.close()
 
 
 async def _close_later(channel: Channel) -> None:
-    """Once the longest call that runs on it has ended."""
+    """Close a channel after its longest possible call has finished."""
     try:
         await asyncio.sleep(REQUEST_TIMEOUT)
     finally:

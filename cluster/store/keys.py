@@ -1,7 +1,7 @@
 """
-Where an object lies in etcd: upstream's key layout, so that a store can be read, audited and adopted by others.
+The etcd key of each object. The layout matches upstream, so that other tools can read, audit and adopt a store.
 
-Pure. Source: Kubernetes, pkg/kubeapiserver/default_storage_factory_builder.go.
+Source: Kubernetes, pkg/kubeapiserver/default_storage_factory_builder.go.
 """
 
 import functools
@@ -10,8 +10,8 @@ from cluster.api.resources import ALL, Resource
 
 PREFIX = "/registry/"
 
-# Built-in resources whose place is not their plural name.
-_PLACES = {
+# Built-in resources whose storage prefix is not their plural name.
+_STORAGE_PREFIXES = {
     "replicationcontrollers": "controllers",
     "endpoints": "services/endpoints",
     "nodes": "minions",
@@ -25,10 +25,10 @@ _PLACES = {
 
 
 def place(resource: Resource, *, custom: bool = False) -> str:
-    """`pods`, `services/specs`, `example.com/ships`: one place holds one kind of object, whatever the API version."""
+    """Return a resource's storage prefix for all API versions, e.g. `pods`, `services/specs` or `example.com/ships`."""
     if custom:
         return f"{resource.group}/{resource.plural}"
-    return _PLACES.get(resource.qualified, resource.plural)
+    return _STORAGE_PREFIXES.get(resource.qualified, resource.plural)
 
 
 def object_key(place_name: str, namespace: str, name: str) -> str:
@@ -41,9 +41,9 @@ def collection_prefix(place_name: str, namespace: str = "") -> str:
 
 @functools.cache
 def kind_of_place(place_name: str) -> tuple[str, str]:
-    """(plural, group) of what is stored there: `ingress` -> ("ingresses", "networking.k8s.io")."""
+    """Return (plural, group) for a storage prefix: `ingress` -> ("ingresses", "networking.k8s.io")."""
     if place_name == "events":
-        return "events", ""  # served by two groups, stored as the older one's
+        return "events", ""  # served by two groups, stored under the core group
     for resource in ALL:
         if place(resource) == place_name:
             return resource.plural, resource.group

@@ -1,8 +1,7 @@
 """
-Objects in etcd: each write is one transaction on one key, conditioned on the revision that was read.
+Read and write objects in etcd. Each write is one transaction on one key, conditional on the revision read.
 
-Called by the registry. Keys and bytes are `keys` and `encoding`; reads that may come from memory go to
-the `cacher` instead.
+Used by the registry. See `keys` and `encoding` for the stored form, and `cacher` for reads from memory.
 """
 
 import asyncio
@@ -24,25 +23,25 @@ from cluster.store.own_writes import OwnWrite, OwnWrites
 
 
 class KeyExistsError(Exception):
-    """A create found the key taken."""
+    """The key to create already exists."""
 
 
 class KeyMissingError(Exception):
-    """The object is not, or no longer, there."""
+    """The object does not exist."""
 
 
 class RevisionConflictError(Exception):
-    """The object was changed since it was read; `current` is what it is now."""
+    """The object has changed since it was read. `current` is its current state."""
 
     def __init__(self, key: str, current: Entry | None, *, stale: bool = False) -> None:
-        super().__init__(f"{key} was changed by somebody else")
+        super().__init__(f"{key} was modified concurrently")
         self.current = current
         self.stale = stale
-        """Whether `current` is stored sealed in a way that is no longer the present one."""
+        """Whether `current` is stored with an outdated encryption key or provider."""
 
 
 class CompactedError(Exception):
-    """The revision that was asked for is compacted away."""
+    """The requested revision has been compacted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,14 +51,16 @@ class Page:
     entries: list[Entry]
     revision: int
     remaining: int
-    """How many more objects lie behind the last one."""
+    """The number of objects after this page."""
 
 
 Change = Callable[[Entry], Awaitable[Object]]
 
 
 class SharedLeases:
-    """Leases for objects that expire. Objects written within a minute share one: a lease costs as much as they."""
+    """
+    Leases for expiring objects. Objects written within a minute share one, since a lease costs a write of its own.
+    """
 
     REUSE_SECONDS = 60
     MAX_OBJECTS = 1000
@@ -82,9 +83,11 @@ class SharedLeases:
 class ObjectStore:
     def __init__(self, client: Backend, sealing: Sealing | None = None, own_writes: OwnWrites | None = None) -> None:
         """
+        Create a store on a backend.
+
         Args:
-            sealing: What is encrypted at rest; None leaves all values as they are.
-            own_writes: Those of the cache that shows what is written here; None when there is no cache.
+            sealing: The encryption at rest, or None to store plaintext.
+            own_writes: The write tracker of this store's cache, or None if there is no cache.
         """
         self._client = client
         self._sealing = sealing
@@ -92,27 +95,27 @@ class ObjectStore:
         self._leases = SharedLeases(client)
 
     async def get(self, place: str, namespace: str, name: str) -> Entry | None:
-        """A quorum read. Raises UnreadableError for a value that no key opens."""
+        """Get an object with a quorum read. Raises UnreadableError if no key decrypts it."""
         return (await self._read(place, namespace, name))[0]
 
     async def _read(self, place: str, namespace: str, name: str) -> tuple[Entry | None, bool]:
-        """The object, and whether it is sealed in a way that is no longer the present one."""
+        """Return the object, and whether its encryption is outdated."""
         answer = await self._client.range(object_key(place, namespace, name).encode())
         kvs = answer.kvs
-        return self._opened(place, kvs[0]) if kvs else (None, False)
+        return self._decrypt(place, kvs[0]) if kvs else (None, False)
 
-    def _opened(self, place: str, kv: Any) -> tuple[Entry, bool]:
+    def _decrypt(self, place: str, kv: Any) -> tuple[Entry, bool]:
         if self._sealing is None:
             return plain_entry(kv.key, kv.value, kv.mod_revision), False
         opened = self._sealing.open(place, kv.key, kv.value)
         return Entry(opened.plain, kv.mod_revision), opened.stale
 
     def _conflict(self, place: str, key: bytes, answer: Any) -> RevisionConflictError:
-        current, stale = self._opened(place, answer.kvs[0]) if answer.kvs else (None, False)
+        current, stale = self._decrypt(place, answer.kvs[0]) if answer.kvs else (None, False)
         return RevisionConflictError(key.decode(), current, stale=stale)
 
     async def create(self, place: str, namespace: str, name: str, obj: Object, ttl: int = 0) -> Entry:
-        """Raises KeyExistsError. `ttl` in seconds lets it expire."""
+        """Create an object that expires after `ttl` seconds, if set. Raises KeyExistsError."""
         key = object_key(place, namespace, name).encode()
         stored = await self._put(place, key, obj, encode_stored(obj), 0, ttl)
         if isinstance(stored, Entry):
@@ -120,7 +123,7 @@ class ObjectStore:
         raise KeyExistsError(key.decode())
 
     async def replace(self, place: str, namespace: str, name: str, obj: Object, revision: int, ttl: int = 0) -> Entry:
-        """Write over the state of `revision`. Raises RevisionConflictError."""
+        """Replace an object if it is still at `revision`. Raises RevisionConflictError."""
         return await self._replace(place, object_key(place, namespace, name), obj, encode_stored(obj), revision, ttl)
 
     async def _replace(self, place: str, key: str, obj: Object, value: bytes, revision: int, ttl: int) -> Entry:
@@ -130,7 +133,7 @@ class ObjectStore:
         raise self._conflict(place, key.encode(), stored)
 
     async def _put(self, place: str, key: bytes, obj: Object, value: bytes, revision: int, ttl: int) -> Entry | Any:
-        """The entry as written, or etcd's answer about what is there instead. `value` is the object encoded."""
+        """Write the encoded `value`. Return the new entry, or on a conflict etcd's range response for the key."""
         lease = await self._leases.lease(ttl) if ttl else 0
         sealed = value if self._sealing is None else self._sealing.seal(place, key, value)
         if self._own_writes is None:
@@ -154,14 +157,15 @@ class ObjectStore:
         if answer.succeeded:
             return write.at(answer.header.revision)
         found = answer.responses[0].response_range
-        # The very bytes, after a try whose answer was lost: that try did it. Without such a try somebody else wrote
-        # the same, and who counts (a quota's use, say) must count again.
+        # Identical bytes after an attempt with a lost response mean that the attempt succeeded. Without such an
+        # attempt, another writer stored the same bytes, and a caller that counts (such as quota usage) must count
+        # again.
         if repeated and found.kvs and found.kvs[0].value == write.stored:
             return write.at(found.kvs[0].mod_revision)
         return found
 
     async def remove(self, place: str, namespace: str, name: str, revision: int) -> int:
-        """Delete the state of `revision`. Returns the revision of the delete. Raises RevisionConflictError."""
+        """Delete an object if it is still at `revision`, and return the new revision. Raises RevisionConflictError."""
         key = object_key(place, namespace, name).encode()
         answer, repeated = await self._client.commit(
             [backend.compare_mod(key, revision)], [backend.delete(key)], [backend.get(key)]
@@ -185,15 +189,14 @@ class ObjectStore:
         reseal: bool = True,
     ) -> tuple[Entry, bool]:
         """
-        Read, change, write, again when somebody else was faster. Equal objects are not written.
+        Read, modify and write an object, retrying on conflicts. An unchanged object is not written.
 
         Args:
-            change: makes the new object from the current one; may be called several times.
-            known: what the cache holds, to save the read; when `change` refuses it, it is asked again with what
-                is really stored.
+            change: Builds the new object from the current one. May be called several times.
+            known: The cached entry, which saves a read. If `change` rejects it, it is retried with the stored object.
 
         Returns:
-            The object as stored and whether it was written. Raises KeyMissingError and what `change` raises.
+            The stored object and whether it was written. Raises KeyMissingError and any error of `change`.
         """
         key = object_key(place, namespace, name)
         current, fresh, stale = known, False, False
@@ -210,7 +213,7 @@ class ObjectStore:
                 seen, fresh = current.revision, True
                 current, stale = await self._read(place, namespace, name)
                 if current is not None and current.revision == seen:
-                    raise  # it was refused as it is
+                    raise  # the rejected object was current
                 continue
             value = encode_stored(wanted)
             if not (stale and reseal) and _same(value, current.value):
@@ -227,7 +230,7 @@ class ObjectStore:
                 current, fresh, stale = conflict.current, True, conflict.stale
 
     async def reserve(self, place: str, name: str, owner: str) -> bool:
-        """Take a name for oneself; False when somebody else has it."""
+        """Reserve a name. Return False if it is already reserved."""
         key = object_key(place, "", name).encode()
         answer = await self._client.txn([backend.compare_mod(key, 0)], [backend.put(key, owner.encode())])
         return bool(answer.succeeded)
@@ -236,22 +239,18 @@ class ObjectStore:
         await self._client.delete(object_key(place, "", name).encode())
 
     async def keep(self, place: str, name: str, ttl: int) -> None:
-        """Say that somebody called `name` is alive; said again within `ttl` seconds, or forgotten."""
+        """Record a heartbeat for `name`, which expires unless it is repeated within `ttl` seconds."""
         lease = await self._client.grant_lease(ttl)
         await self._client.txn([], [backend.put(object_key(place, "", name).encode(), b"", lease)])
 
     async def names(self, place: str) -> list[str]:
-        """Who is reserved or alive."""
+        """Return the names that are reserved or have a live heartbeat."""
         prefix = collection_prefix(place).encode()
         answer = await self._client.range(prefix, backend.range_end(prefix), keys_only=True)
         return [kv.key[len(prefix) :].decode() for kv in answer.kvs]
 
     async def list_at(self, place: str, namespace: str, revision: int, after: str, limit: int) -> Page:
-        """
-        Objects as of `revision` (0: now), from the key behind `after` on, at most `limit` (0: all).
-
-        Raises CompactedError.
-        """
+        """List up to `limit` objects (0: all) after the key `after`, at `revision` (0: now). Raises CompactedError."""
         prefix = collection_prefix(place, namespace).encode()
         start = collection_prefix(place).encode() + after.encode() + b"\0" if after else prefix
         try:
@@ -260,10 +259,10 @@ class ObjectStore:
             if error.compacted:
                 raise CompactedError(str(error)) from error
             raise
-        entries = [self._opened(place, kv)[0] for kv in answer.kvs]
+        entries = [self._decrypt(place, kv)[0] for kv in answer.kvs]
         return Page(entries, revision or answer.header.revision, answer.count - len(entries))
 
 
 def _same(wanted: bytes, current: bytes) -> bool:
-    """Whether two encoded objects are alike, in whatever order. Those are as long: few have to be decoded."""
+    """Return whether two encoded objects are equal, ignoring key order. Comparing lengths avoids most decoding."""
     return len(wanted) == len(current) and (wanted == current or orjson.loads(wanted) == orjson.loads(current))

@@ -1,4 +1,4 @@
-"""Which store the flag --etcd-servers means."""
+"""Open the storage backend that --etcd-servers specifies."""
 
 from collections.abc import Sequence
 
@@ -11,11 +11,9 @@ SERVERS_VARIABLE = "ETCD_SERVERS"
 
 def read_servers_file(path: str) -> tuple[str, ...]:
     """
-    etcd's addresses in a file of the form that systemd takes as EnvironmentFile: ETCD_SERVERS=https://HOST:2379,…
+    Read the etcd endpoints from a systemd EnvironmentFile with the line ETCD_SERVERS=https://HOST:2379,…
 
-    Raises:
-        OSError: it cannot be read.
-        ValueError: it names none.
+    Raises OSError if the file cannot be read, and ValueError if it lists no endpoints.
     """
     for line in text_file.read(path).split("\n"):
         name, _, value = line.partition("=")
@@ -26,18 +24,14 @@ def read_servers_file(path: str) -> tuple[str, ...]:
 
 def open_backend(servers: Sequence[str], *, ca_file: str = "", cert_file: str = "", key_file: str = "") -> Backend:
     """
-    The store at `servers`: etcd's addresses, or one of the embedded store. A process uses one kind and its
-    libraries alone.
+    Open etcd or the embedded store, importing only the libraries that the chosen backend needs.
 
-    Args:
-        ca_file: With the other two our identity towards etcd; empty ones mean plain text.
-
-    Raises:
-        ValueError: There is no server, the address is wrong, or the embedded store's file cannot be used.
+    `ca_file`, `cert_file` and `key_file` configure TLS for etcd; if empty, connections are plaintext. Raises ValueError
+    if there is no server, an address is invalid, or the embedded store's file is unusable.
     """
     if any(server.startswith(SCHEME) for server in servers):
         if len(servers) > 1:
-            raise ValueError(f"--etcd-servers={','.join(servers)}: an embedded store is alone, it has no members")
+            raise ValueError(f"--etcd-servers={','.join(servers)}: an embedded store must be the only entry")
         from cluster.store.embedded.store import EmbeddedStore
 
         return EmbeddedStore(parse_address(servers[0]))

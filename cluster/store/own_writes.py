@@ -1,16 +1,16 @@
 """
-What this process has written and its watch has not brought back yet: the entry is made once for both.
+Track this process's writes until their watch events arrive, so that each entry is built only once.
 
-The answer to a write and its event come on two connections, in either order. Whoever comes first makes the entry from
-the object at hand, without reading its bytes again; the other one takes it. Only an event with the very bytes that
-were sent counts as one's own.
+The response to a write and its event arrive on different connections, in either order. The first builds the entry from
+the in-memory object without parsing, and the second reuses it. An event matches a write only if the bytes are
+identical.
 """
 
 from cluster.machinery.objects import Object
 from cluster.store.encoding import Entry
 
 _LIMIT = 2000
-"""Far more than are ever on their way; above it some were for kinds that no cache shows."""
+"""Far more than are ever in flight. Exceeding it means that writes of uncached kinds have accumulated."""
 
 
 class OwnWrite:
@@ -20,7 +20,7 @@ class OwnWrite:
         self._obj = obj
         self._value = value
         self.stored = stored
-        """What lies in the store: `value`, or what it is encrypted to."""
+        """The stored bytes: `value` or its ciphertext."""
         self._entry: Entry | None = None
         self.answered = self.seen = False
 
@@ -31,7 +31,7 @@ class OwnWrite:
 
 
 class OwnWrites:
-    """Between the object store and the cache of one process. An object on its way must not be changed."""
+    """The pending writes shared by a process's object store and cache. A pending object must not be modified."""
 
     def __init__(self) -> None:
         self._writes: dict[bytes, OwnWrite] = {}
@@ -51,7 +51,7 @@ class OwnWrites:
             self.forget(key, write)
 
     def seen(self, key: bytes, stored: bytes, revision: int) -> Entry | None:
-        """The entry of an event, when it is of a write of ours."""
+        """Return the entry for an event if it matches a pending write."""
         write = self._writes.get(key)
         if write is None or write.stored != stored:
             return None
@@ -65,5 +65,5 @@ class OwnWrites:
             del self._writes[key]
 
     def clear(self) -> None:
-        """Events that were on their way do not come, or are read as anybody's."""
+        """Drop all pending writes. Their events, if they arrive, are parsed like any other."""
         self._writes.clear()

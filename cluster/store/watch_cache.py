@@ -1,7 +1,7 @@
 """
-What is stored under one place (`pods`, `services/specs`): the objects as bytes, their recent changes, and who watches.
+The cache for one storage prefix (`pods`, `services/specs`): encoded objects, recent changes and watchers.
 
-Filled by `cacher` from the store's one watch, in the order of revisions; nothing here waits or does I/O.
+`cacher` fills it from the store's single watch in revision order. Nothing here blocks or does I/O.
 """
 
 import bisect
@@ -17,13 +17,13 @@ from cluster.store.encryption import UnreadableError
 ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 
 RING_MIN_SECONDS = 300
-"""Changes younger than this are kept, so that a client that lost its connection can go on where it was."""
+"""Changes younger than this are kept, so that a disconnected client can resume its watch."""
 RING_MIN_EVENTS = 100
 RING_MAX_EVENTS = 50_000
 
 
-class Hidden(NamedTuple):
-    """A stored value that cannot be read, as it is in the store, and why."""
+class UnreadableValue(NamedTuple):
+    """An unreadable stored value and the reason."""
 
     value: bytes
     revision: int
@@ -31,7 +31,7 @@ class Hidden(NamedTuple):
 
 
 class Change:
-    """One change of one object. `frames` holds its encodings, made once for all watchers that want them."""
+    """One change to one object. `frames` caches its encodings for all watchers."""
 
     __slots__ = ("entry", "frames", "old", "revision", "time", "type")
 
@@ -46,31 +46,31 @@ class Change:
 
 
 class TooOldError(Exception):
-    """Changes after the asked revision are no longer all there."""
+    """The changes after the requested revision are no longer all available."""
 
-    def __init__(self, asked: int, oldest: int) -> None:
-        super().__init__(f"too old resource version: {asked} ({oldest})")
+    def __init__(self, requested: int, oldest: int) -> None:
+        super().__init__(f"too old resource version: {requested} ({oldest})")
 
 
 Deliver = Callable[[Change], None]
 
 
 def cache_key(namespace: str, name: str) -> str:
-    """Sorts as the keys in etcd do."""
+    """Return a key that sorts like the etcd key."""
     return f"{namespace}/{name}" if namespace else name
 
 
 class WatchCache:
-    """All objects of one place. Iteration is in key order, as etcd would list them."""
+    """All objects under one storage prefix. Iteration is in key order, as in etcd."""
 
     def __init__(self, place: str) -> None:
         self.place = place
         self.version = 0
-        """Revision of the last change here: changes whenever any object does."""
+        """The revision of the last change to any object in this cache."""
         self.changes = 0
-        """How often anything changed; unlike `version` it tells changes of one revision apart."""
-        self.unreadable: dict[str, Hidden] = {}
-        """Objects that are there and cannot be shown; mostly none."""
+        """The number of changes so far. Unlike `version`, it distinguishes changes within one revision."""
+        self.unreadable: dict[str, UnreadableValue] = {}
+        """The objects that exist but cannot be read. Usually empty."""
         self._entries: dict[str, Entry] = {}
         self._keys: list[str] = []
         self._ring: deque[Change] = deque()
@@ -90,21 +90,21 @@ class WatchCache:
         return self._entries.get(cache_key(namespace, name))
 
     def check_readable(self, namespace: str = "", name: str = "") -> None:
-        """Raises UnreadableError when what is asked for includes an object that cannot be shown."""
+        """Raise UnreadableError if the requested scope includes an unreadable object."""
         wanted = cache_key(namespace, name) if name else f"{namespace}/" if namespace else ""
         for key, hidden in self.unreadable.items():
             if key == wanted or (not name and key.startswith(wanted)):
                 raise hidden.fault
 
     def count(self, namespace: str = "", after: str = "") -> int:
-        """How many `entries` there are."""
+        """Return the number of objects that `entries` would yield."""
         first, last = self._bounds(namespace)
         if after:
             first = max(first, bisect.bisect_right(self._keys, after))
         return max(last - first, 0)
 
     def entries(self, namespace: str = "", after: str = "") -> Iterator[Entry]:
-        """Objects of one namespace or of all, from the key behind `after` on."""
+        """Yield the objects of one namespace or of all, starting after the key `after`."""
         first, last = self._bounds(namespace)
         if after:
             first = max(first, bisect.bisect_right(self._keys, after))
@@ -117,7 +117,7 @@ class WatchCache:
         return bisect.bisect_left(self._keys, namespace + "/"), bisect.bisect_left(self._keys, namespace + "0")
 
     def changes_since(self, revision: int) -> list[Change]:
-        """Everything after `revision`, oldest first. Raises TooOldError when some of it is forgotten."""
+        """Return all changes after `revision`, oldest first. Raises TooOldError if some were discarded."""
         if revision < self._complete_since:
             raise TooOldError(revision, self._complete_since)
         found = []
@@ -129,7 +129,7 @@ class WatchCache:
         return found
 
     def subscribe(self, deliver: Deliver, on_reset: Callable[[], None]) -> Callable[[], None]:
-        """`deliver` gets every later change, at once and in order. Call the result to stop."""
+        """Call `deliver` synchronously for every later change, in order. Returns a function that unsubscribes."""
         watcher = next(self._ids)
         self._watchers[watcher] = deliver
         self._resets[watcher] = on_reset
@@ -141,11 +141,11 @@ class WatchCache:
         return stop
 
     def end_watches(self) -> None:
-        """Tell all who watch to begin again: what is shown of the objects has changed, or is shown no longer."""
+        """Make all watchers restart, because the objects are now served differently or not at all."""
         for reset in list(self._resets.values()):
             reset()
 
-    # What the feeding watch calls.
+    # Updates from the store's watch.
 
     def put(self, key: str, entry: Entry) -> None:
         if self.unreadable:
@@ -165,28 +165,28 @@ class WatchCache:
         del self._keys[bisect.bisect_left(self._keys, key)]
         self._announce(Change(DELETED, old.at_revision(revision), old))
 
-    def hide(self, key: str, hidden: Hidden) -> None:
-        """
-        The object became one that cannot be read. Whoever watches has to list again, and is told why it cannot.
-        """
+    def hide(self, key: str, hidden: UnreadableValue) -> None:
+        """Mark an object as unreadable. Watchers must list again, and that list returns the error."""
         self.unreadable[key] = hidden
         if self._entries.pop(key, None) is not None:
             del self._keys[bisect.bisect_left(self._keys, key)]
-        self._begin_anew(hidden.revision)
+        self._reset(hidden.revision)
 
     def reveal(self, entries: dict[str, Entry], revision: int) -> None:
-        """Objects that could not be read can be now."""
+        """Add previously unreadable objects that are now readable."""
         still = {key: hidden for key, hidden in self.unreadable.items() if key not in entries}
         self.load({**self._entries, **entries}, revision, still)
 
-    def load(self, entries: dict[str, Entry], revision: int, unreadable: dict[str, Hidden] | None = None) -> None:
-        """Replace everything. Watchers are told to begin again: what happened in between is not known."""
+    def load(
+        self, entries: dict[str, Entry], revision: int, unreadable: dict[str, UnreadableValue] | None = None
+    ) -> None:
+        """Replace all objects. Watchers must restart, because the intermediate changes are unknown."""
         self.unreadable = unreadable or {}
         self._entries = entries
         self._keys = sorted(entries)
-        self._begin_anew(revision)
+        self._reset(revision)
 
-    def _begin_anew(self, revision: int) -> None:
+    def _reset(self, revision: int) -> None:
         self._ring.clear()
         self.changes += 1
         self._complete_since = revision

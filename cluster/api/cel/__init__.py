@@ -1,1 +1,1 @@
-"""The Common Expression Language as Kubernetes has it: parsing, types, evaluation under a cost limit, estimates."""
+"""The Kubernetes dialect of the Common Expression Language: parsing, types, cost-limited evaluation, cost estimates."""

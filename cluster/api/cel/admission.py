@@ -1,5 +1,5 @@
 """
-The environments of expressions in admission: matchConditions, policies, their variables and mutations.
+CEL environments for admission: matchConditions, policies, policy variables and mutations.
 
 Source: k8s.io/apiserver, pkg/admission/plugin/cel/compile.go; pkg/cel/mutation.
 """
@@ -30,7 +30,7 @@ _NAMESPACE_META = {
     "deletionGracePeriodSeconds": "int", "deletionTimestamp": "timestamp", "generation": "int",
     "resourceVersion": "string", "finalizers": "list<string>",
 }  # fmt: skip
-_TEXTS_AND_TYPES = re.compile(r"""[rRbB]*(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|\bObject(?:\.\w+)+(?=\s*\{)""")
+_STRINGS_AND_TYPES = re.compile(r"""[rRbB]*(?:"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|\bObject(?:\.\w+)+(?=\s*\{)""")
 
 
 @functools.lru_cache(maxsize=64)
@@ -44,15 +44,15 @@ def environment(
     patches: bool = False,
 ) -> Environment:
     """
-    What expressions of an admission configuration may use.
+    Return the CEL environment for the expressions of an admission configuration.
 
     Args:
-        params: Whether there is `params`.
-        authorizer: Whether there is `authorizer`.
-        variables: The names below `variables`, with their types.
-        composed: Whether there is `variables` at all.
-        structs: Messages that the expression makes and their fields.
-        patches: Whether there is `JSONPatch`.
+        params: Whether to declare `params`.
+        authorizer: Whether to declare `authorizer`.
+        variables: The fields of `variables`, with their types.
+        composed: Whether to declare `variables`.
+        structs: The message types that the expression constructs, with their fields.
+        patches: Whether to declare `JSONPatch`.
     """
     return typed_environment(
         SchemaTypes(),
@@ -108,14 +108,14 @@ def typed_environment(
 
 def compile_mutation(expression: str, wanted: str, *, params: bool, variables: Variables, composed: bool) -> Program:
     """
-    A mutation's expression, which may make `Object`, `Object.spec.…` and `JSONPatch`.
+    Compile a mutation expression, which may construct `Object`, `Object.spec.…` and `JSONPatch`.
 
-    `wanted` is the type that it must have: `Object` or `list(JSONPatch)`. Raises CompileError.
+    `wanted` is the required result type: `Object` or `list(JSONPatch)`. Raises CompileError.
     """
-    # One identifier for each type, and no longer than it was, so that places in messages stay right.
-    text = _TEXTS_AND_TYPES.sub(_as_identifier, expression)
+    # Turn each type name into one identifier of the same length, so that positions in errors stay correct.
+    text = _STRINGS_AND_TYPES.sub(_as_identifier, expression)
     try:
-        structs = _made_by(text)
+        structs = _constructed_types(text)
         known = environment(
             params=params, variables=variables, composed=composed, structs=structs, patches=wanted != "Object"
         )
@@ -127,8 +127,8 @@ def compile_mutation(expression: str, wanted: str, *, params: bool, variables: V
     return program
 
 
-def _made_by(text: str) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """The messages that an expression makes, and the fields which it sets of them."""
+def _constructed_types(text: str) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    """Return the message types that an expression constructs, with the fields it sets."""
     made: dict[str, list[str]] = {"Object": []}
     for node in walk(parse(text)):
         if isinstance(node, StructNode) and node.name:
@@ -137,18 +137,18 @@ def _made_by(text: str) -> tuple[tuple[str, tuple[str, ...]], ...]:
     structs = tuple((name, tuple(fields)) for name, fields in made.items() if name.partition("_")[0] == "Object")
     for name, names in structs:
         if len({field.replace("_", "").lower() for field in names}) < len(names):
-            raise CompileError(f"ERROR: <input>:1:1: {name.replace('_', '.')} has fields that differ in case alone")
+            raise CompileError(f"ERROR: <input>:1:1: {name.replace('_', '.')} has fields that differ only in case")
     return structs
 
 
 _KNOWN = re.compile(r"bool|int|uint|double|string|bytes|dyn|(?:list|map)\(.*\)")
-_MADE = {"google.protobuf.Timestamp": "timestamp", "google.protobuf.Duration": "duration"}
+_WELL_KNOWN_TYPES = {"google.protobuf.Timestamp": "timestamp", "google.protobuf.Duration": "duration"}
 
 
 def declared_type(result: str) -> str:
-    """The type of a variable whose expression has this result; `dyn` for what cannot be said in a declaration."""
-    if result in _MADE:
-        return _MADE[result]
+    """Return the declared type for a variable with this result type, or `dyn` if it cannot be declared."""
+    if result in _WELL_KNOWN_TYPES:
+        return _WELL_KNOWN_TYPES[result]
     if not _KNOWN.fullmatch(result):
         return "dyn"
     if result.startswith("list("):
@@ -160,7 +160,7 @@ def declared_type(result: str) -> str:
 
 
 class WrongTypeError(CompileError):
-    """It compiles, but to something else than is needed."""
+    """The expression compiles but has the wrong result type."""
 
 
 def _as_identifier(found: re.Match[str]) -> str:
@@ -169,7 +169,7 @@ def _as_identifier(found: re.Match[str]) -> str:
 
 
 def walk(node: Node) -> Iterator[Node]:
-    """The node and all below it."""
+    """Yield the node and all its descendants."""
     yield node
     match node:
         case Select(operand=operand):

@@ -1,8 +1,8 @@
 """
-`authorizer` in expressions: may the user of this request, or a service account, do something?
+The CEL `authorizer` variable, which checks permissions of the requesting user or of a service account.
 
-The decisions are asked for outside: an expression that needs one that is not known yet stops with `NeedsDecision`, and
-runs again when it is. Source: k8s.io/apiserver, pkg/cel/library/authz.go.
+The caller makes the decisions: an expression that needs an unknown decision raises `NeedsDecision` and is evaluated
+again once the decision is available. Source: k8s.io/apiserver, pkg/cel/library/authz.go.
 """
 
 from collections.abc import Callable, Mapping
@@ -15,7 +15,7 @@ from cluster.machinery import names
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """What is asked; hashable, so that it is asked once."""
+    """The attributes of an authorization check. Hashable, so that each check runs only once."""
 
     account: tuple[str, str] | None = None
     """Namespace and name of a service account, None for the request's user."""
@@ -43,28 +43,28 @@ class NeedsDecision(Exception):
         self.question = question
 
 
-Known = Mapping[Question, Answer]
+KnownDecisions = Mapping[Question, Answer]
 
 
 @dataclass(frozen=True, slots=True)
 class AuthorizerValue(Opaque):
-    known: Known = field(compare=False)
+    known: KnownDecisions = field(compare=False)
     account: tuple[str, str] | None = None
     type_name: ClassVar[str] = "kubernetes.authorization.Authorizer"
 
 
 @dataclass(frozen=True, slots=True)
 class GroupCheck(Opaque):
-    known: Known = field(compare=False)
+    known: KnownDecisions = field(compare=False)
     question: Question = field(default_factory=Question)
     type_name: ClassVar[str] = "kubernetes.authorization.GroupCheck"
 
 
 @dataclass(frozen=True, slots=True)
 class Check(Opaque):
-    """Of a path or of a resource."""
+    """A path check or a resource check."""
 
-    known: Known = field(compare=False)
+    known: KnownDecisions = field(compare=False)
     question: Question = field(default_factory=Question)
     type_name: ClassVar[str] = "kubernetes.authorization.ResourceCheck"
 

@@ -1,5 +1,5 @@
 """
-What calls cost while they run, in upstream's units.
+Runtime cost of CEL function calls, in upstream's units.
 
 Source: k8s.io/apiserver, pkg/cel/library/cost.go; github.com/google/cel-go, interpreter/runtimecost.go and ext.
 """
@@ -15,18 +15,18 @@ PER_CHARACTER = 0.1
 PER_PATTERN_CHARACTER = 0.25
 AUTHORIZATION_CHECK = 350_000
 PER_CALL_LIMIT = 1_000_000
-"""Of one expression."""
+"""Cost limit for one expression."""
 REQUEST_BUDGET = 10_000_000
-"""Of all expressions of one policy, or all rules of one definition, for one request."""
+"""Cost limit per request for all expressions of one policy, or all rules of one CRD."""
 MATCH_CONDITIONS_BUDGET = REQUEST_BUDGET // 4
 
 
 @dataclass(frozen=True, slots=True)
 class Cost:
     before: Callable[[Sequence[Any]], int]
-    """From the arguments."""
+    """The cost computed from the arguments."""
     after: Callable[[Any], int] | None = None
-    """From the result, for what can only be known then."""
+    """The additional cost computed from the result."""
 
 
 def _traversed(count: float) -> int:
@@ -60,11 +60,11 @@ def _sum(args: Sequence[Any]) -> int:
     left, right = args[0], args[1]
     if isinstance(left, (str, bytes)) and isinstance(right, (str, bytes)):
         return _traversed(size(left) + size(right))
-    # Upstream joins lists without copying them and charges 1. What macros build up grows in place here as well.
+    # Upstream concatenates lists without copying and charges 1. Macro accumulators grow in place here as well.
     return 1 + (len(left) + len(right)) // 10 if type(left) is list and isinstance(right, list) else 1
 
 
-def _inside(args: Sequence[Any]) -> int:
+def _membership(args: Sequence[Any]) -> int:
     if not isinstance(args[1], list):
         return 1
     return max(weight(args[1]) if isinstance(args[0], (list, dict)) else len(args[1]), 1)
@@ -76,7 +76,7 @@ def _product(args: Sequence[Any]) -> int:
 
 
 def weight(value: Any) -> int:
-    """How much there is to compare: upstream counts one level, we count all, so that nothing deep is free."""
+    """Return the cost of comparing a value. Upstream counts one level; this counts all, so nesting is not free."""
     if isinstance(value, list):
         return 1 + sum(weight(item) for item in value)
     if isinstance(value, dict):
@@ -97,7 +97,7 @@ _COSTS: dict[str, Cost] = {
                      "bytes", "string", "jsonpatch.escapeKey"), _first()),
     **dict.fromkeys(("split", "ip.isCanonical"), _first(2)),
     "replace": Cost(lambda args: _traversed(size(args[0])), lambda result: _traversed(size(result))),
-    "join": Cost(lambda args: _inside((None, args[0])), lambda result: _traversed(size(result) * 2)),
+    "join": Cost(lambda args: _membership((None, args[0])), lambda result: _traversed(size(result) * 2)),
     **dict.fromkeys(("find", "findAll", "matches"), Cost(_pattern)),
     "contains": Cost(_both),
     **dict.fromkeys(("startsWith", "endsWith"), Cost(lambda args: _traversed(size(args[1])))),
@@ -105,7 +105,7 @@ _COSTS: dict[str, Cost] = {
     "validate": Cost(lambda args: _traversed(size(args[1]))),
     **dict.fromkeys(("_==_", "_!=_", "_<_", "_<=_", "_>_", "_>=_"), Cost(_smaller)),
     "_+_": Cost(_sum),
-    "@in": Cost(_inside),
+    "@in": Cost(_membership),
     **dict.fromkeys(("sets.contains", "sets.equivalent", "sets.intersects"), Cost(_product)),
     **dict.fromkeys(("containsIP", "containsCIDR"), Cost(lambda args: 4 + _traversed(size(args[1])))),
 }  # fmt: skip

@@ -1,4 +1,4 @@
-"""Warnings of core, apps, batch, autoscaling and policy."""
+"""Warnings for the core, apps, batch, autoscaling and policy API groups."""
 
 from collections.abc import Callable, Mapping
 

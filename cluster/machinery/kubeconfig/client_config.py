@@ -1,9 +1,8 @@
 """
-Read a kubeconfig: which servers, which CA, who we are.
+Read a kubeconfig: servers, CA and credentials.
 
-Files that a kubeconfig names are not read here but by the client, again and again, because certificates are renewed in
-place; nor is the program run that one may name for logging in (exec_credentials.py).
-Source: k8s.io/client-go, tools/clientcmd.
+Files that a kubeconfig references are not read here. The client rereads them periodically, because certificates are
+renewed in place. Exec plugins are run by exec_credentials.py. Source: k8s.io/client-go, tools/clientcmd.
 """
 
 import os
@@ -32,36 +31,36 @@ SERVICE_ACCOUNT_DIR = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
 class ClientConfig:
-    """How to reach an apiserver and as whom. Never printed: it may hold a token or a key."""
+    """Connection settings and credentials for an API server. Never print this: it may contain a token or a key."""
 
     servers: tuple[str, ...]
     """Base URLs, e.g. https://10.0.0.1:6443, in order of preference. At least one."""
     ca_file: Path | None = None
     ca_data: bytes = b""
-    """PEM; counts before the file. Without both the system's authorities are used."""
+    """PEM; takes precedence over `ca_file`. If neither is set, the system CAs are used."""
     insecure: bool = False
     tls_server_name: str = ""
     proxy_url: str = ""
-    """Every connection goes through it."""
+    """The proxy for all connections."""
     cert_file: Path | None = None
     key_file: Path | None = None
     cert_data: bytes = b""
     key_data: bytes = b""
     token: str = ""
     token_file: Path | None = None
-    """Counts before the token while it can be read."""
+    """Takes precedence over `token` as long as the file is readable."""
     username: str = ""
     password: str = ""
     exec: ExecConfig | None = None
-    """The program that logs in, where nothing above does."""
+    """The exec credential plugin, used if no other credentials are set."""
     impersonate: tuple[tuple[str, str], ...] = ()
-    """Headers that say as whom the user acts."""
+    """The impersonation headers."""
     namespace: str = "default"
     provisioned: bool = False
-    """Hanse made the kubeconfig, and reaches the cluster directly."""
+    """Whether Hanse generated the kubeconfig, in which case proxy environment variables are ignored."""
 
     def behind_proxy(self, environment: Mapping[str, str]) -> "ClientConfig":
-        """As kubectl connects: without a `proxy_url`, the environment may name a proxy."""
+        """Return the config with the proxy from the environment, as kubectl does, unless `proxy_url` is set."""
         if self.proxy_url or self.provisioned:
             return self
         return replace(self, proxy_url=proxy_for(self.servers[0], environment))
@@ -69,34 +68,36 @@ class ClientConfig:
 
 def parse_kubeconfig(text: bytes, *, source: str, base: Path, context: str = "") -> ClientConfig:
     """
-    Choose a context of a kubeconfig that came from elsewhere: one that wants a program run here is refused.
+    Parse an untrusted kubeconfig and select a context. A user with an exec plugin is rejected.
 
     Args:
-        source: How errors call the file.
-        base: Where relative paths start: the directory of the file.
-        context: Name of the context; empty takes current-context.
+        source: The file's name in error messages.
+        base: The directory that relative paths are resolved against.
+        context: The context name; empty selects current-context.
 
     Raises KubeconfigError.
     """
     config = choose([read_document(text, source, base)], context)
     if config.exec is not None:
         raise KubeconfigError(
-            f"{source}: its user logs in with a plugin, which is not run here. Use a client certificate or a token."
+            f"{source}: exec plugins are not allowed in this kubeconfig. Use a client certificate or a token."
         )
     return config
 
 
 def choose(documents: Sequence[Document], context: str = "") -> ClientConfig:
-    """A context of files that count together. Raises KubeconfigError."""
+    """Select a context from merged kubeconfig files. Raises KubeconfigError."""
     source = ", ".join(document.source for document in documents)
     context = context or current_context(documents)
     if not context:
         raise KubeconfigError(f"{source}: no current-context is set. Set it, or name a context.")
     chosen, _ = named(documents, "contexts", context, "context")
     cluster, of_cluster = named(documents, "clusters", str(chosen.get("cluster") or ""), "cluster")
-    who = str(chosen.get("user") or "")
-    user, of_user = named(documents, "users", who, "user") if who else ({}, of_cluster)
-    return read_config(cluster, of_cluster, user, of_user, who, namespace=str(chosen.get("namespace") or "default"))
+    user_name = str(chosen.get("user") or "")
+    user, of_user = named(documents, "users", user_name, "user") if user_name else ({}, of_cluster)
+    return read_config(
+        cluster, of_cluster, user, of_user, user_name, namespace=str(chosen.get("namespace") or "default")
+    )
 
 
 def read_config(
@@ -104,17 +105,17 @@ def read_config(
     of_cluster: Document,
     user: Mapping[str, Any],
     of_user: Document,
-    who: str,
+    user_name: str,
     *,
     namespace: str = "default",
 ) -> ClientConfig:
-    """What a cluster and a user make together. Raises KubeconfigError."""
+    """Build a ClientConfig from a cluster entry and a user entry. Raises KubeconfigError."""
     if user.get("auth-provider"):
         provider = user["auth-provider"]
-        called = provider.get("name") if isinstance(provider, dict) else provider
+        provider_name = provider.get("name") if isinstance(provider, dict) else provider
         raise KubeconfigError(
-            f"{of_user.source}: user {who!r} logs in with the auth-provider {called}, which is not supported here, and "
-            "which kubectl gave up for exec plugins. Let your cloud's tool write the kubeconfig anew, or use a client "
+            f"{of_user.source}: user {user_name!r} uses the auth-provider {provider_name}, which is not supported; kubectl "
+            "replaced auth providers with exec plugins. Regenerate the kubeconfig with your cloud's CLI, or use a client "
             "certificate, a token or a tokenFile."
         )
     config = ClientConfig(
@@ -135,11 +136,11 @@ def read_config(
         impersonate=_impersonation(user),
         namespace=namespace,
     )
-    knows_who = config.token or config.token_file or config.username or config.cert_data or config.cert_file
+    has_credentials = config.token or config.token_file or config.username or config.cert_data or config.cert_file
     return replace(
         config,
         servers=_servers(cluster, of_cluster.source, secure=bool(config.ca_file or config.ca_data or config.insecure)),
-        exec=None if knows_who else read_exec(user, who, cluster, of_user),
+        exec=None if has_credentials else read_exec(user, user_name, cluster, of_user),
         provisioned=extension(cluster, SERVERS_EXTENSION) is not None,
     )
 
@@ -148,7 +149,7 @@ def _data(section: Mapping[str, Any], key: str, source: str) -> bytes:
     try:
         return from_base64(str(section.get(key) or ""))
     except ValueError as error:
-        raise KubeconfigError(f"{source}: {key} is not base64: {error}. Write the PEM file in base64.") from error
+        raise KubeconfigError(f"{source}: {key} is not base64: {error}. Encode the PEM file as base64.") from error
 
 
 def _servers(cluster: Mapping[str, Any], source: str, *, secure: bool) -> tuple[str, ...]:
@@ -158,14 +159,14 @@ def _servers(cluster: Mapping[str, Any], source: str, *, secure: bool) -> tuple[
     more = (extension(cluster, SERVERS_EXTENSION) or {}).get("servers") or []
     servers = tuple(dict.fromkeys(str(server).rstrip("/") for server in (first, *more) if server))
     if not servers:
-        raise KubeconfigError(f"{source}: the cluster names no server. Set clusters[].cluster.server.")
+        raise KubeconfigError(f"{source}: the cluster has no server. Set clusters[].cluster.server.")
     return servers
 
 
 def _proxy_url(cluster: Mapping[str, Any], source: str) -> str:
     url = str(cluster.get("proxy-url") or "")
     if url and (url.partition("://")[0] not in PROXY_SCHEMES or not url.partition("://")[2]):
-        raise KubeconfigError(f"{source}: proxy-url is no URL that begins with {', '.join(PROXY_SCHEMES)}. Correct it.")
+        raise KubeconfigError(f"{source}: invalid proxy-url; supported schemes: {', '.join(PROXY_SCHEMES)}.")
     return url
 
 
@@ -179,15 +180,15 @@ def _impersonation(user: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
 
 
 def load_kubeconfig(path: str | os.PathLike[str], context: str = "") -> ClientConfig:
-    """Read a kubeconfig file of this machine. Raises KubeconfigError, also when the file cannot be read."""
+    """Read a local kubeconfig file. Raises KubeconfigError, also if the file cannot be read."""
     return choose([_read_file(Path(path))], context)
 
 
 def load_default_kubeconfig(environment: Mapping[str, str], context: str = "") -> ClientConfig:
     """
-    What kubectl takes without --kubeconfig: the files of $KUBECONFIG together, else ~/.kube/config.
+    Load kubectl's default configuration: the merged files in $KUBECONFIG, or else ~/.kube/config.
 
-    Files that are not there are passed over. Raises KubeconfigError.
+    Missing files are skipped. Raises KubeconfigError.
     """
     listed = [Path(one) for one in dict.fromkeys(environment.get("KUBECONFIG", "").split(os.pathsep)) if one]
     paths = listed or [Path(environment.get("HOME") or "~").expanduser() / ".kube" / "config"]
@@ -206,10 +207,10 @@ def _read_file(file: Path) -> Document:
 
 
 def in_cluster_config(environment: Mapping[str, str], directory: Path = SERVICE_ACCOUNT_DIR) -> ClientConfig:
-    """What a container in a Pod has: the service environment and the mounted ServiceAccount."""
+    """Return the in-cluster configuration, from the Service environment variables and the mounted ServiceAccount."""
     host, port = environment.get("KUBERNETES_SERVICE_HOST"), environment.get("KUBERNETES_SERVICE_PORT", "443")
     if not host:
-        raise KubeconfigError("KUBERNETES_SERVICE_HOST is not set: this is no Pod. Give --kubeconfig.")
+        raise KubeconfigError("KUBERNETES_SERVICE_HOST is not set: not running in a Pod. Pass --kubeconfig.")
     namespace = directory / "namespace"
     return ClientConfig(
         servers=(f"https://{f'[{host}]' if ':' in host else host}:{port}",),

@@ -1,8 +1,8 @@
 """
-What a client's configuration names in files that change while we run: certificates, keys, tokens.
+Reload the certificate, key and token files of a client configuration when they change.
 
-Asked before each request. Certificates are renewed in place and nobody restarts a service for that: a changed file
-makes a new context, and new connections use it.
+Consulted before each request. Certificates are renewed in place without restarting services: a changed file produces a
+new TLS context, which new connections use.
 """
 
 import os
@@ -16,12 +16,12 @@ from cluster import text_file
 from cluster.machinery.kubeconfig.client_config import ClientConfig
 from cluster.net.server_verification import verifying_context
 
-CHECK_INTERVAL = 5.0  # seconds between looks at the files; a look is three stat calls
+CHECK_INTERVAL = 5.0  # seconds between file checks; each check is three stat calls
 
 
 @contextmanager
 def _as_file(path: Path | None, data: bytes) -> Iterator[str]:
-    """A path for what the ssl module only takes as a path; data stays in memory and never reaches a disk."""
+    """Yield a path for the ssl module, which only accepts paths. Inline data stays in memory and never touches disk."""
     if path is not None:
         yield str(path)
         return
@@ -34,7 +34,7 @@ def _as_file(path: Path | None, data: bytes) -> Iterator[str]:
 
 
 def build_context(config: ClientConfig) -> ssl.SSLContext:
-    """Raises OSError or ssl.SSLError when a file is missing or no PEM."""
+    """Build the client's TLS context. Raises OSError or ssl.SSLError if a file is missing or not PEM."""
     if config.insecure:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
@@ -48,12 +48,12 @@ def build_context(config: ClientConfig) -> ssl.SSLContext:
             _as_file(None if config.cert_data else config.cert_file, config.cert_data) as cert,
             _as_file(None if config.key_data else config.key_file, config.key_data) as key,
         ):
-            context.load_cert_chain(cert, key, password="")  # else a key with a passphrase waits for somebody to type
+            context.load_cert_chain(cert, key, password="")  # otherwise an encrypted key prompts for its passphrase
     return context
 
 
 class TlsFiles:
-    """The current SSL context; made again when a file it came from has changed."""
+    """Provides the current TLS context and rebuilds it when one of its files changes."""
 
     def __init__(self, config: ClientConfig) -> None:
         self._config = config
@@ -64,10 +64,10 @@ class TlsFiles:
 
     def context(self) -> ssl.SSLContext:
         """
-        The context for the next connection.
+        Return the context for the next connection.
 
-        While files are half replaced (a key that does not fit its certificate) the last good context stays.
-        Raises OSError or ssl.SSLError only when there has never been a good one.
+        While the files are partly replaced (the key does not match the certificate), the last valid context stays in
+        use. Raises OSError or ssl.SSLError only if there has never been a valid one.
         """
         now = time.monotonic()
         if self._context is not None and now - self._checked < CHECK_INTERVAL:
@@ -95,7 +95,7 @@ class TokenFile:
         self._read = -self.PERIOD
 
     def token(self) -> str:
-        """Raises OSError, or ValueError for what is no text, when it could never be read."""
+        """Return the token. Raises OSError, or ValueError for invalid text, if it has never been read successfully."""
         now = time.monotonic()
         if now - self._read >= self.PERIOD:
             try:

@@ -1,7 +1,7 @@
 """
-Who a client is, at the moment of a request: certificate, token, password, or what a program gives for them.
+A client's current credentials: certificate, token, password, or the output of an exec plugin.
 
-Source: k8s.io/client-go, transport (which of several counts) and plugin/pkg/client/auth/exec (what follows a 401).
+Source: k8s.io/client-go, transport (precedence) and plugin/pkg/client/auth/exec (handling of 401).
 """
 
 import base64
@@ -17,13 +17,12 @@ from cluster.machinery.kubeconfig.exec_credentials import ExecCredential, ExecLo
 
 
 class CredentialsError(Exception):
-    """There is nothing to log in with. The message says what is missing and what to do."""
+    """No usable credentials. The message explains what is missing and how to fix it."""
 
 
 class Credentials:
     """
-    Args:
-        token_source: Asked before each request, for tokens that change; counts before the configuration's.
+    The credentials of one client. `token_source`, if set, is called per request and overrides the configured token.
     """
 
     def __init__(self, config: ClientConfig, token_source: Callable[[], str] | None = None) -> None:
@@ -35,19 +34,16 @@ class Credentials:
         self._given: ExecCredential | None = None
 
     @property
-    def are_given(self) -> bool:
-        """By a program: `log_in` has to be awaited before each request."""
+    def uses_exec_plugin(self) -> bool:
+        """Whether an exec plugin provides the credentials. If so, await `log_in` before each request."""
         return self._config.exec is not None
 
     async def log_in(self, *, refused: bool = False) -> bool:
         """
-        Take up what the program gives, unless that is known and lasts.
+        Get credentials from the exec plugin, unless the cached ones are still valid.
 
-        Args:
-            refused: the servers did not take what is known (401).
-
-        Returns whether the certificate changed: connections that were made with the former are to end.
-        Raises CredentialsError, KubeconfigError.
+        Set `refused` if the server rejected the cached credentials with 401. Returns whether the certificate changed,
+        in which case existing connections must be closed. Raises CredentialsError or KubeconfigError.
         """
         try:
             self._login = self._login or exec_login(self._config)
@@ -66,7 +62,7 @@ class Credentials:
         return before is not None
 
     def context(self) -> ssl.SSLContext:
-        """For the next connection. Raises CredentialsError."""
+        """Return the TLS context for the next connection. Raises CredentialsError."""
         try:
             return self._tls.context()
         except (OSError, ssl.SSLError) as error:
@@ -77,11 +73,11 @@ class Credentials:
         files = ", ".join(str(one) for one in (config.ca_file, config.cert_file, config.key_file) if one)
         return (
             f"cannot use the client's certificates ({files or 'in the kubeconfig'}): {error}. Check that the files "
-            "exist, are readable for this user, have no passphrase and belong together."
+            "exist, are readable by this user and have no passphrase, and that the key matches the certificate."
         )
 
     def headers(self) -> CIMultiDict[str]:
-        """Who we are, where no certificate says it, and as whom we act. Raises CredentialsError."""
+        """Return the Authorization and impersonation headers. Raises CredentialsError."""
         found = CIMultiDict(self._config.impersonate)
         if self._config.username:
             pair = f"{self._config.username}:{self._config.password}".encode()

@@ -1,5 +1,5 @@
 """
-Kubeconfig files as they are written, and how several make one: of each name the first counts. Pure.
+Parse and merge kubeconfig files. When several files define the same name, the first one wins.
 
 Source: k8s.io/client-go, tools/clientcmd/loader.go.
 """
@@ -19,18 +19,18 @@ MAX_YAML_DEPTH = 32
 
 
 class KubeconfigError(Exception):
-    """The kubeconfig cannot be used as it is. The message names the file, the fault and the remedy."""
+    """The kubeconfig is unusable. The message gives the file, the problem and the fix."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Document:
-    """One file. Never printed: it may hold a token or a key."""
+    """One parsed kubeconfig file. Never print this: it may contain a token or a key."""
 
     content: Mapping[str, Any]
     source: str
-    """How errors call it."""
+    """The file's name in error messages."""
     base: Path
-    """Where its relative paths start."""
+    """The directory that relative paths are resolved against."""
 
     def path(self, section: Mapping[str, Any], key: str) -> Path | None:
         value = section.get(key)
@@ -38,12 +38,12 @@ class Document:
 
 
 def read_document(text: bytes, source: str, base: Path) -> Document:
-    """Raises KubeconfigError."""
+    """Parse one kubeconfig file. Raises KubeconfigError."""
     found = _composed(text, source)
     if found is None:
-        raise KubeconfigError(f"{source}: the file is empty. Write the kubeconfig anew.")
+        raise KubeconfigError(f"{source}: the file is empty. Regenerate the kubeconfig.")
     if not isinstance(found, dict):
-        raise KubeconfigError(f"{source}: a {type(found).__name__}, not a mapping. It is no kubeconfig.")
+        raise KubeconfigError(f"{source}: not a kubeconfig: expected a mapping, got {type(found).__name__}.")
     return Document(found, source, base)
 
 
@@ -51,8 +51,8 @@ def _composed(data: bytes, source: str) -> Any:
     """Parse YAML after a scan of its events: neither deep nesting nor aliases reach the composer."""
     if len(data) > MAX_KUBECONFIG_BYTES:
         raise KubeconfigError(
-            f"{source}: {len(data)} bytes are more than the {MAX_KUBECONFIG_BYTES} a kubeconfig may have. "
-            "Check that the path names a kubeconfig."
+            f"{source}: {len(data)} bytes exceed the kubeconfig size limit of {MAX_KUBECONFIG_BYTES}. "
+            "Check that the path points to a kubeconfig."
         )
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
     depth = 0
@@ -64,7 +64,7 @@ def _composed(data: bytes, source: str) -> Any:
             if isinstance(event, yaml.CollectionStartEvent):
                 depth += 1
                 if depth > MAX_YAML_DEPTH:
-                    raise KubeconfigError(f"{source}: nested deeper than {MAX_YAML_DEPTH}. It is no kubeconfig.")
+                    raise KubeconfigError(f"{source}: not a kubeconfig: nested deeper than {MAX_YAML_DEPTH}.")
             elif isinstance(event, yaml.CollectionEndEvent):
                 depth -= 1
         return yaml.load(text, Loader=loader)  # noqa: S506  (a safe loader, either way)
@@ -75,33 +75,33 @@ def _composed(data: bytes, source: str) -> Any:
 
 
 def current_context(documents: Sequence[Document]) -> str:
-    """Empty when none is set."""
+    """Return the first current-context that is set, or an empty string."""
     return next((str(name) for one in documents if (name := one.content.get("current-context"))), "")
 
 
 def entries(document: Document, section: str) -> list[Mapping[str, Any]]:
-    """Of `clusters`, `users` or `contexts`. Raises KubeconfigError."""
+    """Return the entries of `clusters`, `users` or `contexts`. Raises KubeconfigError."""
     found = document.content.get(section) or []
     if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
-        raise KubeconfigError(f"{document.source}: {section} is no list of entries with a name. Correct the file.")
+        raise KubeconfigError(f"{document.source}: {section} is not a list of named entries. Correct the file.")
     return found
 
 
 def named(documents: Sequence[Document], section: str, name: str, inner: str) -> tuple[Mapping[str, Any], Document]:
-    """What the entry of that name holds, and the file that it is from. Raises KubeconfigError."""
+    """Return the content of the named entry and the file it comes from. Raises KubeconfigError."""
     for document in documents:
         for entry in entries(document, section):
             if str(entry.get("name")) == name:
                 held = entry.get(inner) or {}
                 if not isinstance(held, dict):
-                    raise KubeconfigError(f"{document.source}: {inner} of {name!r} is no mapping. Correct the file.")
+                    raise KubeconfigError(f"{document.source}: {inner} of {name!r} is not a mapping. Correct the file.")
                 return held, document
     where = ", ".join(document.source for document in documents)
     raise KubeconfigError(f"{where}: {section} has no entry {name!r}. Add it, or choose another context.")
 
 
 def extension(section: Mapping[str, Any], name: str) -> Any:
-    """What a cluster or a user has for programs that know the name; None without."""
+    """Return the named extension of a cluster or user entry, or None."""
     for one in section.get("extensions") or ():
         if isinstance(one, dict) and one.get("name") == name:
             return one.get("extension") or {}

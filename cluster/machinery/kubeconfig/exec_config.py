@@ -1,5 +1,5 @@
 """
-The `exec` of a kubeconfig's user: a program that knows how to log in. Here is what it is, not what it does. Pure.
+Parse the `exec` section of a kubeconfig user, which configures a credential plugin.
 
 Source: k8s.io/client-go, tools/clientcmd/api/v1 (ExecConfig) and validation.go.
 """
@@ -15,9 +15,9 @@ from cluster.machinery.kubeconfig.documents import Document, KubeconfigError, ex
 _GROUP = "client.authentication.k8s.io/"
 API_VERSIONS = (f"{_GROUP}v1", f"{_GROUP}v1beta1")
 CLUSTER_EXTENSION = "client.authentication.k8s.io/exec"
-"""Of a cluster: what the program wants to know about it."""
+"""The cluster extension that contains plugin-specific configuration."""
 NEVER, IF_AVAILABLE, ALWAYS = "Never", "IfAvailable", "Always"
-"""Whether the program may ask its user."""
+"""The values of `interactiveMode`: whether the plugin may prompt the user."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -29,38 +29,38 @@ class ExecConfig:
     env: tuple[tuple[str, str], ...] = ()
     interactive_mode: str = NEVER
     install_hint: str = ""
-    """What its provider says to people who lack the program."""
+    """The installation instructions shown when the plugin is missing."""
     provide_cluster_info: bool = False
     cluster_config: str = "null"
-    """JSON of the cluster's extension for it."""
+    """The cluster's exec extension, as JSON."""
 
     def __repr__(self) -> str:
-        return f"ExecConfig({self.command!r})"  # arguments and environment may hold secrets
+        return f"ExecConfig({self.command!r})"  # arguments and environment may contain secrets
 
 
 def read_exec(user: Mapping[str, Any], name: str, cluster: Mapping[str, Any], document: Document) -> ExecConfig | None:
-    """None for a user without one. Raises KubeconfigError."""
+    """Return the user's exec configuration, or None if there is none. Raises KubeconfigError."""
     given = user.get("exec")
     if not given:
         return None
 
-    def wrong(what: str, remedy: str) -> KubeconfigError:
-        return KubeconfigError(f"{document.source}: exec of user {name!r}: {what}. {remedy}")
+    def invalid(what: str, hint: str) -> KubeconfigError:
+        return KubeconfigError(f"{document.source}: exec of user {name!r}: {what}. {hint}")
 
     if not isinstance(given, dict) or not given.get("command"):
-        raise wrong("it names no command", "Write `command`.")
+        raise invalid("no command is set", "Set `command`.")
     version = str(given.get("apiVersion") or "")
     if version not in API_VERSIONS:
-        raise wrong(
-            f"its apiVersion is {version or 'missing'}, known are {' and '.join(API_VERSIONS)}",
-            "Update the program that wrote the kubeconfig, and let it write it again.",
+        raise invalid(
+            f"apiVersion is {version or 'missing'}; supported are {' and '.join(API_VERSIONS)}",
+            "Update the tool that generated the kubeconfig, then regenerate it.",
         )
     mode = given.get("interactiveMode") or (IF_AVAILABLE if version.endswith("beta1") else "")
     if mode not in (NEVER, IF_AVAILABLE, ALWAYS):
-        raise wrong(f"interactiveMode is {mode or 'missing'}", f"Write {NEVER}, {IF_AVAILABLE} or {ALWAYS}.")
+        raise invalid(f"interactiveMode is {mode or 'missing'}", f"Use {NEVER}, {IF_AVAILABLE} or {ALWAYS}.")
     env = given.get("env") or []
     if not isinstance(env, list) or not all(isinstance(one, dict) and one.get("name") for one in env):
-        raise wrong("env is no list of names and values", "Write `{name: …, value: …}` for each.")
+        raise invalid("env is not a list of names and values", "Use `{name: …, value: …}` for each entry.")
     command = str(given["command"])
     return ExecConfig(
         api_version=version,
@@ -68,14 +68,14 @@ def read_exec(user: Mapping[str, Any], name: str, cluster: Mapping[str, Any], do
         args=tuple(str(one) for one in given.get("args") or ()),
         env=tuple((str(one["name"]), str(one.get("value") or "")) for one in env),
         interactive_mode=mode,
-        install_hint=_harmless(str(given.get("installHint") or "")),
+        install_hint=_escape_control_characters(str(given.get("installHint") or "")),
         provide_cluster_info=bool(given.get("provideClusterInfo")),
         cluster_config=json.dumps(extension(cluster, CLUSTER_EXTENSION), default=str),
     )
 
 
-def _harmless(text: str) -> str:
-    """Without what would steer a terminal."""
+def _escape_control_characters(text: str) -> str:
+    """Escape control characters so that the string is safe to print to a terminal."""
     return "".join(
         letter if letter in "\t\n\v\f\r" or unicodedata.category(letter)[0] != "C" else f"U+{ord(letter):04X}"
         for letter in text.strip()

@@ -1,8 +1,8 @@
 """
-Runs the program by which a kubeconfig's user logs in, and keeps what it gives until that expires.
+Run a kubeconfig's exec credential plugin and cache its credentials until they expire.
 
-One login is asked for once a process, whoever makes clients of it: the program may want its user to do something.
-Source: k8s.io/client-go, plugin/pkg/client/auth/exec.
+All clients in a process share one login per plugin, because the plugin may be interactive. Source: k8s.io/client-go,
+plugin/pkg/client/auth/exec.
 """
 
 import asyncio
@@ -24,20 +24,20 @@ from cluster.machinery.kubeconfig.exec_config import ALWAYS, IF_AVAILABLE, ExecC
 from cluster.machinery.timestamps import parse_time
 
 INFO = "KUBERNETES_EXEC_INFO"
-"""Where the program finds what it is told."""
+"""The environment variable that passes input to the plugin."""
 
 
 class ExecPluginError(KubeconfigError):
-    """The program did not log in. The message says why and what to do, and never what it printed."""
+    """The plugin failed. The message gives the cause and the fix, and never includes the plugin's output."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class ExecCredential:
-    """Never printed."""
+    """Credentials returned by a plugin. Never print this."""
 
     token: str = ""
     certificate: bytes = b""
-    """PEM, as its key."""
+    """The PEM client certificate. `key` is PEM as well."""
     key: bytes = b""
     expires: dt.datetime | None = None
 
@@ -47,38 +47,36 @@ class ExecCredential:
 
 
 class ExecLogin:
-    """One program with its arguments, for one cluster. From `exec_login`."""
+    """One plugin command for one cluster. Get instances from `exec_login`."""
 
     def __init__(self, config: ExecConfig, info: str) -> None:
         self._config = config
         self._info = info
-        self._held: ExecCredential | None = None
+        self._cached: ExecCredential | None = None
         self._running: asyncio.Task[ExecCredential] | None = None
 
     async def credential(self, refused: ExecCredential | None = None) -> ExecCredential:
         """
-        What is held, or what the program gives now.
+        Return the cached credential, or run the plugin to get a new one.
 
-        Args:
-            refused: by the servers (401); unless there is another one since, the program is run.
-
-        Raises ExecPluginError.
+        `refused` is a credential that the server rejected with 401; the plugin runs unless that credential has already
+        been replaced. Raises ExecPluginError.
         """
-        held = self._held
+        held = self._cached
         if held is not None and held is not refused and held.is_current:
             return held
         running = self._running
         if running is None or running.done() or running.get_loop() is not asyncio.get_running_loop():
-            running = self._running = asyncio.create_task(self._renew(), name=f"log in by {self._config.command}")
-            running.add_done_callback(_heard)
-        return await asyncio.shield(running)  # who gives up waiting does not take it from the others
+            running = self._running = asyncio.create_task(self._renew(), name=f"exec plugin {self._config.command}")
+            running.add_done_callback(_retrieve_exception)
+        return await asyncio.shield(running)  # cancelling one waiter must not affect the others
 
     async def _renew(self) -> ExecCredential:
-        self._held = read_credential(await _run(self._config, self._info), self._config)
-        return self._held
+        self._cached = read_credential(await _run(self._config, self._info), self._config)
+        return self._cached
 
 
-def _heard(task: asyncio.Task[ExecCredential]) -> None:
+def _retrieve_exception(task: asyncio.Task[ExecCredential]) -> None:
     if not task.cancelled():
         task.exception()
 
@@ -87,7 +85,7 @@ _LOGINS: dict[tuple[ExecConfig, str], ExecLogin] = {}
 
 
 def exec_login(config: ClientConfig) -> ExecLogin | None:
-    """The same for all clients of a configuration; None where no program logs in. Raises OSError for a missing CA."""
+    """Return the login shared by all clients of a configuration, or None. Raises OSError if the CA file is missing."""
     if config.exec is None:
         return None
     info = cluster_info(config, config.exec) if config.exec.provide_cluster_info else ""
@@ -95,7 +93,7 @@ def exec_login(config: ClientConfig) -> ExecLogin | None:
 
 
 def cluster_info(config: ClientConfig, wanted: ExecConfig) -> str:
-    """JSON of the cluster as the program is told it. Raises OSError."""
+    """Return the cluster information for the plugin, as JSON. Raises OSError."""
     authority = config.ca_data or (config.ca_file.read_bytes() if config.ca_file else b"")
     found: dict[str, Any] = {
         "server": config.servers[0],
@@ -109,7 +107,7 @@ def cluster_info(config: ClientConfig, wanted: ExecConfig) -> str:
 
 
 async def _run(config: ExecConfig, info: str) -> bytes:
-    """What it prints. Its complaints and questions go where ours go. Raises ExecPluginError."""
+    """Run the plugin and return its standard output. Standard error is inherited. Raises ExecPluginError."""
     interactive = _is_interactive(config)
     spec: dict[str, Any] = {"interactive": interactive}
     if info:
@@ -118,7 +116,7 @@ async def _run(config: ExecConfig, info: str) -> bytes:
     path = shutil.which(config.command)
     if path is None:
         hint = config.install_hint or "Install it, or use a kubeconfig with a client certificate or a token."
-        raise ExecPluginError(f"the kubeconfig logs in by the program {config.command}, which is not here. {hint}")
+        raise ExecPluginError(f"the kubeconfig's exec plugin {config.command} was not found. {hint}")
     try:
         process = await asyncio.create_subprocess_exec(
             path,
@@ -129,7 +127,7 @@ async def _run(config: ExecConfig, info: str) -> bytes:
         )
     except OSError as error:
         raise ExecPluginError(
-            f"the program {path}, by which the kubeconfig logs in, cannot be run: {error.strerror}. Install it anew."
+            f"cannot run the kubeconfig's exec plugin {path}: {error.strerror}. Reinstall it."
         ) from error
     try:
         printed, _ = await process.communicate()
@@ -140,41 +138,41 @@ async def _run(config: ExecConfig, info: str) -> bytes:
         raise
     if process.returncode:
         raise ExecPluginError(
-            f"the program {config.command}, by which the kubeconfig logs in, ended with exit code "
-            f"{process.returncode}. What it says is above; kubectl with this kubeconfig says the same."
+            f"the kubeconfig's exec plugin {config.command} failed with exit code "
+            f"{process.returncode}. See its output above; kubectl fails the same way with this kubeconfig."
         )
     return printed
 
 
 def _is_interactive(config: ExecConfig) -> bool:
-    """Whether it gets our standard input. Raises ExecPluginError."""
+    """Return whether the plugin inherits standard input. Raises ExecPluginError."""
     if config.interactive_mode not in (IF_AVAILABLE, ALWAYS):
         return False
     is_terminal = sys.stdin is not None and not sys.stdin.closed and sys.stdin.isatty()
     if config.interactive_mode == ALWAYS and not is_terminal:
         raise ExecPluginError(
-            f"the program {config.command}, by which the kubeconfig logs in, asks its user, and standard input is not "
-            "a terminal. Run this in one."
+            f"the kubeconfig's exec plugin {config.command} is interactive, but standard input is not "
+            "a terminal. Run this command in a terminal."
         )
     return is_terminal
 
 
 def read_credential(printed: bytes, config: ExecConfig) -> ExecCredential:
-    """Raises ExecPluginError. Pure."""
+    """Parse the plugin's output. Raises ExecPluginError."""
 
-    def wrong(what: str) -> ExecPluginError:
+    def invalid(what: str) -> ExecPluginError:
         return ExecPluginError(
-            f"the program {config.command}, by which the kubeconfig logs in, {what}. Update it, and let your cloud's "
-            "tool write the kubeconfig anew."
+            f"the kubeconfig's exec plugin {config.command} {what}. Update it, and regenerate the kubeconfig "
+            "with your cloud's CLI."
         )
 
     try:
         found = _object(printed)
         status = found.get("status")
         if (found.get("kind"), found.get("apiVersion")) != ("ExecCredential", config.api_version):
-            raise wrong(f"gave {found.get('kind')} of {found.get('apiVersion')}, wanted is {config.api_version}")
+            raise invalid(f"returned {found.get('kind')} {found.get('apiVersion')}, expected {config.api_version}")
         if not isinstance(status, dict):
-            raise wrong("gave no status")
+            raise invalid("returned no status")
         expires = status.get("expirationTimestamp")
         credential = ExecCredential(
             token=str(status.get("token") or ""),
@@ -183,20 +181,20 @@ def read_credential(printed: bytes, config: ExecConfig) -> ExecCredential:
             expires=parse_time(str(expires)) if expires else None,
         )
     except ValueError as error:
-        raise wrong("gave what is no ExecCredential") from error
+        raise invalid("returned an invalid ExecCredential") from error
     if not credential.token and not credential.certificate and not credential.key:
-        raise wrong("gave neither a token nor a certificate")
+        raise invalid("returned neither a token nor a certificate")
     if bool(credential.certificate) != bool(credential.key):
-        raise wrong("gave a certificate without its key, or the other way round")
+        raise invalid("returned a certificate without a key, or a key without a certificate")
     return credential
 
 
 def _object(printed: bytes) -> Mapping[str, Any]:
-    """JSON or YAML. Raises ValueError."""
+    """Parse a JSON or YAML object. Raises ValueError."""
     try:
         found = json.loads(printed)
     except ValueError:
         found, _ = decode_yaml(printed)
     if not isinstance(found, dict):
-        raise ValueError("no object")
+        raise ValueError("not an object")
     return found

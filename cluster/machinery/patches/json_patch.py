@@ -1,8 +1,8 @@
 """
-JSON Patch (RFC 6902), with upstream's limits and liberties: negative indexes, no patch of the whole document, and
-`replace` sets a key that is not there.
+JSON Patch (RFC 6902) with upstream's limits and deviations: negative indexes are allowed, the root cannot be patched,
+and `replace` sets a missing key.
 
-Source: apiserver, pkg/endpoints/handlers/patch.go. Which operation failed is never told to the client there either.
+Source: apiserver, pkg/endpoints/handlers/patch.go. As upstream, errors do not identify the failed operation.
 """
 
 from typing import Any
@@ -16,21 +16,21 @@ from cluster.machinery.status_errors import BadRequest, Invalid, RequestEntityTo
 
 OPERATION_LIMIT = 10_000
 COPY_LIMIT = 3 * 1024 * 1024
-"""Bytes that all `copy` operations of a patch may add together."""
+"""The maximum number of bytes that all `copy` operations of a patch may add."""
 
 
 class _Inapplicable(Exception):
-    """An operation that cannot be done on this document."""
+    """An operation cannot be applied to this document."""
 
 
 def apply(doc: Object, ops: Any, *, strict: bool = False) -> Object:
     """
-    The patched document; `doc` stays as it is. `strict` holds `replace` to the RFC: it needs what it replaces.
+    Return a patched copy of `doc`. With `strict`, `replace` requires an existing target, as in the RFC.
 
     Raises:
         BadRequest: `ops` is not a list of operations.
-        RequestEntityTooLarge: too many operations.
-        Invalid: an operation does not apply, or its test fails.
+        RequestEntityTooLarge: There are too many operations.
+        Invalid: An operation does not apply, or a test fails.
     """
     operations = _checked(ops)
     patched: Any = copy_object(doc)
@@ -44,7 +44,7 @@ def apply(doc: Object, ops: Any, *, strict: bool = False) -> Object:
             if strict and operation.get("op") == "replace":
                 _get(patched, _pointer(operation, "path"))
             _apply_one(patched, operation)
-        # The one patch that can nest deeper with every request; nobody may make an object that cannot be written.
+        # Repeated JSON patches can nest an object ever deeper, until it could no longer be serialized.
         if json_document.is_too_deep(patched):
             raise _Inapplicable
     except _Inapplicable:
@@ -126,7 +126,7 @@ def _parent(doc: Any, path: list[str]) -> Any:
 
 
 def _index(part: str, highest: int) -> int:
-    """0 to highest; negative ones count from the end."""
+    """Parse an array index from 0 to `highest`. Negative indexes count from the end."""
     digits = part.removeprefix("-")
     if not (digits.isascii() and digits.isdigit()) or (len(digits) > 1 and digits[0] == "0") or len(digits) > 9:
         raise _Inapplicable
@@ -171,14 +171,14 @@ def _test(doc: Any, path: list[str], expected: Any) -> None:
         found = _get(doc, path)
     except _Inapplicable:
         if expected is None:
-            return  # upstream lets a test for null pass on what is not there
+            return  # as upstream, a test for null passes on a missing value
         raise
     if not _equal(found, expected):
         raise _Inapplicable
 
 
 def _equal(left: Any, right: Any) -> bool:
-    """As JSON: 1 and 1.0 are one number, but true is none."""
+    """Compare as JSON: 1 equals 1.0, but true is not a number."""
     if isinstance(left, bool) or isinstance(right, bool):
         return left is right
     if isinstance(left, dict) and isinstance(right, dict):

@@ -8,12 +8,12 @@ from cluster.machinery.status_errors import BadRequest
 
 
 def apply(doc: Object, patch: Any) -> Object:
-    """The patched document; neither argument is changed, parts of both are shared. Raises BadRequest."""
+    """Return the patched document, which shares parts with both unmodified arguments. Raises BadRequest."""
     return _merged(doc, require_map(patch))
 
 
 def require_map(patch: Any) -> Object:
-    """The patch, when it is a JSON object. Raises BadRequest with upstream's text."""
+    """Return the patch if it is a JSON object. Raises BadRequest with upstream's message."""
     if not isinstance(patch, dict):
         where = "Go value of type map[string]interface {}"
         raise BadRequest(f"error decoding patch: json: cannot unmarshal {go_kind(patch)} into {where}")

@@ -1,8 +1,8 @@
 """
-A patched object as upstream prints it when it is no valid object: the order of keys tells what the patch touched.
+Serialize an invalid patched object for error messages, with upstream's key order.
 
-Upstream's patch library keeps untouched parts as the bytes they were, in the order of Go's struct fields; maps that it
-opened come out sorted.
+Upstream's patch library keeps untouched parts as raw bytes, in the order of Go's struct fields, and sorts the keys of
+the maps that the patch touched.
 """
 
 from collections.abc import Mapping
@@ -13,13 +13,13 @@ import orjson
 from cluster.machinery.shapes import ANY, Shape
 
 Touched = dict[str, Any]
-"""The maps and lists that a patch went through: by key or index, what was touched below."""
+"""The tree of maps and lists that a patch touched, by key or index."""
 _ALL: Touched = {"": None}
-"""Everything below comes from the patch."""
+"""Marks a subtree that comes entirely from the patch."""
 
 
 def touched_by(patch: Any) -> Touched:
-    """Of a JSON patch (a list of operations) or a merge patch (a map)."""
+    """Return the paths touched by a JSON patch (a list of operations) or a merge patch (a map)."""
     if isinstance(patch, Mapping):
         return {
             key: _ALL if isinstance(value, list) else touched_by(value)

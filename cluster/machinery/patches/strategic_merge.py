@@ -1,5 +1,5 @@
 """
-Strategic merge patch: like a merge patch, but lists merge by key where the kind's shape says so.
+Strategic merge patch: like a merge patch, but lists are merged by key where the schema specifies it.
 
 Directives in a patch: `$patch` (replace, delete, merge), `$retainKeys`, `$setElementOrder/LIST`,
 `$deleteFromPrimitiveList/LIST`. Source: k8s.io/apimachinery, pkg/util/strategicpatch.
@@ -38,7 +38,7 @@ def _strategies(field: Field) -> tuple[str, ...]:
 
 
 def _merge_map(shape: Shape, original: Object, patch: Object) -> Object:
-    """Merges into `original`, using up `patch`."""
+    """Merge `patch` into `original`. Both are modified."""
     directive = patch.pop(_PATCH, None)
     if directive == "replace":
         return patch
@@ -70,7 +70,7 @@ def _merge_value(field: Field, original: Any, value: Any) -> Any:
 
 
 def _retain_keys(original: Object, patch: Object) -> None:
-    """Of a union such as a volume's source: what the patch does not name goes."""
+    """Apply `$retainKeys`: remove the keys that it does not list, as for a union such as a volume source."""
     if _RETAIN_KEYS not in patch:
         return
     retained = patch.pop(_RETAIN_KEYS)
@@ -89,7 +89,7 @@ def _delete_values(original: Object, name: str, values: Any) -> None:
 
 
 def _set_element_orders(shape: Shape, original: Object, patch: Object) -> None:
-    """Merge the lists that come with an order, and put their items into it."""
+    """Merge and reorder the lists that have a `$setElementOrder` directive."""
     for directive in [key for key in patch if key.startswith(_ORDER)]:
         order = patch.pop(directive)
         name = directive.removeprefix(_ORDER)
@@ -110,7 +110,7 @@ def _set_element_orders(shape: Shape, original: Object, patch: Object) -> None:
 
 
 def _require_ordered(change: list[Any] | None, order: list[Any], key: str) -> None:
-    """What a patch changes has to have a place in its order, in the same sequence."""
+    """Require that the patched items appear in the order directive, in the same sequence."""
     kept = [item for item in change or () if not (isinstance(item, dict) and item.get(_PATCH) == "delete")]
     places = [_place(item, order, key) for item in kept if not (isinstance(item, dict) and _PATCH in item)]
     if any(place < 0 for place in places) or places != sorted(places):
@@ -137,7 +137,7 @@ def _merge_list(field: Field, original: list[Any], patch: list[Any]) -> list[Any
 
 
 def _special_items(original: list[Any], patch: list[Any], key: str) -> tuple[list[Any], list[Any] | None]:
-    """Items with `$patch`: deletions are done, a replacement returns the new list and no changes."""
+    """Apply items with `$patch`. Return the remaining list and the changes, which are None after a `replace`."""
     changes, replaces = [], False
     for item in patch:
         directive = item.get(_PATCH) if isinstance(item, dict) else None
@@ -172,7 +172,7 @@ def _key_value(item: Any, key: str) -> Any:
 
 
 def _failed(text: str) -> ApiError:
-    """Faults that upstream does not tell from its own."""
+    """Return a 500 error, for invalid patches that upstream reports as internal errors."""
     return ApiError(text, code=500, reason="")
 
 
@@ -187,9 +187,10 @@ def _place(item: Any, order: Sequence[Any], key: str) -> int:
 
 def _ordered(merged: list[Any], patch_order: Sequence[Any], server_order: Sequence[Any], key: str) -> list[Any]:
     """
-    Items that the patch names come in its order, the others in the server's.
+    Order the items in the patch by the patch's order, and the others by the server's order.
 
-    Where one of each could come next, the server's order decides if it knows both, else the patched item is first.
+    When interleaving the two, the server's order decides if it contains both candidates; otherwise the patched item
+    comes first.
     """
     named = sorted(
         (item for item in merged if _place(item, patch_order, key) >= 0), key=lambda i: _place(i, patch_order, key)
@@ -205,7 +206,7 @@ def _ordered(merged: list[Any], patch_order: Sequence[Any], server_order: Sequen
 
 
 def _without_directives(value: Any) -> Any:
-    """What a patch adds newly: maps with a `$patch` and nulls are about nothing. None if nothing is left."""
+    """Drop nulls and maps with `$patch` from a newly added value. Return None if nothing remains."""
     if isinstance(value, dict):
         if _PATCH in value:
             return None

@@ -1,8 +1,8 @@
 """
-Does an applied configuration fit its kind's schema? Unlike a body of another write it is not decoded into Go types,
-so unknown fields are refused, whatever the field validation.
+Validate an applied configuration against its kind's schema.
 
-Source: structured-merge-diff, typed (validate.go); apimachinery, managedfields (structuredmerge.go).
+Unlike other request bodies it is not decoded into Go types, so unknown fields are rejected in every field validation
+mode. Source: structured-merge-diff, typed (validate.go); apimachinery, managedfields (structuredmerge.go).
 """
 
 from typing import Any
@@ -16,7 +16,7 @@ from cluster.machinery.status_errors import ApiError
 
 
 def require_typed(resource: Shaped, applied: Object) -> None:
-    """Raises ApiError (500 without a reason, as upstream) that names every fault."""
+    """Raise an ApiError that lists every schema violation (500 without a reason, as upstream)."""
     faults: list[str] = []
     _check(resource.shape, applied, "", faults)
     if faults:
@@ -25,7 +25,7 @@ def require_typed(resource: Shaped, applied: Object) -> None:
 
 
 def untyped_live(resource: Shaped, live: Object, error: field_sets.UnkeyedItemError) -> ApiError:
-    """The refusal to apply to an object in which an item of a keyed list has no key."""
+    """Return the error for applying to a live object that has a keyed list item without a key."""
     faults: list[str] = []
     _check(resource.shape, live, "", faults)
     fault = next((fault for fault in faults if str(error) in fault), str(error))
@@ -42,7 +42,7 @@ def _named(resource: Shaped, obj: Object) -> str:
 
 def _check(shape: Shape, value: Any, path: str, faults: list[str]) -> None:
     if value is None or (shape.lenient and shape.schema.get("nullable")):
-        return  # a definition's nullable field has no type for apply
+        return  # apply does not type-check nullable CRD fields
     match shape.kind:
         case "object" | "map":
             if not isinstance(value, dict):
@@ -92,7 +92,7 @@ def _check_list(shape: Shape, value: Any, path: str, faults: list[str]) -> None:
 
 
 def _in_go(value: Any) -> str:
-    """As Go's source would have it."""
+    """Format a value in Go syntax."""
     match value:
         case dict():
             inner = ", ".join(f"{quoted(key)}:{_in_go(value[key])}" for key in sorted(value))

@@ -1,10 +1,10 @@
 """
-Sets of field paths, as FieldsV1 writes them, and which paths an object has or two objects differ in.
+Sets of field paths in FieldsV1 format, the paths of an object, and the paths in which two objects differ.
 
 A set is a tree of dicts, the same in memory as on the wire: `f:name` for a field, `k:{...}` for an item of a keyed
-list, `v:...` for one of a set. A path is a member when its node is empty or has the key `.`. Sets are never changed
-in place: their parts are shared.
-Source: structured-merge-diff, fieldpath and typed (the algorithm; what is a member when follows it exactly).
+list, `v:...` for an item of a set. A path is a member if its node is empty or has the key `.`. Sets share subtrees, so
+they are never modified in place. Source: structured-merge-diff, fieldpath and typed, whose membership rules this
+follows exactly.
 """
 
 from collections.abc import Iterator
@@ -18,14 +18,14 @@ from cluster.machinery.shapes import ANY, Shape
 
 FieldSet = dict[str, Any]
 Node = dict[str, Any] | None
-"""What is below one path element; None when nothing is."""
+"""The subtree under one path element, or None if there is none."""
 MEMBER = "."
 _LEAF: FieldSet = {}
 _MISSING: Any = object()
 
 
 def parse(fields: Any) -> FieldSet:
-    """FieldsV1 that came from outside. Raises ValueError for anything that is none."""
+    """Validate and return untrusted FieldsV1 data. Raises ValueError."""
     if not isinstance(fields, dict):
         raise ValueError(f"FieldsV1 must be an object, not {type(fields).__name__}")
     for key, below in fields.items():
@@ -86,7 +86,7 @@ def difference(left: FieldSet, right: FieldSet) -> FieldSet:
 
 
 def _rebuilt(below: FieldSet, *, member: bool) -> Node:
-    """A node from what is left below it."""
+    """Build a node from its remaining children."""
     bare = {key: node for key, node in below.items() if key != MEMBER} if MEMBER in below else below
     if not bare:
         return {} if member else None
@@ -94,7 +94,7 @@ def _rebuilt(below: FieldSet, *, member: bool) -> Node:
 
 
 def without_prefixes(fields: FieldSet, prefixes: FieldSet) -> FieldSet:
-    """Less every path that is or is below a member of `prefixes`."""
+    """Return the set without the members of `prefixes` and their descendants."""
     if not prefixes:
         return fields
     found: FieldSet = {}
@@ -168,11 +168,11 @@ def item_key(shape: Shape, item: Any) -> str:
 
 
 class UnkeyedItemError(ValueError):
-    """An item of a keyed list has none of its keys: such an object has no paths."""
+    """An item of a keyed list has none of its key fields, so the object's paths cannot be computed."""
 
 
 class Repeated(list[Any]):
-    """All items of one key, where a list has more than one: owned as a whole."""
+    """All list items that share one key. They are owned as a unit."""
 
 
 def _with(present: Any, item: Any) -> Repeated:
@@ -180,25 +180,25 @@ def _with(present: Any, item: Any) -> Repeated:
 
 
 def items_by_key(shape: Shape, items: list[Any]) -> dict[str, Any]:
-    """Items of a keyed list; Repeated stands for several. Raises UnkeyedItemError."""
+    """Return a keyed list's items by key, with duplicates grouped in a Repeated. Raises UnkeyedItemError."""
     found: dict[str, Any] = {}
     only = shape.keys[0] if len(shape.keys) == 1 else ""
     prefix = f'k:{{"{only}":"'
     for item in items:
         value = item.get(only) if only and type(item) is dict else None
-        # The first is what item_key would make, at a fifth of the cost.
+        # The fast path gives the same result as item_key at a fifth of the cost.
         key = f'{prefix}{value}"}}' if type(value) is str and _is_plain(value) else item_key(shape, item)
         found[key] = _with(found[key], item) if key in found else item
     return found
 
 
 def _is_plain(text: str) -> bool:
-    """JSON writes it as it is, between quotes."""
+    """Return whether the string needs no escaping in JSON."""
     return text.isascii() and text.isprintable() and '"' not in text and "\\" not in text
 
 
 def is_granular(shape: Shape, value: Any) -> bool:
-    """True when parts of the value are owned one by one."""
+    """Return whether the parts of the value are owned individually."""
     if type(value) is dict:
         return not shape.atomic and shape.kind in ("object", "map", "any")
     return type(value) is list and shape.kind == "list" and not shape.atomic
@@ -217,7 +217,7 @@ def descend(shape: Shape, key: str) -> Shape:
 
 
 def members(value: Any, shape: Shape) -> Iterator[tuple[str, Any]]:
-    """What is directly below a granular value, by path element."""
+    """Yield the direct children of a granular value, by path element."""
     if isinstance(value, dict):
         for name, child in value.items():
             yield f"f:{name}", child
@@ -248,7 +248,7 @@ class Comparison(NamedTuple):
 
     @property
     def taken(self) -> FieldSet:
-        """What the writer of the new object becomes owner of."""
+        """The fields that the writer of the new object takes ownership of."""
         return union(self.modified, self.added)
 
 
@@ -261,7 +261,7 @@ def compare(shape: Shape, old: Object, new: Object) -> Comparison:
 
 
 def _compare_members(shape: Shape, old: Any, new: Any, result: Comparison) -> None:
-    """What differs below two granular values (or nulls) goes into `result`, by path element."""
+    """Add the differences between the children of two granular values (or nulls) to `result`."""
     before = dict(members(old, shape)) if old else {}
     after = dict(members(new, shape)) if new else {}
     for key, value in after.items():
@@ -276,12 +276,12 @@ def _compare_members(shape: Shape, old: Any, new: Any, result: Comparison) -> No
 
 
 def _compare_changed(shape: Shape, key: str, old: Any, new: Any, result: Comparison) -> None:
-    """One path element that both have, with different values."""
+    """Compare a path element that exists in both objects with different values."""
     if (type(old) is Repeated) != (type(new) is Repeated):
         result.modified[key] = _LEAF
         parts = {name: part for name, part in _everything(shape, old).items() if name != MEMBER}
         if parts and type(new) is Repeated:
-            result.removed[key] = parts  # several of one key are owned as a whole
+            result.removed[key] = parts  # items with duplicate keys are owned as a unit
         return
     granular = [value for value in (old, new) if value is not None]
     if not any(granular) or not all(is_granular(shape, value) for value in granular):
@@ -295,7 +295,7 @@ def _compare_changed(shape: Shape, key: str, old: Any, new: Any, result: Compari
 
 
 def _everything(shape: Shape, value: Any) -> FieldSet:
-    """The node of a value that is new or gone as a whole: it and all that it consists of."""
+    """Return the node for an added or removed value: the value itself and all its descendants."""
     if not value or not is_granular(shape, value):
         return _LEAF
     node: FieldSet = {MEMBER: {}}
@@ -305,7 +305,7 @@ def _everything(shape: Shape, value: Any) -> FieldSet:
             node[key] = _everything(element, item)
         return node
     for name, child in value.items():
-        # Most are scalars, and a pod has two hundred: they are not worth a call each.
+        # Most children are scalars (about 200 in a Pod), so avoid a function call for each.
         is_leaf = type(child) is not dict and type(child) is not list
         node[f"f:{name}"] = _LEAF if is_leaf else _everything(shape.child(name), child)
     return node
@@ -313,12 +313,14 @@ def _everything(shape: Shape, value: Any) -> FieldSet:
 
 def created(shape: Shape, new: Object, left_out: FieldSet, prefixes: FieldSet) -> FieldSet:
     """
-    What the creator of an object owns, as `encode` writes it: in one walk what otherwise takes a comparison with
-    the kind's zero value, two subtractions and a copy. Creates are the most frequent writes.
+    Return the encoded field set that the creator of an object owns.
+
+    Creates are the most frequent writes, so this does in one pass what would otherwise take a comparison with the
+    kind's zero value, two subtractions and a copy.
 
     Args:
-        left_out: Members that nobody owns; of `metadata` and of the top alone.
-        prefixes: Fields of the top that this write cannot set.
+        left_out: Fields that are never owned. Only top-level and `metadata` fields are supported.
+        prefixes: Top-level fields that this write cannot set.
     """
     zero = shape.zero
     found: FieldSet = {}
@@ -345,7 +347,7 @@ def created(shape: Shape, new: Object, left_out: FieldSet, prefixes: FieldSet) -
 
 
 def _created_part(shape: Shape, zero: Any, value: Any) -> Node:
-    """The node of a field; None when it is what the kind has without being asked."""
+    """Return the node for a field, or None if the field equals the kind's zero value."""
     if zero is _MISSING:
         return _all_of(shape, value)
     if zero == value and type(zero) is type(value):
@@ -361,7 +363,7 @@ def _created_part(shape: Shape, zero: Any, value: Any) -> Node:
             if (part := _created_part(shape.child(name), before.get(name, _MISSING), value[name])) is not None
         }
         return parts or None
-    items = items_by_key(shape, value or [])  # no kind's zero value has items of its own
+    items = items_by_key(shape, value or [])  # zero values never contain list items
     return {key: _all_of(shape.element, items[key]) for key in sorted(items)} or None
 
 
@@ -383,7 +385,7 @@ def _all_of(shape: Shape, value: Any) -> FieldSet:
 
 
 def with_named_fields(shape: Shape, fields: FieldSet) -> FieldSet:
-    """The same set with every declared field on the way to a member as a member itself."""
+    """Return the set with every declared field on the path to a member added as a member."""
     found: FieldSet = {}
     for key, node in fields.items():
         if key == MEMBER or not node:
@@ -395,7 +397,7 @@ def with_named_fields(shape: Shape, fields: FieldSet) -> FieldSet:
 
 
 def remove(shape: Shape, value: Any, fields: FieldSet) -> Any:
-    """The value without the members of `fields`; a map or list that is emptied by it goes too (None)."""
+    """Return the value without the members of `fields`, or None for a map or list that becomes empty."""
     if not fields or not is_granular(shape, value):
         return value
     kept: list[tuple[str, Any]] = []

@@ -1,7 +1,7 @@
 """
-Who owns which field: `metadata.managedFields`, and server-side apply on top of it.
+Field ownership in `metadata.managedFields`, and server-side apply.
 
-`on_update` follows every create, update and patch; `apply` merges an applied configuration into the live object.
+`on_update` runs after every create, update and patch. `apply` merges an applied configuration into the live object.
 Source: k8s.io/apimachinery, pkg/util/managedfields, and structured-merge-diff, merge.
 """
 
@@ -25,7 +25,7 @@ from cluster.machinery.status_errors import BadRequest, Conflict
 APPLY = "Apply"
 UPDATE = "Update"
 UPDATER_LIMIT = 10
-"""Update entries an object keeps; the oldest are put together beyond that."""
+"""The maximum number of Update entries per object. Beyond that, the oldest are merged."""
 ANCIENT = "ancient-changes"
 BEFORE_FIRST_APPLY = "before-first-apply"
 CLIENT_SIDE_APPLY = "kubectl.kubernetes.io/last-applied-configuration"
@@ -33,9 +33,9 @@ _KUBECTL = "kubectl"
 _ANNOTATIONS_LIMIT = 256 * 1024
 
 Moment = datetime.datetime | str
-"""A time, or already its text."""
+"""A time, or its formatted string."""
 
-# Nobody owns what the server fills in.
+# Fields that the server sets have no owner.
 _STRIPPED = field_sets.parse(
     {
         "f:apiVersion": {},
@@ -48,7 +48,7 @@ _STRIPPED = field_sets.parse(
 )  # fmt: skip
 _STATUS = field_sets.parse({"f:status": {}})
 _SPEC = field_sets.parse({"f:spec": {}})
-# Beyond spec, what a write to /status cannot change; by resource.
+# The fields that a write to /status cannot change, for resources where that is more than spec.
 _NO_METADATA = field_sets.parse({"f:spec": {}, "f:metadata": {}})
 _REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 _STATUS_RESETS = {
@@ -65,8 +65,8 @@ _STATUS_RESETS = {
 }
 
 
-_ALL_OF_A_REQUEST = field_sets.parse({"f:spec": {}, "f:status": {}})
-"""A request for a certificate stays as it was made."""
+_CSR_RESETS = field_sets.parse({"f:spec": {}, "f:status": {}})
+"""A CertificateSigningRequest is immutable through its main resource."""
 _APPROVAL_RESETS = field_sets.parse({"f:spec": {}, "f:status": {"f:certificate": {}}})
 
 
@@ -101,7 +101,7 @@ class Entry:
 
     @property
     def identity(self) -> tuple[str, str, str, str]:
-        """Entries with the same one are one; an applier stays itself when it changes the version."""
+        """The key that identifies an entry. For Apply entries it does not include the API version."""
         return self.manager, self.operation, "" if self.operation == APPLY else self.api_version, self.subresource
 
     def owns(self, fields: FieldSet) -> "Entry":
@@ -118,7 +118,7 @@ class Entry:
 
     @property
     def shown(self) -> str:
-        """As conflict messages name it."""
+        """The manager as conflict messages show it."""
         text = quoted(self.manager)
         if self.subresource:
             text += f" with subresource {quoted(self.subresource)}"
@@ -126,7 +126,7 @@ class Entry:
 
 
 def decode_entries(raw: Any) -> list[Entry]:
-    """From `metadata.managedFields`. Raises ValueError for an entry that is none."""
+    """Decode `metadata.managedFields`. Raises ValueError for an invalid entry."""
     found = []
     for entry in raw or ():
         operation = entry.get("operation")
@@ -147,7 +147,7 @@ def decode_entries(raw: Any) -> list[Entry]:
 
 
 def encode_entries(entries: Iterable[Entry]) -> list[Object]:
-    """For `metadata.managedFields`: appliers first, then by age."""
+    """Encode entries for `metadata.managedFields`: Apply entries first, then by time."""
     return [
         entry.encode()
         for entry in sorted(entries, key=lambda e: (e.operation, e.time, e.manager, e.api_version, e.subresource))
@@ -158,13 +158,13 @@ def on_update(
     resource: Managed, old: Object | None, new: Object, manager: str, now: Moment, subresource: str = ""
 ) -> None:
     """
-    Record in `new`, in place, that `manager` has changed what differs from `old`.
+    Record in `new`, in place, that `manager` owns the fields that differ from `old`.
 
-    Nobody owns anything of an object whose parts cannot be told apart by their keys.
+    An object with list items that lack their keys gets no managedFields.
 
     Args:
-        old: the live object; None on a create.
-        manager: the request's fieldManager, or what the user agent starts with.
+        old: The live object, or None on create.
+        manager: The request's fieldManager, or the prefix of its user agent.
     """
     metadata = new.setdefault("metadata", {})
     try:
@@ -196,14 +196,14 @@ def _changed(
 ) -> list[Object]:
     entries = _entries_for_update(old, new["metadata"].pop("managedFields", None), subresource)
     if old is not None and not entries:
-        return []  # it was never tracked, or the client has just reset it
+        return []  # ownership was never tracked, or the client just reset it
     before = old if old is not None else resource.shape.zero
     updated = _updated(resource, before, new, entries, manager, now, subresource)
     return encode_entries(_capped(updated)) if updated else []
 
 
 def _entries_for_update(old: Object | None, requested: Any, subresource: str) -> list[Entry]:
-    """What the client sends wins when it makes sense, so that clients can edit ownership; else the live entries."""
+    """Return the client's entries if they are valid, so that clients can edit ownership, else the live entries."""
     live = ((old or {}).get("metadata") or {}).get("managedFields")
     if not subresource:
         if requested == [] or requested == [{}]:
@@ -221,7 +221,7 @@ def _live_entries(raw: Any) -> list[Entry]:
     try:
         return decode_entries(raw)
     except (ValueError, AttributeError, TypeError):
-        return []  # upstream forgets ownership that it cannot read rather than refuse the write
+        return []  # as upstream, drop unreadable entries rather than reject the write
 
 
 def _updated(
@@ -233,7 +233,7 @@ def _updated(
     now: Moment,
     subresource: str,
 ) -> list[Entry]:
-    """The entries after an update: what changed belongs to the manager, what is gone to nobody."""
+    """Return the entries after an update: the manager owns the changed fields, and removed fields lose their owners."""
     comparison = field_sets.compare(resource.shape, before, after)
     ignored = _reset_fields(resource, subresource)
     taken = field_sets.difference(field_sets.without_prefixes(comparison.taken, ignored), _STRIPPED)
@@ -241,12 +241,12 @@ def _updated(
     kept = [rest for entry in entries if (rest := entry.owns(field_sets.difference(entry.fields, lost))).fields]
     if not taken:
         return kept
-    mine = Entry(manager, UPDATE, resource.api_version, subresource, _text(now), taken)
-    previous = next((entry for entry in kept if entry.identity == mine.identity), None)
+    own_entry = Entry(manager, UPDATE, resource.api_version, subresource, _text(now), taken)
+    previous = next((entry for entry in kept if entry.identity == own_entry.identity), None)
     if previous is not None:
         kept.remove(previous)
-        mine = mine.owns(field_sets.union(previous.fields, taken))
-    return [*kept, mine]
+        own_entry = own_entry.owns(field_sets.union(previous.fields, taken))
+    return [*kept, own_entry]
 
 
 def _text(now: Moment) -> str:
@@ -254,16 +254,16 @@ def _text(now: Moment) -> str:
 
 
 def _reset_fields(resource: Managed, subresource: str) -> FieldSet:
-    """Fields that a write through this door cannot change, so nobody becomes their owner by it."""
+    """Return the fields that a write to this subresource cannot change and therefore cannot own."""
     if subresource == "status":
         return _STATUS_RESETS.get(resource.qualified, _SPEC)
     if resource.qualified == _REQUESTS:
-        return _APPROVAL_RESETS if subresource else _ALL_OF_A_REQUEST
+        return _APPROVAL_RESETS if subresource else _CSR_RESETS
     return _STATUS if not subresource and resource.subresource("status") is not None else {}
 
 
 def _capped(entries: list[Entry]) -> list[Entry]:
-    """At most UPDATER_LIMIT updaters: the oldest of a version become one."""
+    """Limit the Update entries to UPDATER_LIMIT by merging the oldest ones of each API version."""
     updaters = sorted((e for e in entries if e.operation == UPDATE), key=lambda e: (e.time, orjson.dumps(e.identity)))
     excess = len(updaters) - UPDATER_LIMIT
     buckets: dict[str, list[Entry]] = {}
@@ -297,13 +297,13 @@ def apply(
     """
     Merge an applied configuration into the live object.
 
-    What the manager applied before and leaves out now goes, unless somebody else owns it. The result has the new
-    managedFields; it is not yet defaulted nor validated. Neither argument is changed.
+    Fields that the manager applied before and now omits are removed, unless another manager owns them. The result has
+    updated managedFields but is not yet defaulted or validated. The arguments are not modified.
 
     Raises:
-        BadRequest: the configuration is of another kind or brings managedFields.
-        ApiError: it does not fit the kind's schema.
-        Conflict: it changes fields of others, and `force` is not set; the causes name them.
+        BadRequest: The configuration has the wrong kind or contains managedFields.
+        ApiError: The configuration does not match the kind's schema.
+        Conflict: It changes fields of other managers and `force` is not set. The causes list the fields.
     """
     _require_applicable(resource, applied)
     require_typed(resource, applied)
@@ -319,21 +319,21 @@ def apply(
     except _Conflicting as error:
         if manager != _KUBECTL or not _came_from_kubectl(resource, base, error.conflicts):
             conflicts = error.conflicts
-            if subresource == "scale":  # then the others own parts of a Scale too
+            if subresource == "scale":  # report the conflicts as fields of the Scale
                 replicas: FieldSet = {"f:spec": {"f:replicas": {}}}
                 conflicts = [replace(entry, api_version="autoscaling/v1", fields=replicas) for entry in conflicts]
             raise conflict_error(conflicts) from None
         merged, after = _apply(resource, base, config, entries, manager, True, now, subresource)
     metadata = {**(merged.get("metadata") or {})}
     if manager == _KUBECTL and (metadata.get("annotations") or {}).get(CLIENT_SIDE_APPLY):
-        metadata["annotations"] = _noted(metadata["annotations"], config)
+        metadata["annotations"] = _with_last_applied(metadata["annotations"], config)
     if after:
         metadata["managedFields"] = encode_entries(_capped(after))
     return {**merged, "metadata": metadata}
 
 
-def _noted(annotations: Object, config: Object) -> Object:
-    """With kubectl's note of what it applied last, so that client-side apply can go on from there; less a large one."""
+def _with_last_applied(annotations: Object, config: Object) -> Object:
+    """Update kubectl's last-applied annotation so that client-side apply keeps working. Drop it if it is too large."""
     config = copy_object(config)
     others = {name: text for name, text in annotations.items() if name != CLIENT_SIDE_APPLY}
     (config["metadata"].get("annotations") or {}).pop(CLIENT_SIDE_APPLY, None)
@@ -362,12 +362,12 @@ def _apply(
     ignored = _reset_fields(resource, subresource)
     everything = field_sets.without_prefixes(field_sets.field_set(shape, config), ignored)
     owned = field_sets.difference(everything, _STRIPPED)
-    mine = Entry(manager, APPLY, resource.api_version, subresource, _text(now), owned)
-    last = next((entry for entry in entries if entry.identity == mine.identity), None)
-    others = [entry for entry in entries if entry.identity != mine.identity]
+    own_entry = Entry(manager, APPLY, resource.api_version, subresource, _text(now), owned)
+    last = next((entry for entry in entries if entry.identity == own_entry.identity), None)
+    others = [entry for entry in entries if entry.identity != own_entry.identity]
     merged = merge(shape, live, config)
     if last is not None:
-        # Its name among it: nobody owns that, and yet it must not be pruned with the rest of the metadata.
+        # `everything` includes the name, which has no owner but must not be pruned with the other metadata.
         for entry in others:
             everything = field_sets.union(everything, entry.fields)
         merged = _pruned(shape, merged, last.fields, everything)
@@ -379,15 +379,15 @@ def _apply(
     lost = field_sets.union(taken, field_sets.without_prefixes(comparison.removed, ignored))
     kept = [rest for entry in others if (rest := entry.owns(field_sets.difference(entry.fields, lost))).fields]
     if last is not None and merged == live:
-        mine = replace(mine, time=last.time)
-    return merged, [*kept, mine] if mine.fields else kept
+        own_entry = replace(own_entry, time=last.time)
+    return merged, [*kept, own_entry] if own_entry.fields else kept
 
 
 def _pruned(shape: Shape, merged: Object, last: FieldSet, owned: FieldSet) -> Object:
     """
-    Without what the manager applied last time and nobody owns now.
+    Remove the fields that the manager applied last time and that no manager owns now.
 
-    In three steps, as upstream's: take all of it away, give back what is owned, give back what it never applied.
+    Three steps, as upstream: remove everything last applied, add back owned fields, add back fields never applied.
     """
     last = field_sets.with_named_fields(shape, last)
     everything = field_sets.with_named_fields(shape, field_sets.field_set(shape, merged))
@@ -419,9 +419,9 @@ def _without_entries(obj: Object) -> Object:
 
 def _came_from_kubectl(resource: Managed, live: Object, conflicts: Sequence[Entry]) -> bool:
     """
-    True when every conflicting field was set by the same user's client-side apply: the annotation has its value.
+    Return whether the last-applied annotation contains the live value of every conflicting field.
 
-    kubectl moves from client-side to server-side apply that way, without --force.
+    This lets kubectl migrate from client-side to server-side apply without forcing conflicts.
     """
     annotations = (live.get("metadata") or {}).get("annotations") or {}
     try:
@@ -435,7 +435,7 @@ def _came_from_kubectl(resource: Managed, live: Object, conflicts: Sequence[Entr
 
 
 def conflict_error(conflicts: Sequence[Entry]) -> Conflict:
-    """409 with a cause for every field that another manager owns; `fields` of the entries are what conflicts."""
+    """Return a 409 error with one cause per conflicting field. Each entry's `fields` are its conflicts."""
     found = [(entry.shown, path) for entry in conflicts for path in field_sets.paths(entry.fields)]
     causes = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {manager}", "field": path}

@@ -1,8 +1,8 @@
 """
-Ownership through the `scale` door: who owns a Scale's `spec.replicas` owns the parent's replicas field.
+Field ownership through the `scale` subresource: the owner of a Scale's `spec.replicas` owns the parent's field.
 
-An apply or update of a Scale works on a Scale object whose managedFields are `to_scale` of the parent's; what comes
-out goes back with `to_parent`. Source: k8s.io/apimachinery, pkg/util/managedfields/scalehandler.go.
+`to_scale` derives the Scale's managedFields from the parent's before an apply or update, and `to_parent` maps the
+result back. Source: k8s.io/apimachinery, pkg/util/managedfields/scalehandler.go.
 """
 
 from typing import Any
@@ -14,7 +14,7 @@ from cluster.machinery.server_side_apply.managed_fields import Entry
 
 SCALE_VERSION = "autoscaling/v1"
 REPLICAS: FieldSet = {"f:spec": {"f:replicas": {}}}
-"""Where a Scale has them, and most of its parents; a CRD may say another path."""
+"""The replicas path of a Scale and of most parents. A CRD may specify another path."""
 
 
 def path_of(specification: str) -> FieldSet:
@@ -36,12 +36,12 @@ def to_scale(parent: Any, replicas: FieldSet = REPLICAS) -> list[Object]:
 
 def to_parent(parent: Any, scale: Any, api_version: str, replicas: FieldSet = REPLICAS) -> list[Object]:
     """
-    managedFields of the parent after its Scale was written.
+    Return the parent's managedFields after a write to its Scale.
 
     Args:
-        parent: its managedFields before.
-        scale: the Scale's managedFields afterwards.
-        api_version: the parent's.
+        parent: The parent's managedFields before the write.
+        scale: The Scale's managedFields after the write.
+        api_version: The parent's API version.
     """
     new_owners = {_identity(entry): entry for entry in managed_fields.decode_entries(scale) if entry.fields}
     kept = []
@@ -50,7 +50,7 @@ def to_parent(parent: Any, scale: Any, api_version: str, replicas: FieldSet = RE
             kept.append(entry)
         elif rest := field_sets.difference(entry.fields, replicas):
             kept.append(entry.owns(rest))
-    # Without a time, as upstream leaves it: it looks for one among the parent's entries.
+    # New entries have no time, as upstream, which looks it up among the parent's entries.
     kept += [Entry(e.manager, e.operation, api_version, e.subresource, "", replicas) for e in new_owners.values()]
     return managed_fields.encode_entries(kept)
 
@@ -60,5 +60,5 @@ def _owns(entry: Entry, replicas: FieldSet) -> bool:
 
 
 def _identity(entry: Entry) -> tuple[str, str, str]:
-    """Across versions: a Scale's entries have its own."""
+    """Return an entry's key without the API version, which differs between a Scale and its parent."""
     return entry.manager, entry.operation, entry.subresource

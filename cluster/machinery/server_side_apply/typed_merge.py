@@ -1,7 +1,7 @@
 """
-Merging an applied configuration into the live object: maps by key, lists by their items' keys, atomic values whole.
+Merge an applied configuration into the live object: maps by key, lists by item key, atomic values by replacement.
 
-Source: structured-merge-diff, typed (merge.go): the order of list items follows it.
+Source: structured-merge-diff, typed (merge.go), which also defines the order of list items.
 """
 
 from typing import Any
@@ -12,7 +12,7 @@ from cluster.machinery.shapes import Shape
 
 
 def merge(shape: Shape, live: Object, applied: Object) -> Object:
-    """A new object; parts of both arguments are shared."""
+    """Return the merged object, which shares parts with both arguments."""
     return _merge_map(shape, live, applied)
 
 
@@ -32,9 +32,7 @@ def _merge_map(shape: Shape, live: Object, applied: Object) -> Object:
 
 
 def _merge_list(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]:
-    """
-    Items only the live list has stay where they are; shared ones come in the applied order, new ones where they stand.
-    """
+    """Merge keyed lists. Live-only items keep their position; shared and new items follow the applied order."""
     left, right = field_sets.items_by_key(shape, live), field_sets.items_by_key(shape, applied)
     left_keys, right_keys = list(left), list(right)
     merged: list[Any] = []
@@ -47,7 +45,7 @@ def _merge_list(shape: Shape, live: list[Any], applied: list[Any]) -> list[Any]:
             continue
         upcoming = next((key for key in right_keys[at_right:] if key in left), None)
         if mine is not None and mine != upcoming:
-            at_left += 1  # shared, but its place is another one in the applied order
+            at_left += 1  # a shared item that the applied order puts elsewhere
             continue
         key = right_keys[at_right]
         merged.append(_merge_value(shape.element, left[key], right[key]) if key in left else right[key])

@@ -1,8 +1,8 @@
 """
-The value of --etcd-servers that means the embedded store: `embedded:///path/to/file.db`, `embedded://:memory:`.
+Parse the --etcd-servers value for the embedded store: `embedded:///path/to/file.db` or `embedded://:memory:`.
 
-After a `?`: `synchronous=normal` acknowledges writes before the disk has them (they survive this process, not a
-power cut), `quota=BYTES` is another size than 2 GiB at which only deletes are taken.
+Query parameters: `synchronous=normal` acknowledges writes before they reach the disk, so they survive a crash but not a
+power loss. `quota=BYTES` sets the size (default 2 GiB) at which only deletes are accepted.
 """
 
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl, unquote
 SCHEME = "embedded://"
 DEFAULT_QUOTA = 2 * 1024**3
 _SYNCHRONOUS = ("full", "normal")
-_EXAMPLE = "write it like embedded:///var/lib/hanse/store.db or embedded://:memory:"
+_EXAMPLE = "for example embedded:///var/lib/hanse/store.db or embedded://:memory:"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,20 +25,20 @@ class Address:
 
 
 def parse_address(text: str) -> Address:
-    """Raises ValueError that says what is wrong with `text`."""
+    """Parse an embedded store URL. Raises ValueError."""
     place, _, query = text.removeprefix(SCHEME).partition("?")
     settings = dict(parse_qsl(query, keep_blank_values=True))
     synchronous = settings.pop("synchronous", "full")
     quota = settings.pop("quota", str(DEFAULT_QUOTA))
     if settings:
-        raise ValueError(f"{text}: {', '.join(sorted(settings))} is no setting; there are synchronous and quota")
+        raise ValueError(f"{text}: unknown setting {', '.join(sorted(settings))}; supported: synchronous, quota")
     if synchronous not in _SYNCHRONOUS:
         raise ValueError(f"{text}: synchronous is {synchronous!r}; use {' or '.join(_SYNCHRONOUS)}")
     if not quota.isdecimal() or int(quota) == 0:
-        raise ValueError(f"{text}: quota is {quota!r}; give a number of bytes")
+        raise ValueError(f"{text}: quota is {quota!r}; expected a number of bytes")
     if place == ":memory:":
         return Address(None, synchronous, int(quota))
     path = Path(unquote(place))
     if not path.is_absolute() or place.endswith("/"):
-        raise ValueError(f"{text} names no absolute path of a file; {_EXAMPLE}")
+        raise ValueError(f"{text} does not specify an absolute file path; {_EXAMPLE}")
     return Address(path, synchronous, int(quota))

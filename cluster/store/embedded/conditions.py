@@ -1,6 +1,4 @@
-"""
-Whether a transaction's comparisons hold, and what etcd refuses, in etcd's words. Pure.
-"""
+"""Evaluate transaction comparisons, and reject invalid transactions with etcd's error messages."""
 
 from collections.abc import Container, Sequence
 from typing import Any
@@ -9,7 +7,7 @@ from cluster.store.backend import StoreError
 from cluster.store.generated import etcd_pb2 as pb
 
 MAX_REQUEST_BYTES = 1_572_864
-"""etcd's limit of one request; the same here, so that what is written on one can be written on the other."""
+"""etcd's request size limit, enforced here so that both backends accept the same writes."""
 
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 FUTURE = "etcdserver: mvcc: required revision is a future revision"
@@ -26,7 +24,7 @@ _COMPARED = {
 
 
 def holds(compare: Any, current: Any | None) -> bool:
-    """`current` is the key's KeyValue, None for a key that does not exist: its numbers are 0, its value is no value."""
+    """Evaluate a comparison. `current` is None for a missing key: its numbers are 0 and value comparisons fail."""
     if compare.target == pb.Compare.VALUE and current is None:
         return False
     name = _COMPARED[compare.target]
@@ -39,13 +37,8 @@ def holds(compare: Any, current: Any | None) -> bool:
     return bool(have > wanted) if compare.result == pb.Compare.GREATER else bool(have < wanted)
 
 
-def check(operations: Sequence[Any], leases: Container[int], *, takes_puts: bool) -> list[int]:
-    """
-    Refuse a transaction before anything of it is written. Raises StoreError.
-
-    Returns:
-        The revisions that it reads at.
-    """
+def check(operations: Sequence[Any], leases: Container[int], *, accepts_puts: bool) -> list[int]:
+    """Validate a transaction before anything is written, and return the revisions it reads at. Raises StoreError."""
     puts = [operation.request_put for operation in operations if operation.HasField("request_put")]
     spans = [o.request_delete_range for o in operations if o.HasField("request_delete_range")]
     keys = {put.key for put in puts}
@@ -57,7 +50,7 @@ def check(operations: Sequence[Any], leases: Container[int], *, takes_puts: bool
         raise StoreError("etcdserver: requested lease not found")
     if sum(len(put.key) + len(put.value) for put in puts) > MAX_REQUEST_BYTES:
         raise StoreError("etcdserver: request is too large")
-    if puts and not takes_puts:
+    if puts and not accepts_puts:
         raise StoreError(NO_SPACE, full=True)
     return [operation.request_range.revision for operation in operations if operation.HasField("request_range")]
 

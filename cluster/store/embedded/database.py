@@ -1,9 +1,9 @@
 """
-etcd's semantics on one SQLite connection: revisions, history, transactions, leases, compaction.
+etcd's semantics on one SQLite connection: revisions, history, transactions, leases and compaction.
 
-Every change is a row of `history`, whose id is its revision and its place in the transaction; the newest row of a
-key is what the key is. Used by the writer's thread alone, inside a transaction of SQLite that the writer begins and
-ends; a StoreError is raised before anything is changed.
+Every change is a row of `history`, whose ID combines its revision and its position in the transaction. A key's newest
+row is its current state. Only the writer thread uses this class, inside a SQLite transaction that it manages. A
+StoreError is always raised before anything is changed.
 """
 
 import secrets
@@ -48,7 +48,7 @@ _PURGE_BYTES = 1024 * 1024
 
 
 def _bounded(query: str, row: str = _ROW) -> tuple[str, str]:
-    """With an upper bound, and without."""
+    """Return the query with and without an upper key bound."""
     query = query.replace("{row}", row)
     return query.replace("{bounds}", "key >= :key AND key < :end"), query.replace("{bounds}", "key >= :key")
 
@@ -58,7 +58,7 @@ _ROWS, _KEYS, _COUNTS, _CHANGES = _bounded(_NEWEST), _bounded(_NEWEST, _KEYS_ROW
 
 @dataclass(frozen=True, slots=True)
 class Purge:
-    """A compaction that is under way: rows before `before` are looked at, from `first` on."""
+    """A compaction in progress. The rows from `first` up to `before` remain to be checked."""
 
     first: int
     before: int
@@ -74,14 +74,14 @@ class Database:
         newest = connection.execute("SELECT max(id) FROM history").fetchone()[0]
         self.revision = 1 if newest is None else int(newest) >> _SHIFT
         self.leases: dict[int, int] = dict(connection.execute("SELECT id, seconds FROM lease").fetchall())
-        """Seconds by id."""
+        """The TTL in seconds of each lease, by ID."""
         self.events: list[Any] = []
-        """What the present transaction of SQLite has changed."""
-        self.takes_puts = True
-        self._place = 0
+        """The events of the current SQLite transaction."""
+        self.accepts_puts = True
+        self._position = 0
         self._before = (self.revision, self.compacted, dict(self.leases))
 
-    # The transaction of SQLite, which may hold many of ours.
+    # The SQLite transaction, which may contain many store transactions.
 
     def begin(self) -> None:
         self._connection.execute("BEGIN IMMEDIATE")
@@ -95,13 +95,13 @@ class Database:
         if self._connection.in_transaction:
             self._connection.execute("ROLLBACK")
         self.events = []
-        self._place = 0
+        self._position = 0
         self.revision, self.compacted, self.leases = self._before
 
     def close(self) -> None:
         self._connection.close()
 
-    # What is asked for.
+    # Requests.
 
     def range(self, request: Any) -> Any:
         """A RangeResponse."""
@@ -132,12 +132,12 @@ class Database:
         return answer
 
     def txn(self, request: Any) -> Any:
-        """A TxnResponse. Either all of the taken branch is done, or StoreError is raised and none of it."""
+        """Run a transaction and return a TxnResponse. If StoreError is raised, nothing was applied."""
         succeeded = all(conditions.holds(compare, self._current(compare.key)) for compare in request.compare)
         operations = request.success if succeeded else request.failure
-        for read in conditions.check(operations, self.leases, takes_puts=self.takes_puts):
+        for read in conditions.check(operations, self.leases, accepts_puts=self.accepts_puts):
             self._check_readable(read)
-        self._place = 0
+        self._position = 0
         answer = pb.TxnResponse(succeeded=succeeded)
         for operation in operations:
             response = answer.responses.add()
@@ -155,7 +155,7 @@ class Database:
 
     def delete(self, request: Any) -> Any:
         """A DeleteRangeResponse."""
-        self._place = 0
+        self._position = 0
         deleted = self._delete(request)
         self._end_write()
         return pb.DeleteRangeResponse(header=self.header(), deleted=deleted)
@@ -173,12 +173,7 @@ class Database:
         )
 
     def changes(self, request: Any, revisions: int) -> tuple[list[Any], int]:
-        """
-        Events of a range from request.revision on.
-
-        Returns:
-            The events of at most so many `revisions`, and the last of these.
-        """
+        """Return a range's events for at most `revisions` revisions from request.revision, and the last one covered."""
         first = request.revision
         if first < self.compacted:
             raise StoreError(conditions.COMPACTED, compacted=True)
@@ -188,7 +183,7 @@ class Database:
         return [_event(row) for row in self._connection.execute(_CHANGES[at], values)], last
 
     def used(self) -> int:
-        """Bytes of the file that hold something."""
+        """Return the number of bytes in use in the file."""
         free = self._number("PRAGMA freelist_count")
         return (self._number("PRAGMA page_count") - free) * self._number("PRAGMA page_size")
 
@@ -198,19 +193,19 @@ class Database:
 
     def shrink(self) -> None:
         """
-        Give free pages back to the disk; outside of a transaction. Raises sqlite3.Error.
+        Release free pages to the file system. Call outside a transaction. Raises sqlite3.Error.
 
-        In steps: pages that move to the front go through the log, and the disk has no room for a long one.
+        This works in small steps, because moved pages go through the write-ahead log and the disk may be nearly full.
         """
         for _ in range(0, self._number("PRAGMA freelist_count") + 1, _VACUUM_PAGES):
-            # As a script, which runs to its end: a query would stop after each page.
+            # executescript runs to completion; execute would stop after each page.
             self._connection.executescript(f"PRAGMA incremental_vacuum({_VACUUM_PAGES})")
             self._connection.execute("PRAGMA wal_checkpoint(RESTART)").fetchall()
 
     # Leases.
 
     def grant(self, seconds: int) -> int:
-        if not self.takes_puts:
+        if not self.accepts_puts:
             raise StoreError(conditions.NO_SPACE, full=True)
         lease = secrets.randbits(62) + 1
         self._connection.execute("INSERT INTO lease VALUES (?, ?)", (lease, seconds))
@@ -218,9 +213,9 @@ class Database:
         return lease
 
     def end_lease(self, lease: int) -> None:
-        """All keys that hang on it go, under one revision."""
+        """Revoke a lease and delete all its keys in one revision."""
         candidates = self._connection.execute("SELECT DISTINCT key FROM history WHERE lease = ?", (lease,)).fetchall()
-        self._place = 0
+        self._position = 0
         for (key,) in sorted(candidates):
             current = self._current(key)
             if current is not None and current.lease == lease:
@@ -232,7 +227,7 @@ class Database:
     # Compaction.
 
     def compact(self, revision: int) -> Purge:
-        """Reads before `revision` are refused from now on; the rows go with `purge`, called until it is done."""
+        """Reject reads before `revision` from now on. Call `purge` repeatedly to delete the rows."""
         if revision > self.revision:
             raise StoreError(conditions.FUTURE)
         if revision <= self.compacted:
@@ -242,16 +237,16 @@ class Database:
         return Purge(0, (revision + 1) << _SHIFT)
 
     def forget_history(self) -> Purge:
-        """Compact all there is. Where that is done, its rows are looked for again: there may have been no room then."""
+        """Compact up to the current revision. If already done, purge again: the disk may have been full last time."""
         if self.revision > self.compacted:
             return self.compact(self.revision)
         return Purge(0, (self.compacted + 1) << _SHIFT)
 
     def purge(self, purge: Purge) -> Purge | None:
         """
-        Look at some rows, few where they are large: all that goes is written to the log. Returns what is left to do.
+        Purge one batch of rows, limited in size because deletions go through the log. Return the remaining work.
 
-        In the order of revisions, and none is left out: a key whose end went before its values would live again.
+        Rows are purged in revision order: deleting a tombstone before the older values would resurrect the key.
         """
         values = {"first": purge.first, "before": purge.before, "rows": _PURGE_ROWS}
         last, size = purge.before, 0
@@ -271,18 +266,18 @@ class Database:
 
     @property
     def half_done(self) -> bool:
-        """Whether a transaction of ours has written and not ended."""
-        return self._place > 0
+        """Whether a store transaction has written something but not finished."""
+        return self._position > 0
 
     @property
     def _writing(self) -> int:
-        """The revision that the present transaction of ours sees: the next one, once it has written."""
-        return self.revision + 1 if self._place else self.revision
+        """The revision that the current store transaction reads at: the next one once it has written."""
+        return self.revision + 1 if self._position else self.revision
 
     def _end_write(self) -> None:
-        if self._place:
+        if self._position:
             self.revision += 1
-            self._place = 0
+            self._position = 0
 
     def _current(self, key: bytes) -> Any | None:
         """The KeyValue, or None when the key does not exist."""
@@ -303,18 +298,18 @@ class Database:
         found = self._range(
             pb.RangeRequest(key=request.key, range_end=request.range_end, keys_only=True), self._writing
         )
-        if self._place + len(found.kvs) > _MAX_CHANGES:
+        if self._position + len(found.kvs) > _MAX_CHANGES:
             raise StoreError(f"one transaction changes at most {_MAX_CHANGES} keys, this one {len(found.kvs)}")
         for kv in found.kvs:
             self._write(kv.key, b"", create_revision=0, version=0, lease=0)
         return len(found.kvs)
 
     def _write(self, key: bytes, value: bytes, *, create_revision: int, version: int, lease: int) -> None:
-        row = (key, create_revision, (self.revision + 1) << _SHIFT | self._place, version, lease, value)
+        row = (key, create_revision, (self.revision + 1) << _SHIFT | self._position, version, lease, value)
         self._connection.execute(
             "INSERT INTO history (key, create_revision, id, version, lease, value) VALUES (?, ?, ?, ?, ?, ?)", row
         )
-        self._place += 1
+        self._position += 1
         self.events.append(_event(row))
 
     def _number(self, query: str) -> int:
@@ -322,7 +317,7 @@ class Database:
 
 
 def _values(request: Any) -> tuple[int, dict[str, Any]]:
-    """Which of two queries, and its bounds."""
+    """Return the index of the query variant (bounded or unbounded) and its parameters."""
     end = request.range_end or request.key + b"\0"
     return (1, {"key": request.key}) if end == b"\0" else (0, {"key": request.key, "end": end})
 

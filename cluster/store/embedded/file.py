@@ -1,6 +1,4 @@
-"""
-Opens the SQLite file: made when it is not there, locked for this process, refused when it is not ours.
-"""
+"""Open the SQLite file: create it if missing, lock it for this process, and reject files of other applications."""
 
 import contextlib
 import os
@@ -11,17 +9,17 @@ from pathlib import Path
 from cluster.store.embedded.address import Address
 
 APPLICATION_ID = 0x48414E53
-"""In the file's header: says whose format this is."""
+"""The SQLite header value that identifies a Hanse store."""
 FORMAT = 1
 LOG_SIZE = 4 * 1024 * 1024
-"""Bytes that the write-ahead log keeps on the disk, written over and over: what is there cannot be taken by others."""
+"""The size in bytes that the write-ahead log keeps allocated and reuses, so it still has space on a full disk."""
 
 _SCHEMA = """
 CREATE TABLE meta (name TEXT PRIMARY KEY, number INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE history (
-    id INTEGER PRIMARY KEY,            -- the revision, shifted left, and the place in its transaction
+    id INTEGER PRIMARY KEY,            -- the revision, shifted left, and the position in its transaction
     key BLOB NOT NULL,
-    create_revision INTEGER NOT NULL,  -- 0: this is the key's end
+    create_revision INTEGER NOT NULL,  -- 0 marks a deletion
     version INTEGER NOT NULL,
     lease INTEGER NOT NULL,
     value BLOB NOT NULL
@@ -33,18 +31,18 @@ CREATE TABLE lease (id INTEGER PRIMARY KEY, seconds INTEGER NOT NULL);
 
 
 class StoreFileError(ValueError):
-    """The file cannot be used. The message names it, the fault and the remedy."""
+    """The store file is unusable. The message gives the file, the problem and the fix."""
 
 
 def open_file(address: Address) -> sqlite3.Connection:
     """
-    The store's one connection; it may be used by another thread than this. Raises StoreFileError.
+    Open the store's only connection, which another thread may use. Raises StoreFileError.
 
-    Locked until closed: a second process, or a second store in this one, is refused.
+    The file is locked until the connection is closed, against other processes and other stores in this process.
     """
     if address.path is None:
         connection = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
-        _make(connection)
+        _create_schema(connection)
         return connection
     path = address.path
     new = _create(path)
@@ -63,36 +61,36 @@ def open_file(address: Address) -> sqlite3.Connection:
 
 
 def _create(path: Path) -> bool:
-    """Values are as secret as Secrets: whoever is not the owner may not even read them."""
+    """Create the file if missing and return whether it is new. It contains Secrets, so only the owner may read it."""
     try:
         os.close(os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
     except FileExistsError:
         if path.is_file():
             return False
-        raise StoreFileError(f"{path} is no file; name one for the store") from None
+        raise StoreFileError(f"{path} is not a regular file; choose another path for the store") from None
     except OSError as error:
         raise StoreFileError(
-            f"the store cannot be made at {path}: {error.strerror}; the folder must exist and be writable"
+            f"cannot create the store at {path}: {error.strerror}; the directory must exist and be writable"
         ) from error
     return True
 
 
 def _prepare(connection: sqlite3.Connection, path: Path, synchronous: str) -> None:
-    # The lock also keeps WAL's index in our memory instead of in a third file that a full disk could refuse.
+    # Exclusive locking also keeps the WAL index in memory, not in a third file that a full disk could block.
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     connection.execute("PRAGMA synchronous = FULL" if synchronous == "full" else "PRAGMA synchronous = NORMAL")
     application = _number(connection, "PRAGMA application_id")
     empty = _number(connection, "SELECT count(*) FROM sqlite_master") == 0
     if not empty and application != APPLICATION_ID:
-        raise StoreFileError(f"{path} is an SQLite file of something else; choose another path for the store")
+        raise StoreFileError(f"{path} is an SQLite file of another application; choose another path for the store")
     if empty:
-        connection.execute("PRAGMA auto_vacuum = INCREMENTAL")  # so that a full disk can get its room back
+        connection.execute("PRAGMA auto_vacuum = INCREMENTAL")  # allows releasing space on a full disk
     connection.execute("PRAGMA journal_mode = WAL")
     connection.execute(f"PRAGMA journal_size_limit = {LOG_SIZE}")
     connection.execute("BEGIN IMMEDIATE")  # takes the lock, even when there is nothing to write
     connection.execute("COMMIT")
     if empty:
-        _make(connection)
+        _create_schema(connection)
         return
     version = _number(connection, "PRAGMA user_version")
     if version != FORMAT:
@@ -101,10 +99,10 @@ def _prepare(connection: sqlite3.Connection, path: Path, synchronous: str) -> No
         )
     found = connection.execute("PRAGMA quick_check(1)").fetchone()[0]
     if found != "ok":
-        raise StoreFileError(f"{path} is damaged: {found}; restore it from a copy, or move it away to begin anew")
+        raise StoreFileError(f"{path} is damaged: {found}; restore it from a copy, or move it aside to start empty")
 
 
-def _make(connection: sqlite3.Connection) -> None:
+def _create_schema(connection: sqlite3.Connection) -> None:
     connection.execute("BEGIN IMMEDIATE")
     for statement in _SCHEMA.split(";\n"):
         connection.execute(statement)
@@ -124,18 +122,18 @@ def _explanation(fault: sqlite3.Error, path: Path) -> str:
     if code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED):
         return f"{path} is in use by another process; stop that one, or choose another path"
     if code == sqlite3.SQLITE_NOTADB:
-        return f"{path} is no SQLite file; choose another path for the store"
+        return f"{path} is not an SQLite file; choose another path for the store"
     if code == sqlite3.SQLITE_CORRUPT:
-        return f"{path} is damaged: {fault}; restore it from a copy, or move it away to begin anew"
+        return f"{path} is damaged: {fault}; restore it from a copy, or move it aside to start empty"
     return f"{path} cannot be opened: {fault}"
 
 
 class Reserve:
     """
-    Room on the disk that is given up when it is full, so that deletes can be written.
+    Reserved disk space that is released when the disk is full, so that deletes can still be written.
 
-    It goes a slice at a time: others who write to the disk take what a delete leaves of one, and not the rest.
-    While it stands whole, everything may be written; after that only what makes room.
+    It is released one slice at a time, so other writers on the disk cannot consume all of it. While the reserve is
+    intact, all writes are accepted; otherwise only those that free space.
     """
 
     SIZE = 8 * 1024 * 1024
@@ -143,12 +141,12 @@ class Reserve:
 
     def __init__(self, store: Path | None) -> None:
         self._path = None if store is None else store.with_name(store.name + "-reserve")
-        self.stands = store is None
+        self.intact = store is None
         self.take()
 
     def take(self) -> bool:
-        """Whether it stands whole now."""
-        if self.stands or self._path is None:
+        """Try to allocate the full reserve, and return whether it is intact."""
+        if self.intact or self._path is None:
             return True
         had = self._left()
         try:
@@ -157,20 +155,20 @@ class Reserve:
                 os.posix_fallocate(handle, 0, self.SIZE)
             finally:
                 os.close(handle)
-            self.stands = True
+            self.intact = True
         except OSError:
             self._cut(had)
-        return self.stands
+        return self.intact
 
-    def give_up(self) -> bool:
-        """A slice of it; False when nothing is left."""
+    def release_slice(self) -> bool:
+        """Release one slice. Return False if nothing was left."""
         left = self._left()
-        self.stands = self._path is None
+        self.intact = self._path is None
         self._cut(max(0, left - self.SLICE))
         return left > 0
 
     def _left(self) -> int:
-        """Bytes."""
+        """Return the remaining size in bytes."""
         return self._path.stat().st_size if self._path is not None and self._path.exists() else 0
 
     def _cut(self, size: int) -> None:

@@ -1,8 +1,8 @@
 """
-A store in this process, in one SQLite file or in memory: what `backend.Backend` asks for, without a network.
+An in-process `backend.Backend`, stored in one SQLite file or in memory.
 
-For a control plane of a single process, and for tests. Reads, writes and watches mean what they mean with etcd; what
-is acknowledged is on the disk. One process at a time can have a file open.
+Used by the single-process control plane and by tests. Reads, writes and watches have etcd's semantics, and acknowledged
+writes are on disk. Only one process at a time can open a file.
 """
 
 import asyncio
@@ -19,20 +19,20 @@ from cluster.store.generated import etcd_pb2 as pb
 REQUEST_TIMEOUT = 10.0
 """Seconds that the disk may take for one request."""
 _HISTORY_REVISIONS = 200
-"""How many revisions a watch that is behind reads at once."""
+"""The number of revisions that a lagging watch reads per batch."""
 _MAX_BACKLOG = 10_000
-"""Events kept for a watch that does not fetch them; after that it reads them from the database again."""
+"""The maximum number of events buffered for a slow watch, which then falls back to reading the database."""
 
 
 class EmbeddedStore:
-    """Opens the file at once: raises StoreFileError. Call from one event loop; `close` when done."""
+    """The embedded store. The constructor raises StoreFileError. Use from one event loop and `close` when done."""
 
     def __init__(self, address: Address) -> None:
         connection = open_file(address)
         self._database = Database(connection, address.quota)
         self._writer = Writer(self._database, Reserve(address.path), self._deliver)
         self._revision = self._database.revision
-        """As far as the event loop has been told."""
+        """The last revision delivered to the event loop."""
         self._cluster_id = self._database.cluster_id
         self._watches: set[_Watch] = set()
         self._started = False
@@ -45,10 +45,10 @@ class EmbeddedStore:
         await self._writer.close()
 
     async def use_new_certificate(self) -> None:
-        """There is nobody to show one to."""
+        """Do nothing: the embedded store uses no certificate."""
 
     def use_endpoints(self, endpoints: Sequence[str]) -> None:
-        raise ValueError("an embedded store is alone, it has no members that come and go")
+        raise ValueError("an embedded store has no member endpoints to change")
 
     @property
     def endpoints(self) -> int:
@@ -74,7 +74,7 @@ class EmbeddedStore:
         return await self._call(lambda database: database.txn(request))
 
     async def commit(self, compare: Sequence[Any], success: Sequence[Any], failure: Sequence[Any]) -> tuple[Any, bool]:
-        """Never repeated: there is one database, and it says what became of a write."""
+        """Run a transaction. It is never retried, because the local database reports every outcome."""
         return await self.txn(compare, success, failure), False
 
     async def delete(self, key: bytes, end: bytes = b"") -> Any:
@@ -91,7 +91,7 @@ class EmbeddedStore:
         return await self._call(lambda database: database.status())
 
     async def current_revision(self) -> int:
-        """Known without asking: whoever was acknowledged is in it."""
+        """Return the cached revision, which includes every acknowledged write."""
         if self._closing:
             raise StoreError("the store is closed")
         return self._revision
@@ -102,21 +102,21 @@ class EmbeddedStore:
         watch = _Watch(key, end, start_revision or self._revision + 1)
 
         async def ask_progress() -> None:
-            watch.asked = True
+            watch.progress_requested = True
             watch.wake.set()
 
         self._watches.add(watch)
         try:
-            on_open(WatchControl(ask_progress, lambda: watch.end("the watch was given up")))
+            on_open(WatchControl(ask_progress, lambda: watch.end("the watch was abandoned")))
             yield pb.WatchResponse(header=self._header(), created=True)
             while True:
-                if watch.fault:
-                    raise StoreError(watch.fault)
+                if watch.error:
+                    raise StoreError(watch.error)
                 events = watch.take() if watch.live else await self._missed(watch)
                 if events:
                     yield pb.WatchResponse(header=self._header(), events=events)
-                elif watch.live and watch.asked:
-                    watch.asked = False
+                elif watch.live and watch.progress_requested:
+                    watch.progress_requested = False
                     yield pb.WatchResponse(header=self._header())
                 elif watch.live:
                     watch.wake.clear()
@@ -125,14 +125,14 @@ class EmbeddedStore:
             self._watches.discard(watch)
 
     async def _missed(self, watch: "_Watch") -> list[Any]:
-        """The next events of a watch that is behind; lets it follow when these were the last."""
+        """Return the next events of a lagging watch, and switch it to live delivery once it has caught up."""
         if watch.next > self._revision:
             watch.live = True
             return []
         request = pb.RangeRequest(key=watch.key, range_end=watch.end_key, revision=watch.next)
         events, last = await self._call(lambda database: database.changes(request, _HISTORY_REVISIONS))
         watch.next = last + 1
-        # What is committed and not yet told here is told twice, and `offer` knows.
+        # Events that are committed but not yet delivered arrive again; `offer` skips them.
         watch.live = last >= self._revision
         return list(events)
 
@@ -146,7 +146,7 @@ class EmbeddedStore:
             async with asyncio.timeout(REQUEST_TIMEOUT):
                 return await self._writer.submit(work)
         except TimeoutError:
-            raise StoreError(f"the disk did not answer within {REQUEST_TIMEOUT:.0f} s", ambiguous=True) from None
+            raise StoreError(f"the disk did not respond within {REQUEST_TIMEOUT:.0f} s", ambiguous=True) from None
 
     def _deliver(self, done: Done) -> None:
         self._revision = done.revision
@@ -159,17 +159,17 @@ class EmbeddedStore:
 
 
 class _Watch:
-    """One open watch: its range, and what it has not fetched yet."""
+    """An open watch: its key range and its undelivered events."""
 
     def __init__(self, key: bytes, end: bytes, start: int) -> None:
         self.key = key
         self.end_key = end
         self.next = start
-        """Changes before this revision have been told, or lie in the backlog."""
+        """Changes before this revision have been delivered or are in the backlog."""
         self.live = False
         """Whether changes are offered as they happen; otherwise they are read from the database."""
-        self.asked = False
-        self.fault = ""
+        self.progress_requested = False
+        self.error = ""
         self.wake = asyncio.Event()
         self._backlog: list[Any] = []
 
@@ -192,7 +192,7 @@ class _Watch:
         return events
 
     def end(self, reason: str) -> None:
-        self.fault = reason
+        self.error = reason
         self.wake.set()
 
     def _covers(self, key: bytes) -> bool:

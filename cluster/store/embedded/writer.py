@@ -1,8 +1,8 @@
 """
-The one thread that touches the database: the event loop never waits for the disk.
+The only thread that accesses the database, so that the event loop never blocks on the disk.
 
-Whatever waits at the same moment becomes one transaction of SQLite and costs one flush of the disk. Answers and
-events are handed to the event loop once the disk has them.
+All pending requests are batched into one SQLite transaction with one disk flush. Responses and events are passed to the
+event loop after that flush.
 """
 
 import asyncio
@@ -23,11 +23,11 @@ log = logging.getLogger(__name__)
 
 _BATCH = 256
 _SPACE_PAUSE = 1.0
-"""Seconds between two looks whether there is room again."""
+"""Seconds between checks for free disk space."""
 _LEASE_PAUSE = 1.0
-"""Seconds until a lease that could not be ended is tried again."""
+"""Seconds before retrying a failed lease revocation."""
 _COMPACT_PAUSE = 2.0
-"""Seconds between two compactions for want of room."""
+"""The minimum number of seconds between compactions triggered by a lack of space."""
 
 Work = Callable[[Database], Any]
 
@@ -36,14 +36,14 @@ Work = Callable[[Database], Any]
 class Job:
     work: Work
     future: "asyncio.Future[Any] | None" = None
-    """None for what the writer asks of itself."""
+    """None for the writer's internal jobs."""
     answer: Any = None
     fault: StoreError | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """What one transaction of SQLite came to."""
+    """The result of one SQLite transaction."""
 
     revision: int
     events: Sequence[Any]
@@ -51,7 +51,7 @@ class Done:
 
 
 class Writer:
-    """`start` it in the event loop that gets the answers; `close` when done."""
+    """The writer thread. `start` it with the event loop that receives the results, and `close` it when done."""
 
     def __init__(self, database: Database, reserve: Reserve, deliver: Callable[[Done], None]) -> None:
         self._database = database
@@ -61,9 +61,9 @@ class Writer:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread = threading.Thread(target=self._run, name="store", daemon=True)
         now = time.monotonic()
-        # As in etcd, nobody's time runs while the store is closed.
-        self._ends = {lease: now + seconds for lease, seconds in database.leases.items()}
-        self._looked_for_space = 0.0
+        # As in etcd, lease TTLs do not run while the store is closed.
+        self._lease_deadlines = {lease: now + seconds for lease, seconds in database.leases.items()}
+        self._space_checked_at = 0.0
         self._compacted_for_space = -_COMPACT_PAUSE
         self._closed: asyncio.Future[None] | None = None
 
@@ -78,7 +78,7 @@ class Writer:
         return future
 
     async def close(self) -> None:
-        """What was submitted is still done."""
+        """Finish the submitted jobs and close the database."""
         if self._loop is None:
             self._database.close()
             return
@@ -91,18 +91,18 @@ class Writer:
     # In the thread.
 
     def _run(self) -> None:
-        open_to_work = True
-        while open_to_work:
-            jobs, open_to_work = self._next_jobs()
+        running = True
+        while running:
+            jobs, running = self._next_jobs()
             self._hand_over(self._execute(jobs))
         self._database.close()
         if self._closed is not None:
             self._in_loop(_settle, self._closed)
 
     def _next_jobs(self) -> tuple[list[Job], bool]:
-        """All that wait, at least one unless a lease ends; False at the end."""
+        """Wait for a job or a lease expiry. Return the pending jobs, and False if the writer is closing."""
         jobs: list[Job] = []
-        wait = None if not self._ends else max(0.0, min(self._ends.values()) - time.monotonic())
+        wait = None if not self._lease_deadlines else max(0.0, min(self._lease_deadlines.values()) - time.monotonic())
         try:
             job = self._jobs.get(timeout=wait)
             while job is not None:
@@ -115,22 +115,22 @@ class Writer:
         except queue.Empty:
             pass
         now = time.monotonic()
-        for lease in [lease for lease, end in self._ends.items() if end <= now]:
-            self._ends[lease] = now + _LEASE_PAUSE
+        for lease in [lease for lease, end in self._lease_deadlines.items() if end <= now]:
+            self._lease_deadlines[lease] = now + _LEASE_PAUSE
             jobs.append(Job(_ending(lease)))
         return jobs, True
 
     def _execute(self, jobs: Sequence[Job]) -> list[Done]:
-        self._look_for_space()
+        self._check_space()
         try:
-            return [self._together(jobs)]
+            return [self._run_batch(jobs)]
         except Exception as error:
-            # One of them failed half-way: each for itself, so that the others do not suffer for it.
-            log.debug("%d requests are tried one by one: %s", len(jobs), error)
+            # A job failed midway: run each one separately so that the others can succeed.
+            log.debug("retrying %d requests individually: %s", len(jobs), error)
             self._database.roll_back()
-        return [self._alone(job) for job in jobs]
+        return [self._run_single(job) for job in jobs]
 
-    def _together(self, jobs: Sequence[Job]) -> Done:
+    def _run_batch(self, jobs: Sequence[Job]) -> Done:
         database = self._database
         database.begin()
         for job in jobs:
@@ -147,54 +147,56 @@ class Writer:
         database.commit()
         return Done(database.revision, events, jobs)
 
-    def _alone(self, job: Job) -> Done:
+    def _run_single(self, job: Job) -> Done:
         while True:
             try:
-                return self._together([job])
+                return self._run_batch([job])
             except Exception as error:
                 self._database.roll_back()
                 failed = error
-            if not (_is_full(failed) and self._give_room()):
-                job.answer, job.fault = None, translate(failed)  # an answer there was, but not the disk's
+            if not (_is_full(failed) and self._release_reserve()):
+                job.answer, job.fault = None, translate(failed)  # discard the result: it was not committed
                 return Done(self._database.revision, (), [job])
 
-    def _give_room(self) -> bool:
-        """Whether there is some more for what makes room."""
-        if self._reserve.stands:
-            log.warning("the disk is full: only deletes are taken until there is room again")
-            self._looked_for_space = time.monotonic()
-        self._database.takes_puts = False
-        return self._reserve.give_up()
+    def _release_reserve(self) -> bool:
+        """Release part of the reserve for writes that free space. Return whether any was left."""
+        if self._reserve.intact:
+            log.warning("the disk is full: only deletes are accepted until space is freed")
+            self._space_checked_at = time.monotonic()
+        self._database.accepts_puts = False
+        return self._reserve.release_slice()
 
-    def _look_for_space(self) -> None:
-        if not self._reserve.stands and time.monotonic() - self._looked_for_space > _SPACE_PAUSE:
-            self._looked_for_space = time.monotonic()
+    def _check_space(self) -> None:
+        if not self._reserve.intact and time.monotonic() - self._space_checked_at > _SPACE_PAUSE:
+            self._space_checked_at = time.monotonic()
             if not self._reserve.take():
                 self._shrink()
             if self._reserve.take():
-                log.info("the disk has room again")
-        self._database.takes_puts = self._reserve.stands and not self._database.over_quota
+                log.info("the disk has free space again")
+        self._database.accepts_puts = self._reserve.intact and not self._database.over_quota
 
     def _shrink(self) -> None:
         try:
             self._database.shrink()
         except sqlite3.Error as error:
-            log.debug("the file stays as large as it is for now: %s", error)
+            log.debug("cannot shrink the store file: %s", error)
 
     def _hand_over(self, results: Sequence[Done]) -> None:
         now = time.monotonic()
         leases = self._database.leases
-        self._ends = {lease: self._ends.get(lease, now + seconds) for lease, seconds in leases.items()}
+        self._lease_deadlines = {
+            lease: self._lease_deadlines.get(lease, now + seconds) for lease, seconds in leases.items()
+        }
         for done in results:
             for job in done.jobs:
                 if isinstance(job.answer, Purge):
                     self._jobs.put(Job(_purging(job.answer)))
                 if job.fault is not None and job.fault.full:
-                    self._make_room(now)
+                    self._compact_for_space(now)
         self._in_loop(self._delivered, results)
 
-    def _make_room(self, now: float) -> None:
-        """History is what can be spared when there is no room for anything new."""
+    def _compact_for_space(self, now: float) -> None:
+        """Free space by compacting the history."""
         if now - self._compacted_for_space >= _COMPACT_PAUSE:
             self._compacted_for_space = now
             self._jobs.put(Job(Database.forget_history))
@@ -216,7 +218,7 @@ class Writer:
             for job in done.jobs:
                 if job.future is None:
                     if job.fault is not None:
-                        log.warning("the store could not tidy up: %s", job.fault)
+                        log.warning("store maintenance failed: %s", job.fault)
                 elif job.future.done():
                     continue
                 elif job.fault is not None:
@@ -226,13 +228,13 @@ class Writer:
 
 
 def translate(fault: Exception) -> StoreError:
-    """What callers are told about a fault of SQLite."""
+    """Convert a SQLite error to a StoreError."""
     if isinstance(fault, StoreError):
         return fault
     if _is_full(fault):
         return StoreError(f"etcdserver: mvcc: database space exceeded: {fault}", full=True)
     log.error("the embedded store failed", exc_info=fault)
-    # After an I/O error nobody knows how much of the write is on the disk.
+    # After an I/O error, it is unknown whether the write reached the disk.
     return StoreError(f"the embedded store failed: {fault}", ambiguous=_code(fault) == sqlite3.SQLITE_IOERR)
 
 

@@ -209,7 +209,7 @@ async def test_the_reserve_is_given_up_when_the_disk_is_full(path: Path) -> None
 
 def test_a_reserve_that_finds_no_room_does_not_stand(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Reserve, "SIZE", 1 << 60)
-    assert not Reserve(tmp_path / "store.db").stands
+    assert not Reserve(tmp_path / "store.db").intact
     assert list(tmp_path.iterdir()) == []
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.store.etcd_progress import part_of_whole, tells_progress_truly
+from cluster.store.etcd_progress import filter_to_range, has_reliable_progress
 from cluster.store.generated import etcd_pb2 as pb
 
 
@@ -21,7 +21,7 @@ from cluster.store.generated import etcd_pb2 as pb
     ],
 )
 def test_versions_that_kube_apiserver_trusts_are_trusted(version: str, trusted: bool) -> None:
-    assert tells_progress_truly(version) is trusted
+    assert has_reliable_progress(version) is trusted
 
 
 def told(*events: tuple[bytes, int], fragment: bool = False) -> list[tuple[int, list[bytes]]]:
@@ -30,7 +30,7 @@ def told(*events: tuple[bytes, int], fragment: bool = False) -> list[tuple[int, 
     for key, revision in events:
         answer.events.append(pb.Event(kv=pb.KeyValue(key=key, mod_revision=revision)))
     found = []
-    for part in part_of_whole(answer, b"/b/", b"/b0"):
+    for part in filter_to_range(answer, b"/b/", b"/b0"):
         keys = [event.kv.key for event in part.events]
         found.append((part.events[-1].kv.mod_revision if keys else part.header.revision, keys))
     return found
