@@ -1,4 +1,4 @@
-"""Blocking work that nobody has to wait for any more once its caller was stopped."""
+"""Run blocking work that can be abandoned when its caller is cancelled."""
 
 import asyncio
 import threading
@@ -10,19 +10,20 @@ ResultT = TypeVar("ResultT")
 
 async def in_background(work: Callable[[], ResultT]) -> ResultT:
     """
-    As `asyncio.to_thread`, but a caller that is stopped ends at once, and so may the process: nothing waits for the
-    thread. For work that leaves nothing half done behind, as the bundle's build, which may take minutes.
+    Like `asyncio.to_thread`, but neither a cancelled caller nor process exit waits for the thread.
+
+    Use it for work that leaves no partial state, such as building the bundle, which can take minutes.
     """
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[ResultT] = loop.create_future()
 
-    def tell(result: ResultT | None, error: BaseException | None) -> None:
+    def deliver(result: ResultT | None, error: BaseException | None) -> None:
         if ended.done():
             return  # it was cancelled
         if error is not None:
             ended.set_exception(error)
         else:
-            ended.set_result(result)  # type: ignore[arg-type]  # None where it is a result
+            ended.set_result(result)  # type: ignore[arg-type]  # None is a valid result
 
     def run() -> None:
         result, error = None, None
@@ -31,7 +32,7 @@ async def in_background(work: Callable[[], ResultT]) -> ResultT:
         except BaseException as raised:
             error = raised
         if not loop.is_closed():
-            loop.call_soon_threadsafe(tell, result, error)
+            loop.call_soon_threadsafe(deliver, result, error)
 
     threading.Thread(target=run, name="background", daemon=True).start()
     return await ended

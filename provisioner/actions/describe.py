@@ -1,4 +1,4 @@
-"""From what the command line says to a described cluster: the spec, who makes its machines, how hosts are reached."""
+"""Turn command-line options into a cluster spec, its machine provider and its connection settings."""
 
 import dataclasses
 from collections.abc import Mapping, Sequence
@@ -41,7 +41,7 @@ from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterOptions:
-    """What `provision cluster` was told; None and empty mean: as before, or the default."""
+    """The options of `provision cluster`. None and empty values mean the previous setting or the default."""
 
     nodes: int | None = None
     masters: int | None = None
@@ -50,54 +50,54 @@ class ClusterOptions:
     inventory: InventoryFile | None = None
     region: str = ""
     zone: str = ""
-    """Of local machines: what their Nodes are labelled with."""
+    """The zone label for the Nodes of local machines."""
     service_cidr: str = ""
     pod_cidr: str = ""
-    """Of clusters on local machines: addresses of Services and Pods, of one family or two."""
+    """The Service and Pod CIDRs of a cluster on local machines, single-stack or dual-stack."""
     cloud: CloudOptions = NO_CLOUD
-    """Where in a cloud, and on what."""
+    """The location and type of cloud machines."""
     ingress: bool | None = None
     """Whether nodes serve Ingresses."""
     hosts: tuple[str, ...] = ()
-    """Addresses of a federation's hosts, where there is no file."""
+    """Addresses of a federation's hosts, if there is no inventory file."""
     dns_zone: str = ""
-    """Of a federation."""
+    """The DNS zone of a federation."""
     release: str = ""
-    """Digest of an imported one, for a cluster that is new."""
+    """The digest of an imported release, for a new cluster."""
     logs: LogSettings | None = None
-    """Instead of the inventory's; one that names no receiver: whatever that says."""
+    """Overrides the inventory's log settings. Settings without a receiver revert to the inventory's."""
     addons: tuple[str, ...] | None = None
-    """Whole paths of manifests beside those of the inventory."""
+    """Absolute paths of manifests in addition to those in the inventory."""
     served: ZoneSettings | None = None
-    """Who serves that zone; None: as before."""
+    """The DNS provider settings of the zone; None keeps the previous ones."""
     monitoring: bool | None = None
-    """Whether Prometheus watches the cluster."""
+    """Whether Prometheus monitors the cluster."""
     zone_keys: Mapping[str, Path] = field(default_factory=dict)
-    """Names of `phases.zone_keys` -> the operator's files. With `served`, they are all that there are."""
+    """Key name from `phases.zone_keys` -> the operator's file. If `served` is set, this is the complete set of keys."""
 
 
 class DescribedCluster(NamedTuple):
-    """A cluster, or federation, and the record that describes it: read once, and handed on together."""
+    """The spec of a cluster or federation together with the record it was built from."""
 
     spec: ClusterSpec
     record: ClusterRecord
 
 
 def describe_options(home: ClusterHome, options: ClusterOptions) -> DescribedCluster:
-    """The wished cluster. Raises InventoryError or DescriptionError. Writes nothing."""
+    """Return the desired cluster. Writes nothing. Raises InventoryError or DescriptionError."""
     known = home.read_record()
     if known and known.destroying:
         raise ProvisionError(
-            f"{home.kind} {home.name} is half removed",
-            why="an earlier run that destroys it did not come to its end",
+            f"{home.kind} {home.name} is partially destroyed",
+            why="an earlier destroy did not finish",
             next_step=f"Run `{home.command('destroy')}` again, then create it again.",
         )
     refuse_unfinished(home)
     if options.cloud and not Provider(options.provider or (known.provider if known else "local")).is_cloud:
         raise InventoryError(
-            "these options are for a cloud",
-            why="those that `provision cluster --help` marks with Cloud or AWS say where there, and on what",
-            next_step="Leave them out, or add --provider aws.",
+            "these options require a cloud provider",
+            why="options marked Cloud or AWS in `provision cluster --help` apply only to cloud machines",
+            next_step="Remove them, or add --provider aws.",
         )
     provider = options.provider or (
         known.provider if known else "static" if options.inventory or options.hosts else "local"
@@ -105,18 +105,18 @@ def describe_options(home: ClusterHome, options: ClusterOptions) -> DescribedClu
     if known and known.provider != provider:
         raise InventoryError(
             f"{home.kind} {home.name} cannot change its provider",
-            why=f"it is {known.provider}, asked for is {provider}",
+            why=f"it is {known.provider}, but you requested {provider}",
             next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
         )
     if (options.service_cidr or options.pod_cidr) and provider != Provider.LOCAL:
         raise InventoryError(
-            "--service-cidr and --pod-network-cidr go with local machines",
-            why="a cluster in a cloud has the default networks"
+            "--service-cidr and --pod-network-cidr apply only to local machines",
+            why="a cloud cluster uses the default networks"
             if Provider(provider).is_cloud
-            else "those of other hosts stand in the inventory",
-            next_step="Leave them out."
+            else "for existing hosts, the inventory specifies the networks",
+            next_step="Remove them."
             if Provider(provider).is_cloud
-            else "Write `network: {service_cidr: …, pod_cidr: …}` there.",
+            else "Set `network: {service_cidr: …, pod_cidr: …}` in the inventory.",
         )
     record = _RECORDS[Provider(provider)](home, known, _with_numbers(options, known))
     if home.kind == FEDERATION:
@@ -139,7 +139,7 @@ def describe_options(home: ClusterHome, options: ClusterOptions) -> DescribedClu
 
 
 def _with_numbers(options: ClusterOptions, known: ClusterRecord | None) -> ClusterOptions:
-    """Masters and members of etcd are as many as before, where nothing is said of them."""
+    """Fill in the recorded master and etcd member counts if the options omit them."""
     if known is None:
         return options
     return dataclasses.replace(
@@ -150,18 +150,20 @@ def _with_numbers(options: ClusterOptions, known: ClusterRecord | None) -> Clust
 
 
 def _release(home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions) -> str:
-    """That it is made with; empty for the one that is installed here."""
+    """Return the release that the cluster is created with; empty for the installed release."""
     if known and options.release not in ("", known.release):
         raise InventoryError(
             f"{home.kind} {home.name} exists with another release",
-            why="--release is for new ones",
+            why="--release applies only when creating it",
             next_step=f"Run `{home.command('upgrade')} --to {options.release}`.",
         )
     return options.release or (known.release if known else "")
 
 
 def _ingress(network: NetworkSettings, known: ClusterRecord | None, options: ClusterOptions) -> bool:
-    """What is said now holds; then what was. A cluster that exists gets nothing that nobody asked for."""
+    """
+    Return whether to serve Ingresses: the option, then the inventory, then the record. Only new clusters get a default.
+    """
     if options.ingress is not None:
         return options.ingress
     if network.ingress is not None:
@@ -170,7 +172,7 @@ def _ingress(network: NetworkSettings, known: ClusterRecord | None, options: Clu
 
 
 def _logs(known: ClusterRecord | None, options: ClusterOptions) -> LogSettings:
-    """Raises DescriptionError for an address that units of hosts would misread."""
+    """Return the log settings. Raises DescriptionError for a URL that is unsafe in a systemd unit."""
     if options.logs is None:
         return known.logs if known else LogSettings()
     if faults := section_faults("logs", {"to": options.logs.to}):
@@ -179,7 +181,7 @@ def _logs(known: ClusterRecord | None, options: ClusterOptions) -> LogSettings:
 
 
 def _monitoring(known: ClusterRecord | None, options: ClusterOptions) -> bool | None:
-    """A description that is given anew says it itself, unless the command line does."""
+    """Return the monitoring override. A newly given inventory resets it, unless the command line sets it."""
     if options.monitoring is not None or options.inventory is not None:
         return options.monitoring
     return known.monitoring if known else None
@@ -191,8 +193,8 @@ def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOp
         if not wanted:
             raise InventoryError(
                 f"federation {home.name} needs a DNS zone",
-                why="names of its Services are made in it",
-                next_step="Name one, as in --dns-zone=fed.example.com.",
+                why="the DNS names of its Services are created in that zone",
+                next_step="Specify one, e.g. --dns-zone=fed.example.com.",
             )
         if faults := zone_faults(wanted):
             raise DescriptionError("command line", faults)
@@ -200,7 +202,7 @@ def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOp
     if wanted and wanted != known.dns_zone:
         raise InventoryError(
             f"federation {home.name} cannot change its zone",
-            why=f"it is {known.dns_zone}, asked for is {wanted}",
+            why=f"it is {known.dns_zone}, but you requested {wanted}",
             next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
         )
     return known.dns_zone
@@ -209,20 +211,22 @@ def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOp
 def _static_record(home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions) -> ClusterRecord:
     if options.region or options.zone:
         raise InventoryError(
-            "--region and --zone go with local machines",
-            why="of other hosts the file says where each is",
-            next_step="Write `labels: {topology.kubernetes.io/region: …, topology.kubernetes.io/zone: …}` there.",
+            "--region and --zone do not apply to existing hosts",
+            why="the inventory specifies the location of each host",
+            next_step="Set `labels: {topology.kubernetes.io/region: …, topology.kubernetes.io/zone: …}` in "
+            "the inventory.",
         )
     if options.nodes is not None:
         raise InventoryError(
-            f"--nodes does not go with {'--hosts' if options.hosts else 'an inventory'}",
-            why=f"{'it' if options.hosts or options.inventory else 'that of this cluster'} names the hosts",
+            f"--nodes cannot be combined with {'--hosts' if options.hosts else 'an inventory'}",
+            why=f"{'it' if options.hosts or options.inventory else 'the inventory of this cluster'} already "
+            f"lists the hosts",
             next_step="Remove --nodes, and list the hosts there.",
         )
     if options.inventory is not None and options.hosts:
         raise InventoryError(
-            "--hosts does not go with --inventory",
-            why="both say which hosts there are",
+            "--hosts cannot be combined with --inventory",
+            why="both specify the hosts",
             next_step="Remove one of them.",
         )
     if options.hosts:
@@ -237,9 +241,9 @@ def _static_record(home: ClusterHome, known: ClusterRecord | None, options: Clus
             return dataclasses.replace(known, masters=options.masters, etcd_members=options.etcd_members)
         other = ", or addresses with --hosts" if home.kind == FEDERATION else ""
         raise InventoryError(
-            "which hosts?",
+            "no hosts specified",
             why="provider static needs an inventory file",
-            next_step=f"Give one with --inventory FILE{other}; `provision schema` describes it.",
+            next_step=f"Specify one with --inventory FILE{other}. `provision schema` prints the file format.",
         )
     return ClusterRecord(
         absent=known.absent if known else (),
@@ -256,13 +260,15 @@ def _static_record(home: ClusterHome, known: ClusterRecord | None, options: Clus
 def _cloud_record(home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions) -> ClusterRecord:
     if options.inventory is not None or options.hosts:
         raise InventoryError(
-            "--inventory and --hosts do not go with a cloud",
-            why="machines and their addresses are made there",
+            "--inventory and --hosts cannot be used with a cloud provider",
+            why="the provider creates the machines and assigns their addresses",
             next_step="Use --nodes N, or --provider static.",
         )
     if options.zone:
         raise InventoryError(
-            "--zone is for local machines", why="a cluster in a cloud has several", next_step="Name them with --zones."
+            "--zone is for local machines",
+            why="a cloud cluster spans several zones",
+            next_step="Specify them with --zones.",
         )
     provider = Provider(options.provider or (known.provider if known else ""))
     where = dataclasses.replace(options.cloud, region=options.region)
@@ -273,13 +279,13 @@ def _cloud_record(home: ClusterHome, known: ClusterRecord | None, options: Clust
 def _local_record(home: ClusterHome, known: ClusterRecord | None, options: ClusterOptions) -> ClusterRecord:
     if options.inventory is not None or options.hosts:
         raise InventoryError(
-            "--inventory and --hosts do not go with local machines",
-            why="their addresses are chosen here",
+            "--inventory and --hosts cannot be used with local machines",
+            why="their addresses are assigned automatically",
             next_step="Use --nodes N, or --provider static.",
         )
     nodes = options.nodes if options.nodes is not None else known.nodes if known else 1
     if options.nodes is not None and known and known.absent:
-        nodes += len(known.absent)  # machines are numbered on; the numbers of those that left are not given again
+        nodes += len(known.absent)  # the numbers of removed machines are not reused
     if known is None:
         require_programs()
     networks = _networks(
@@ -291,7 +297,7 @@ def _local_record(home: ClusterHome, known: ClusterRecord | None, options: Clust
         if networks != had and networks.families == had.families:
             raise InventoryError(
                 f"cluster {home.name} cannot change its networks",
-                why=f"Services have {had.service_cidr} and Pods {had.pod_cidr}",
+                why=f"it uses {had.service_cidr} for Services and {had.pod_cidr} for Pods",
                 next_step=f"Choose another name, or run `{home.command('destroy')}` first.",
             )
     subnet = known.subnet if known else free_subnet(home, networks)
@@ -320,19 +326,19 @@ _RECORDS = {
 
 
 def free_subnet(home: ClusterHome, networks: NetworkSettings, *more: str) -> str:
-    """For local machines. `more`: what is not to be had either."""
+    """Choose a free subnet for local machines, also avoiding the subnets in `more`."""
     own = map(str, (*networks.service_networks, *networks.pod_networks))
     return choose_subnet((*own, *more, *home.subnets_of_others()))
 
 
 def _listed(name: str, addresses: Sequence[str]) -> str:
-    """The description of hosts of which nothing is known but where they are."""
+    """Return an inventory for hosts that are given only by address."""
     hosts = [{"name": f"{name}-{number}", "address": address} for number, address in enumerate(addresses, 1)]
     return yaml.safe_dump({"hosts": hosts})
 
 
 def describe_record(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
-    """The cluster, or federation, that a record describes."""
+    """Build the spec of the cluster or federation in a record."""
     described = _as_described(home, record)
     described = dataclasses.replace(
         described,
@@ -393,7 +399,7 @@ def _place(record: ClusterRecord) -> dict[str, str]:
 
 
 def _networks(service_cidr: str, pod_cidr: str) -> NetworkSettings:
-    """Raises DescriptionError for what is no network."""
+    """Build the network settings. Raises DescriptionError for an invalid CIDR."""
     given = {"service_cidr": service_cidr, "pod_cidr": pod_cidr}
     if faults := section_faults("network", given):
         raise DescriptionError("command line", faults)
@@ -411,11 +417,11 @@ def machine_provider(home: ClusterHome, record: ClusterRecord) -> MachineProvide
 
 
 def hosts_named(spec: ClusterSpec, names: Sequence[str]) -> list[HostSpec]:
-    """Raises InventoryError for a name that no host has."""
+    """Return the named hosts. Raises InventoryError for an unknown name."""
     known = {host.name: host for host in spec.hosts}
-    if strange := [name for name in names if name not in known]:
+    if unknown := [name for name in names if name not in known]:
         raise InventoryError(
-            f"cluster {spec.name} has no host {', '.join(strange)}",
+            f"cluster {spec.name} has no host {', '.join(unknown)}",
             why=f"it has {', '.join(known)}",
             next_step="`provision status` lists them.",
         )

@@ -1,4 +1,4 @@
-"""From what the command line says to a cluster in a cloud: its record, and who makes its machines."""
+"""Turn command-line options into a cloud cluster's record and machine provider."""
 
 import dataclasses
 import ipaddress
@@ -40,7 +40,9 @@ def cloud_record(
     masters: int | None,
     etcd_members: int | None,
 ) -> ClusterRecord:
-    """Where and on what a cluster is does not change. Raises InventoryError, CloudError."""
+    """
+    Return the record. An existing cluster's location and machine type are immutable. Raises InventoryError, CloudError.
+    """
     _refuse_unknown(provider, options)
     if known is not None and known.cloud is not None:
         settings = dataclasses.replace(known.cloud, profile=options.profile or known.cloud.profile)
@@ -51,7 +53,7 @@ def cloud_record(
         if options.control_role and not settings.control_role:
             settings = dataclasses.replace(settings, control_role=_role(provider, options), is_prepared=False)
     else:
-        if home.kind == FEDERATION and not options.control_role:  # it has neither nodes nor Services of its own
+        if home.kind == FEDERATION and not options.control_role:  # a federation has no nodes or Services of its own
             options = dataclasses.replace(options, control_role=NONE)
         settings = _new_settings(provider, options)
     wanted = nodes if nodes is not None else known.nodes if known else 1
@@ -70,23 +72,24 @@ def cloud_record(
 def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
     if options.private and options.ssh_via == "public":
         raise InventoryError(
-            "--private does not go with --ssh-via public",
-            why="machines without public addresses are reached by a VPN",
-            next_step="Leave one of them out.",
+            "--private cannot be combined with --ssh-via public",
+            why="machines without public addresses are reachable only through a VPN",
+            next_step="Remove one of them.",
         )
     is_public = options.ssh_via != "private" and not options.private
     if is_public and not options.admin_cidrs:
         raise InventoryError(
-            "who may reach the hosts?",
-            why="SSH and the API are closed to the Internet but for networks that you name",
-            next_step="Give yours, as in --admin-cidr 198.51.100.7/32, or --ssh-via private where a VPN leads there.",
+            "--admin-cidr is required",
+            why="SSH and the API are closed to the Internet except for the networks you specify",
+            next_step="Specify your network, e.g. --admin-cidr 198.51.100.7/32, or use --ssh-via private if you "
+            "have a VPN.",
         )
     _require_networks([*options.admin_cidrs, *filter(None, [options.network])])
     if options.subnets and (options.network or options.zones or options.private):
         raise InventoryError(
-            "--subnets does not go with --network, --zones or --private",
-            why="subnets that are there have their addresses, zones and ways out",
-            next_step="Leave the others out.",
+            "--subnets cannot be combined with --network, --zones or --private",
+            why="existing subnets already define their addresses, zones and Internet access",
+            next_step="Remove the other options.",
         )
     chosen = _CHOOSING[provider](options)
     kind, *others = chosen.instance_types
@@ -112,32 +115,34 @@ def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
 
 
 def _require_networks(texts: Iterable[str]) -> None:
-    """Raises InventoryError."""
+    """Raise InventoryError unless all values are IPv4 CIDRs."""
     for given in texts:
         try:
             ipaddress.IPv4Network(given)
         except ValueError as error:
             raise InventoryError(
-                f"{given} is no IPv4 network", why=str(error), next_step="Write it as in 198.51.100.0/24."
+                f"{given} is not a valid IPv4 network",
+                why=str(error),
+                next_step="Use CIDR notation, e.g. 198.51.100.0/24.",
             ) from error
 
 
 def _with_admins(home: ClusterHome, provider: Provider, have: CloudSettings, options: CloudOptions) -> CloudSettings:
-    """Operators move: others may be let in than before. Raises InventoryError."""
+    """Apply changed admin CIDRs, which may be updated on an existing cluster. Raises InventoryError."""
     if not have.is_public or not options.admin_cidrs or {*options.admin_cidrs} == {*have.admin_cidrs}:
         return have
     _require_networks(options.admin_cidrs)
     if provider is Provider.HETZNER and have.load_balancer and ANYWHERE not in options.admin_cidrs:
         raise InventoryError(
-            f"{home.kind} {home.name} has a load balancer that everybody reaches",
-            why="no firewall goes before those of Hetzner, and its name is in certificates",
-            next_step=f"Leave --admin-cidr {ANYWHERE}, or choose another name.",
+            f"{home.kind} {home.name} has a load balancer that is open to the Internet",
+            why="Hetzner load balancers cannot be firewalled, and certificates contain its name",
+            next_step=f"Keep --admin-cidr {ANYWHERE}, or choose another name.",
         )
     return dataclasses.replace(have, admin_cidrs=options.admin_cidrs, is_prepared=False)
 
 
 def _refuse_unknown(provider: Provider, options: CloudOptions) -> None:
-    """What AWS alone has."""
+    """Reject AWS-only options for other providers."""
     given = {
         "--aws-profile": options.profile,
         "--subnets": options.subnets,
@@ -146,16 +151,18 @@ def _refuse_unknown(provider: Provider, options: CloudOptions) -> None:
         "--spot-workers": options.spot_workers,
         "--control-role": options.control_role not in ("", NONE),
     }
-    if provider is not Provider.AWS and (strange := [option for option, said in given.items() if said]):
+    if provider is not Provider.AWS and (unsupported := [option for option, said in given.items() if said]):
         raise InventoryError(
-            f"{' and '.join(strange)} does not go with {provider}",
-            why="AWS alone has such a thing",
-            next_step="Leave it out.",
+            f"{' and '.join(unsupported)} cannot be used with {provider}",
+            why="only AWS supports this",
+            next_step="Remove it.",
         )
 
 
 def _has_role(home: ClusterHome) -> bool:
-    """Whether one was asked for: credentials that may not make roles may not even ask whether there is one."""
+    """
+    Return whether role creation was journaled. Credentials that cannot create roles may not be able to query them.
+    """
     return any(made.kind == "cloud" and made.name == "role" for made in Journal(home.journal).entries())
 
 
@@ -185,8 +192,8 @@ def _refuse_another(home: ClusterHome, have: CloudSettings, options: CloudOption
             shown = now if isinstance(now, str) else ",".join(now)
             raise InventoryError(
                 f"{home.kind} {home.name} exists with {option} {shown}",
-                why="that cannot be changed under its machines",
-                next_step=f"Leave {option} out, or choose another name.",
+                why="this setting cannot be changed after creation",
+                next_step=f"Remove {option}, or choose another name.",
             )
 
 

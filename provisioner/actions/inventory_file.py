@@ -1,7 +1,7 @@
 """
-Inventory files as operators bring them: their text, the name that they give a cluster, and where their keys lie.
+Read inventory files: their text, the cluster name, and the paths of the files they reference.
 
-Not here    what the text describes (inventory.load); whether the keys can be used (transports.key_file).
+inventory.load interprets the content, and transports.key_file checks the keys.
 """
 
 import contextlib
@@ -20,15 +20,15 @@ DEFAULT_NAME = "dev"
 
 @dataclass(frozen=True, slots=True)
 class InventoryFile:
-    """Read once: it may be a pipe."""
+    """An inventory file's content. It is read only once, because it may be a pipe."""
 
     text: str
     source: str
-    """Its whole path."""
+    """The absolute path."""
 
     @property
     def name(self) -> str:
-        """What it calls the cluster; empty where it says nothing, or nothing that can be read."""
+        """The cluster name in the file; empty if it is missing or the file is invalid."""
         document = parse(self.text)
         named = document.value.get("name") if isinstance(document.value, dict) and not document.faults else ""
         return named if isinstance(named, str) else ""
@@ -39,12 +39,12 @@ class InventoryFile:
 
 
 def read_inventory(path: Path) -> InventoryFile:
-    """Raises DescriptionError when it is no text; what it says is not looked at."""
+    """Read the file without parsing it. Raises DescriptionError if it is unreadable or not text."""
     try:
         with path.open("rb") as file:
             data = file.read(MAX_BYTES + 1)
     except OSError as error:
-        raise DescriptionError(str(path), [Fault((), f"it cannot be read: {error.strerror}")]) from error
+        raise DescriptionError(str(path), [Fault((), f"cannot read the file: {error.strerror}")]) from error
     try:
         return InventoryFile(text_file.decode(data), str(path.absolute()))
     except text_file.TextError as error:
@@ -52,7 +52,7 @@ def read_inventory(path: Path) -> InventoryFile:
 
 
 def shown(source: str) -> str:
-    """A recorded path as people know it: without the folder that they are in."""
+    """Return a path for display, relative to the current directory if possible."""
     with contextlib.suppress(ValueError, OSError):
         return str(Path(source).relative_to(Path.cwd()))
     return source
@@ -60,27 +60,33 @@ def shown(source: str) -> str:
 
 def choose_name(typed: str, in_file: str, default: ClusterRecord | None) -> tuple[str, str]:
     """
-    The cluster's name, and what the operator has to hear about it. Pure.
+    Return the cluster name and a notice for the operator. Pure.
 
     Args:
-        typed: on the command line; empty when nothing was.
-        in_file: what the inventory says; empty when it says nothing, or there is none.
-        default: the record of the cluster that is called DEFAULT_NAME, if there is one.
+        typed: The name on the command line, or "".
+        in_file: The name in the inventory, or "".
+        default: The record of the cluster named DEFAULT_NAME, if it exists.
     """
     if typed:
         differs = in_file and in_file != typed
-        return typed, f"the file's name is {in_file}; {typed}, as you typed, is what holds" if differs else ""
+        return (
+            typed,
+            f"the inventory names the cluster {in_file}; using {typed} from the command line" if differs else "",
+        )
     if in_file in ("", DEFAULT_NAME):
         return DEFAULT_NAME, ""
     described = default.inventory if default is not None and default.provider == Provider.STATIC else ""
     if InventoryFile(described, "").name == in_file:
-        # Made when a file's name did not count: another cluster on the same hosts would be made of it.
-        return DEFAULT_NAME, f"this file's cluster exists as {DEFAULT_NAME}, though its name is {in_file}"
+        # Created when inventory names were ignored. Using the name now would create a second cluster on the same hosts.
+        return (
+            DEFAULT_NAME,
+            f"this inventory's cluster already exists as {DEFAULT_NAME}, although the file names it {in_file}",
+        )
     return in_file, ""
 
 
 def home_for(home: Path, typed: str, inventory: InventoryFile | None, kind: str) -> tuple[ClusterHome, str]:
-    """As `choose_name`, of what lies below $HANSE_HOME."""
+    """Return the state directory under $HANSE_HOME for the name from `choose_name`, and the notice."""
     default = ClusterHome(home, DEFAULT_NAME, kind=kind)
     in_file = inventory.name if inventory else ""
     name, said = choose_name(typed, in_file, default.read_record() if in_file and not typed else None)
@@ -88,13 +94,13 @@ def home_for(home: Path, typed: str, inventory: InventoryFile | None, kind: str)
 
 
 def with_whole_paths(spec: ClusterSpec, source: str) -> ClusterSpec:
-    """Files are looked for beside the one that names them, from whatever folder a command is run."""
+    """Resolve paths relative to the inventory file, so that they do not depend on the current directory."""
     folder = Path(source).parent
 
-    def whole(path: str) -> str:
+    def absolute(path: str) -> str:
         return str(folder.absolute() / Path(path).expanduser()) if path else ""
 
-    ssh = [dataclasses.replace(host.ssh, key=whole(host.ssh.key)) for host in spec.hosts]
+    ssh = [dataclasses.replace(host.ssh, key=absolute(host.ssh.key)) for host in spec.hosts]
     hosts = [dataclasses.replace(host, ssh=one) for host, one in zip(spec.hosts, ssh, strict=True)]
-    logs = dataclasses.replace(spec.logs, credentials=whole(spec.logs.credentials), ca=whole(spec.logs.ca))
-    return dataclasses.replace(spec, hosts=tuple(hosts), logs=logs, addons=tuple(map(whole, spec.addons)))
+    logs = dataclasses.replace(spec.logs, credentials=absolute(spec.logs.credentials), ca=absolute(spec.logs.ca))
+    return dataclasses.replace(spec, hosts=tuple(hosts), logs=logs, addons=tuple(map(absolute, spec.addons)))

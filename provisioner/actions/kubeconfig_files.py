@@ -1,4 +1,4 @@
-"""The operator's ways into a cluster: `kubeconfig` for people, `admin.conf` for us, and the user's own file."""
+"""Write a cluster's kubeconfigs: `kubeconfig` for users, `admin.conf` for the provisioner, and the user's own file."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -11,21 +11,18 @@ from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
-SHARED_ADDRESS_PATIENCE = 20.0  # seconds until a master holds the API's virtual address; two are usual
+SHARED_ADDRESS_PATIENCE = 20.0  # seconds for a master to acquire the virtual IP; usually takes two
 
 
 async def write_kubeconfig(run: Run) -> None:
-    """
-    With the shared address once it leads to a master; until then, and for ever where there is none, that of a master
-    that answers.
-    """
+    """Write the kubeconfig with the shared address if it is reachable, or else with a reachable master's address."""
     spec = run.spec
     server = spec.api_endpoint
     if not spec.control_plane.shared_address:
         server = await first_that_answers(spec.api_urls, run.home.pki)
     elif why := await _wait_answer(run, server):
         server = await first_that_answers(spec.api_urls, run.home.pki)
-        run.progress.line(f"{_which(spec)} {spec.control_plane.shared_address} does not answer: {why}; using {server}")
+        run.progress.line(f"{_which(spec)} {spec.control_plane.shared_address} does not respond: {why}; using {server}")
     write_for(run, server)
 
 
@@ -34,7 +31,7 @@ def _which(spec: ClusterSpec) -> str:
 
 
 async def ensure_answering(run: Run) -> None:
-    """Where there is no shared address: that the kubeconfig names a master that answers, if one does."""
+    """If there is no shared address, point the kubeconfig to a reachable master, if any."""
     spec = run.spec
     if spec.control_plane.shared_address or len(spec.api_urls) == 1:
         return
@@ -46,13 +43,13 @@ async def ensure_answering(run: Run) -> None:
 
 
 def named_server(run: Run) -> str:
-    """URL in the kubeconfig; empty when there is none."""
+    """Return the server URL in the kubeconfig, or "" if there is none."""
     clusters = kubeconfig.read(run.home.kubeconfig).get("clusters")
     return str(clusters[0]["cluster"]["server"]) if clusters else ""
 
 
 async def first_that_answers(servers: Sequence[str], pki: Path) -> str:
-    """The first one's URL when none does: whoever uses it then hears from it what is wrong."""
+    """Return the first ready server. If none is ready, return the first, so that using it reports the actual error."""
     tls = operator_tls(pki)
     for server in servers[1:] and servers:
         if not await readiness(server, tls):
@@ -66,13 +63,15 @@ async def _wait_answer(run: Run, url: str) -> str:
 
 
 def refresh_kubeconfig(run: Run) -> None:
-    """The CAs and the operator's certificate as they are now, for the same servers; also in the user's own file."""
+    """Update the CAs and the operator's certificate in all kubeconfigs, keeping the servers."""
     write_for(run, named_server(run) or run.spec.api_endpoint)
     user_kubeconfigs.refresh_login(run.home)
 
 
 def write_for(run: Run, server: str) -> None:
-    """`kubeconfig` for the user, `admin.conf` for us: a master's own address works before the virtual one does."""
+    """
+    Write `kubeconfig` and `admin.conf`. The latter uses a master's own address, which works before the virtual IP does.
+    """
     servers, name = run.spec.api_urls, kubeconfig.context_name(run.spec.name, run.spec.kind)
     for path, first in ((run.home.kubeconfig, server), (run.home.path / "admin.conf", servers[0])):
         content = kubeconfig.to_bytes(kubeconfig.render(name, first, servers, run.home.pki))

@@ -1,6 +1,6 @@
 """
-A change of masters from its first step to its last, however many runs that takes: who comes and who goes was decided
-by the first run, and the same command goes on with it.
+The record of a control plane change in progress. The first run decides which hosts to add and remove, and repeating the
+command resumes the change.
 """
 
 from collections.abc import Sequence
@@ -15,24 +15,24 @@ from provisioner.state_files import read_stored, write_stored
 
 @dataclass(frozen=True, slots=True)
 class PendingChange:
-    """What was begun."""
+    """A control plane change in progress."""
 
     command: str
-    """As the operator would type it again."""
+    """The command line that resumes it."""
     coming: tuple[str, ...]
     going: tuple[str, ...]
     dead: tuple[str, ...]
     after: ClusterRecord
-    """What will be remembered of the cluster when all is done."""
+    """The cluster record to store when the change is complete."""
 
 
 def read_pending(home: ClusterHome) -> PendingChange | None:
-    """None when nothing is half done."""
+    """Return the pending change, or None if there is none."""
     return read_stored(
         _path(home),
         CHANGE,
         _pending_of,
-        next_step="Restore the file, or remove it and look at `provision etcd status` for what was done.",
+        next_step="Restore the file, or remove it and check the members with `provision etcd status`.",
     )
 
 
@@ -51,7 +51,9 @@ def forget_pending(home: ClusterHome) -> None:
 
 
 def begun(home: ClusterHome, command: Sequence[str]) -> PendingChange | None:
-    """What this very command began, if it did. Raises ProvisionError when another one is half done."""
+    """
+    Return the change that this command started, if any. Raises ProvisionError if another command's change is pending.
+    """
     pending = read_pending(home)
     if pending is not None and pending.command != " ".join(command):
         raise unfinished(home, pending)
@@ -59,7 +61,7 @@ def begun(home: ClusterHome, command: Sequence[str]) -> PendingChange | None:
 
 
 def refuse_unfinished(home: ClusterHome) -> None:
-    """Raises ProvisionError while masters are being changed: what is on hosts and what is described differ."""
+    """Raise ProvisionError during a control plane change, when the hosts differ from the record."""
     pending = read_pending(home)
     if pending is not None:
         raise unfinished(home, pending)
@@ -68,8 +70,8 @@ def refuse_unfinished(home: ClusterHome) -> None:
 def unfinished(home: ClusterHome, pending: PendingChange) -> ProvisionError:
     return ProvisionError(
         f"masters of cluster {home.name} are being changed",
-        why="an earlier run did not come to its end",
-        next_step=f"Run `{pending.command}` again first: it goes on where it was.",
+        why="an earlier run did not finish",
+        next_step=f"Run `{pending.command}` again first to resume it.",
     )
 
 

@@ -1,7 +1,7 @@
 """
-The operator's own kubeconfig files, like ~/.kube/config, that a cluster's login was merged into.
+Track the user's kubeconfig files, such as ~/.kube/config, into which a cluster's credentials were merged.
 
-They are remembered: whoever destroys the cluster may have another KUBECONFIG set than whoever made it.
+The paths are recorded, because KUBECONFIG may differ between creating and destroying the cluster.
 """
 
 from pathlib import Path
@@ -15,7 +15,7 @@ from provisioner.state_files import read_stored, write_stored
 
 
 def merge_login(home: ClusterHome) -> None:
-    """Into the file that kubectl uses here and now, and make it current there. Raises ProvisionError."""
+    """Merge the credentials into kubectl's current file and make their context current. Raises ProvisionError."""
     path = kubeconfig.user_file().absolute()
     if path == home.kubeconfig.absolute():
         return
@@ -26,22 +26,22 @@ def merge_login(home: ClusterHome) -> None:
 
 
 def refresh_login(home: ClusterHome) -> None:
-    """Wherever it is still found; which context is current stays. Raises ProvisionError."""
+    """Update the credentials in every file that has them, keeping the current context. Raises ProvisionError."""
     for path in _all_files(home):
         kubeconfig.refresh_in_file(path, kubeconfig.read(home.kubeconfig))
 
 
 def remove_login(home: ClusterHome, progress: Progress) -> None:
-    """From all of them. One that cannot be changed is told, and keeps nothing else from going."""
+    """Remove the credentials from all files. A file that cannot be changed causes only a warning."""
     for path in _all_files(home):
         try:
             kubeconfig.remove_from_file(path, kubeconfig.context_name(home.name, home.kind))
         except (ProvisionError, OSError) as error:
-            progress.line(f"warning: {path} still names {home.kind} {home.name}: {error}")
+            progress.line(f"warning: {path} still contains {home.kind} {home.name}: {error}")
 
 
 def _all_files(home: ClusterHome) -> list[Path]:
-    """The one in use too: clusters of older releases remember none."""
+    """Return the recorded files and the current one, because clusters from older releases recorded none."""
     own = home.kubeconfig.absolute()
     files = dict.fromkeys([*_remembered(home), kubeconfig.user_file().absolute()])
     return [path for path in files if path != own]
@@ -52,7 +52,7 @@ def _remembered(home: ClusterHome) -> tuple[Path, ...]:
         _record(home),
         stored_formats.USER_KUBECONFIGS,
         lambda content: tuple(Path(one) for one in content["files"]),
-        next_step="Delete the file: it only says which kubeconfigs know the cluster.",
+        next_step="Delete the file: it only lists the kubeconfigs that contain the cluster.",
     )
     return found or ()
 

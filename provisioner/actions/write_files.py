@@ -1,6 +1,6 @@
 """
-Lay files down on hosts with the release that each runs, its member of etcd included: no upgrade comes along with
-another change.
+Install files on hosts using the release that each host and its etcd member already run, so that no upgrade happens as a
+side effect.
 """
 
 import dataclasses
@@ -13,13 +13,13 @@ from provisioner.run import Run
 
 
 async def write_files(run: Run, hosts: Sequence[HostSpec]) -> None:
-    """Facts of the hosts are known. Raises ProvisionError."""
+    """Install the files. The hosts' facts must already be gathered. Raises ProvisionError."""
     for release, some in _by_release(run, hosts):
         await configure_hosts(with_etcd_as_it_runs(run), release, some)
 
 
 def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
-    """Whether, by their facts, all hosts have what is wished now."""
+    """Return whether the facts show that all hosts have the desired files."""
     recorded = read_recorded(run.home)
     for release, some in _by_release(run, hosts):
         inputs = wanted_inputs(with_etcd_as_it_runs(run), release)
@@ -29,7 +29,7 @@ def are_written(run: Run, hosts: Sequence[HostSpec]) -> bool:
 
 
 def with_etcd_as_it_runs(run: Run) -> Run:
-    """The same run, in which members of etcd stay on the releases that they run from by the facts of their hosts."""
+    """Return the run with each etcd member pinned to the release it currently runs."""
     members = run.spec.with_role(Role.ETCD)
     found = {host.name: run.facts_of(host).etcd_release for host in members}
     return dataclasses.replace(run, etcd_releases={name: release for name, release in found.items() if release})

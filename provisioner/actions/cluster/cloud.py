@@ -13,7 +13,7 @@ from provisioner.progress import Progress
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
-NETWORK = "Create the network"
+NETWORK = "Make the network"
 TRYING_ELSEWHERE = "the cloud has no capacity for some machines; trying another instance type or zone"
 
 

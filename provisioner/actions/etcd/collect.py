@@ -1,7 +1,7 @@
 """
-`provision etcd collect`: what hosts took by themselves, brought to this machine, and to S3, before the hosts are lost.
+`provision etcd collect`: copy the hosts' automatic snapshots to this machine and to S3, in case the hosts are lost.
 
-Hosts are only read from, and their members of etcd need not run. What a host sealed is opened here before it counts.
+It only reads from the hosts, and etcd need not be running. Each snapshot is decrypted locally to verify it.
 """
 
 import asyncio
@@ -27,54 +27,54 @@ from provisioner.state_files import known_format
 
 @dataclass(frozen=True, slots=True)
 class Collected:
-    """What came; `wrong` says of each that cannot be used why."""
+    """The result of a collection. `wrong` has the error of each unusable snapshot."""
 
     fetched: tuple[Snapshot, ...]
     stored: tuple[str, ...]
-    """Names that are new in S3."""
+    """Names of the snapshots uploaded to S3."""
     wrong: Mapping[str, str]
 
 
 async def snapshots_on_hosts(run: Run) -> Mapping[str, HostSnapshots]:
-    """Host name -> what it has, of hosts that answer; who does not is said."""
+    """Return the snapshots of each reachable host, by host name, and report unreachable hosts."""
     members = run.spec.with_role(Role.ETCD)
     await connect_those_that_answer(run, [host for host in members if host.name not in run.transports])
-    answering = [host for host in members if host.name in run.transports]
-    return await for_each(answering, lambda host: read_host_snapshots(run.transport(host), run.spec.name))
+    reachable = [host for host in members if host.name in run.transports]
+    return await for_each(reachable, lambda host: read_host_snapshots(run.transport(host), run.spec.name))
 
 
 async def collect_snapshots(run: Run, *, keep: int, bucket: S3Folder | None = None) -> Collected:
     """
-    Of what there is here and on hosts, `keep` are here afterwards, and in the bucket. The caller holds the lock.
+    Collect snapshots so that `keep` of them are on this machine and in the bucket. The caller holds the lock.
 
     Raises:
-        InventoryError: the key that opens them is lost.
-        ProvisionError: no host answers, or S3 does not take them.
+        InventoryError: The decryption key is missing.
+        ProvisionError: No host is reachable, or the S3 upload fails.
     """
     private_key(run.home.pki)
     with run.progress.phase("Collect snapshots"):
         found = await snapshots_on_hosts(run)
         if not found:
             raise ProvisionError(
-                "there is nobody to collect snapshots from",
-                why="no host with etcd answers",
-                next_step=f"`provision etcd snapshots {run.spec.name}` lists those that are here.",
+                "cannot collect snapshots",
+                why="no etcd host is reachable",
+                next_step=f"`provision etcd snapshots {run.spec.name}` lists the local snapshots.",
             )
         fetched, wrong = [], {}
         for one in lacking(snapshots_in(run.home.snapshots), _all_of(found), keep):
             try:
                 fetched.append(await fetch_from_host(run, found, one.name))
-                run.progress.line(f"{one.name} is here, and opens")
+                run.progress.line(f"collected and verified {one.name}")
             except ProvisionError as error:
                 wrong[one.name] = f"{error.what}: {error.why}"
-                run.progress.line(f"{one.name} is not here: {wrong[one.name]}", error.host)
+                run.progress.line(f"cannot collect {one.name}: {wrong[one.name]}", error.host)
         prune_here(run, keep)
         stored = await asyncio.to_thread(_store, run, bucket, keep) if bucket is not None else ()
     return Collected(tuple(fetched), stored, wrong)
 
 
 def lacking(here: Sequence[Snapshot], elsewhere: Iterable[Snapshot], keep: int) -> list[Snapshot]:
-    """What is elsewhere alone and would stay here, oldest first. Pure."""
+    """Return the snapshots that exist only elsewhere and that retention would keep, oldest first. Pure."""
     names = {one.name for one in here}
     others = {one.name: one for one in elsewhere if one.name not in names}
     everything = in_order([*here, *others.values()])
@@ -84,22 +84,23 @@ def lacking(here: Sequence[Snapshot], elsewhere: Iterable[Snapshot], keep: int) 
 
 async def newest_or_named(run: Run, wanted: str) -> Snapshot | None:
     """
-    The snapshot of that name, or the newest there is when none is named; brought here if hosts alone have it.
+    Return the named snapshot, or the newest if no name is given, downloading it from a host if needed.
 
-    None where neither this machine nor any host that answers has one. Raises ProvisionError: it does not arrive whole.
+    Returns None if neither this machine nor a reachable host has one. Raises ProvisionError if the download is
+    incomplete.
     """
     here = snapshots_in(run.home.snapshots)
     found = await snapshots_on_hosts(run)
-    # Of two with one name, the one that is here already comes last.
-    able = [one for one in in_order([*_all_of(found), *here]) if wanted in ("", one.name)]
-    if not able or able[-1] in here:
-        return able[-1] if able else None
-    run.progress.line(f"fetch {able[-1].name}")
-    return await fetch_from_host(run, found, able[-1].name)
+    # For equal names, the local copy sorts last.
+    candidates = [one for one in in_order([*_all_of(found), *here]) if wanted in ("", one.name)]
+    if not candidates or candidates[-1] in here:
+        return candidates[-1] if candidates else None
+    run.progress.line(f"fetch {candidates[-1].name}")
+    return await fetch_from_host(run, found, candidates[-1].name)
 
 
 async def fetch_from_host(run: Run, found: Mapping[str, HostSnapshots], name: str) -> Snapshot:
-    """Into the cluster's folder here, once it has been opened. Raises ProvisionError."""
+    """Download and verify a snapshot, and store it in the cluster's directory. Raises ProvisionError."""
     host, one, size = next(
         (host, one, size) for host, has in found.items() for one, size in has.sizes.items() if one.name == name
     )
@@ -114,7 +115,7 @@ async def fetch_from_host(run: Run, found: Mapping[str, HostSnapshots], name: st
         except SealError as error:
             raise _unusable(host, name, str(error)) from error
         if (label.cluster, label.revision) != (one.cluster, one.revision):
-            raise _unusable(host, name, f"it is of cluster {label.cluster}, revision {label.revision}")
+            raise _unusable(host, name, f"it belongs to cluster {label.cluster}, revision {label.revision}")
 
     target = run.home.snapshots / name
     await fetch_file(run.transports[host], str(one.path), target, size, check=check)
@@ -126,7 +127,7 @@ def _unusable(host: str, name: str, why: str) -> ProvisionError:
         f"{name} cannot be used",
         why=why,
         host=host,
-        next_step=f"Delete it there ({settings.SNAPSHOT_DIR}/{name}), and look after the host's disk.",
+        next_step=f"Delete it on the host ({settings.SNAPSHOT_DIR}/{name}) and check the host's disk.",
     )
 
 
@@ -135,10 +136,10 @@ def _all_of(found: Mapping[str, HostSnapshots]) -> Iterator[Snapshot]:
 
 
 def _store(run: Run, bucket: S3Folder, keep: int) -> tuple[str, ...]:
-    """In a thread: S3 is spoken to without asyncio."""
+    """Upload missing snapshots. Runs in a thread, because the S3 client is blocking."""
     wanted = lacking(bucket.snapshots(run.spec.name), snapshots_in(run.home.snapshots), keep)
     for one in wanted:
         bucket.put(one.path)
-        run.progress.line(f"{one.name} is in {bucket}")
+        run.progress.line(f"uploaded {one.name} to {bucket}")
     bucket.prune(run.spec.name, keep)
     return tuple(one.name for one in wanted)

@@ -1,4 +1,4 @@
-"""`provision etcd defragment`: one member after the other, each only while all others are healthy."""
+"""`provision etcd defragment`: defragment members one at a time, each only while all others are healthy."""
 
 from inventory.model import Role
 from provisioner.errors import ProvisionError
@@ -10,10 +10,10 @@ from provisioner.run import Run
 
 async def defragment_etcd(run: Run) -> int:
     """
-    Returns how many bytes the members' files shrank by, and takes back alarms about space.
+    Defragment all members, clear NOSPACE alarms, and return the number of bytes freed.
 
     Raises:
-        ProvisionError: a member is not healthy; nothing more is touched then.
+        ProvisionError: A member is unhealthy. No further member is defragmented.
     """
     members = run.spec.with_role(Role.ETCD)
     await connect_hosts(run, members, booting=False)
@@ -22,13 +22,14 @@ async def defragment_etcd(run: Run) -> int:
         with run.progress.phase("Defragment etcd"):
             for host in members:
                 health = await for_each(members, lambda one: etcd.is_healthy(run.transport(one)))
-                # An alarm makes a member say that it is not healthy, and space is what it waits for.
-                starving = bool(await etcd.alarms(run.transport(host)))
-                if not starving and (ill := sorted(name for name, well in health.items() if not well)):
+                # An alarm makes a member report unhealthy, but freeing space is the fix.
+                has_alarm = bool(await etcd.alarms(run.transport(host)))
+                if not has_alarm and (unhealthy := sorted(name for name, well in health.items() if not well)):
                     raise ProvisionError(
-                        "etcd is not defragmented",
-                        why=f"{', '.join(ill)} is not healthy, and another would be unavailable meanwhile",
-                        next_step="Bring it back first (`provision etcd status`), then run again.",
+                        "cannot defragment etcd",
+                        why=f"{', '.join(unhealthy)} is not healthy, and defragmenting would make another member "
+                        f"unavailable",
+                        next_step="Restore that member first (see `provision etcd status`), then run again.",
                         host=host.name,
                     )
                 before = await etcd.state(run.transport(host))
@@ -36,6 +37,6 @@ async def defragment_etcd(run: Run) -> int:
                 after = await etcd.state(run.transport(host))
                 shrunk = before.db_bytes - after.db_bytes if before and after else 0
                 freed += max(0, shrunk)
-                run.progress.line(f"{shrunk / 1e6:.1f} MB smaller", host.name)
+                run.progress.line(f"freed {shrunk / 1e6:.1f} MB", host.name)
             await etcd.disarm(run.transport(members[0]))
     return freed

@@ -1,4 +1,4 @@
-"""`provision etcd snapshots`: which snapshots there are, and where each lies. Reads only."""
+"""`provision etcd snapshots`: list snapshots and where each is stored. Read-only."""
 
 import asyncio
 from collections.abc import Iterable, Mapping
@@ -14,12 +14,12 @@ HERE = "here"
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """One snapshot."""
+    """A snapshot and its locations."""
 
     snapshot: Snapshot
-    """As it lies in the first of its places."""
+    """The copy in the first location."""
     places: tuple[str, ...]
-    """`here`, names of hosts, a bucket's address."""
+    """The locations: `here`, host names or a bucket URL."""
 
     def to_json(self) -> dict[str, object]:
         one = self.snapshot
@@ -33,7 +33,7 @@ class Listed:
 
 
 async def list_snapshots(run: Run, bucket: S3Folder | None = None) -> list[Listed]:
-    """Oldest first. Hosts that do not answer are named on the way. Raises ProvisionError: S3 does not answer."""
+    """List snapshots, oldest first, and report unreachable hosts. Raises ProvisionError if S3 is unreachable."""
     found: dict[str, Iterable[Snapshot]] = {HERE: snapshots_in(run.home.snapshots)}
     found |= {host: has.sizes for host, has in (await snapshots_on_hosts(run)).items()}
     if bucket is not None:
@@ -42,7 +42,7 @@ async def list_snapshots(run: Run, bucket: S3Folder | None = None) -> list[Liste
 
 
 def merged(found: Mapping[str, Iterable[Snapshot]]) -> list[Listed]:
-    """Place -> what is there, to one entry a snapshot. Pure."""
+    """Merge the snapshots of each location into one entry per snapshot. Pure."""
     first: dict[str, Snapshot] = {}
     places: dict[str, list[str]] = {}
     for place, snapshots in found.items():

@@ -1,4 +1,4 @@
-"""`provision etcd repair`: room to write again. What is done in which order: `plan_repair`."""
+"""`provision etcd repair`: make etcd writable again. `plan_repair` decides the steps."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -14,7 +14,7 @@ from provisioner.operations import etcd
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.run import Run
 
-CONNECT_PATIENCE = 8.0  # seconds for a host that may be dead
+CONNECT_PATIENCE = 8.0  # seconds; the host may be down
 _LEFT_OVER = "/var/lib/etcd/replaced /var/lib/etcd/restoring /var/lib/etcd/salvage"
 _ROOM = f"""
 df --output=avail -B1 /var/lib/etcd | tail -n 1
@@ -24,17 +24,17 @@ systemctl show etcd --property=ExecStart | sed -n 's/.*--quota-backend-bytes=\\(
 
 
 async def look(run: Run) -> list[MemberRoom]:
-    """In the order of the description. A host that does not answer is a member that does not."""
+    """Read each member's storage status, in inventory order. An unreachable host counts as an unresponsive member."""
     return list(await asyncio.gather(*(_room(run, host) for host in run.spec.with_role(Role.ETCD))))
 
 
 async def plan_etcd_repair(run: Run) -> ActionPlan:
-    """Raises ProvisionError where this is no cure."""
+    """Return the repair plan. Raises ProvisionError if a repair cannot fix the problem."""
     return plan_repair(run.spec.name, await look(run))
 
 
 async def repair_etcd(run: Run, plan: ActionPlan) -> None:
-    """The caller holds the cluster's lock; `plan` is of `plan_repair` with the same run."""
+    """Execute a plan that was made with the same run. The caller holds the cluster lock."""
     reached = [host for host in run.spec.with_role(Role.ETCD) if host.name in run.transports]
     starving = any(action.id == "etcd/disarm" for action in plan)
     steps = _Repairing(run, reached, starving=starving).steps()
@@ -49,7 +49,7 @@ async def _room(run: Run, host: HostSpec) -> MemberRoom:
         async with asyncio.timeout(CONNECT_PATIENCE):
             await connect_hosts(run, [host], booting=False)
     except (ProvisionError, TimeoutError) as error:
-        run.progress.line(f"does not answer: {error}", host.name)
+        run.progress.line(f"unreachable: {error}", host.name)
         return MemberRoom(host.name, answers=False)
     transport = run.transport(host)
     answers, state, disk = await asyncio.gather(
@@ -65,14 +65,14 @@ async def _room(run: Run, host: HostSpec) -> MemberRoom:
 
 
 def _sizes(told: str) -> tuple[int, int, int]:
-    """(free, left over, quota); what is not told is (-1, 0, 0)."""
+    """Parse (free, left over, quota). Missing values default to (-1, 0, 0)."""
     words = [int(word) for word in told.split() if word.isdigit()]
     free, left_over, quota = (*words, *(-1, 0, 0)[len(words) :]) if len(words) < 3 else words[:3]
     return free, left_over, quota
 
 
 class _Repairing:
-    """How each action is done and seen to be done."""
+    """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, members: Sequence[HostSpec], *, starving: bool) -> None:
         self._run = run
@@ -92,7 +92,7 @@ class _Repairing:
         return found
 
     async def _clear(self, host: HostSpec) -> None:
-        await etcd.must(self._run.transport(host), ["rm", "-rf", *_LEFT_OVER.split()], "remove what was left")
+        await etcd.must(self._run.transport(host), ["rm", "-rf", *_LEFT_OVER.split()], "remove leftover files")
 
     async def _is_clear(self, host: HostSpec) -> bool:
         return (await _room(self._run, host)).left_over == 0
@@ -105,40 +105,43 @@ class _Repairing:
                 self._compacted = True
                 return
         raise ProvisionError(
-            "etcd cannot be compacted",
-            why="no member takes part in a quorum any more",
-            next_step="Look at `provision etcd status`, then run this again.",
+            "cannot compact etcd",
+            why="no member is part of a quorum any more",
+            next_step="Check `provision etcd status`, then run this again.",
         )
 
     async def _is_compacted(self) -> bool:
         return self._compacted
 
     async def _defragment(self, host: HostSpec) -> None:
-        """It does not answer meanwhile, so enough others have to, unless nothing is written anyway."""
-        everybody = self._run.spec.with_role(Role.ETCD)
+        """
+        Defragment a member. It is unavailable meanwhile, so the others must have quorum, unless an alarm blocks writes.
+        """
+        all_members = self._run.spec.with_role(Role.ETCD)
         others = [other for other in self._members if other is not host]
         answers = await asyncio.gather(*(etcd.takes_part(self._run.transport(other)) for other in others))
-        if not self._starving and len(everybody) > 1 and sum(answers) <= len(everybody) // 2:
+        if not self._starving and len(all_members) > 1 and sum(answers) <= len(all_members) // 2:
             raise ProvisionError(
-                "etcd is not defragmented",
+                "cannot defragment etcd",
                 host=host.name,
-                why=f"{sum(answers)} other members answer, {len(everybody) // 2 + 1} have to while this one does not",
-                next_step="Bring the others back (`provision etcd status`), then run this again.",
+                why=f"{sum(answers)} other members respond, but {len(all_members) // 2 + 1} are needed while this "
+                f"one is unavailable",
+                next_step="Restore the other members (see `provision etcd status`), then run this again.",
             )
         before = await etcd.state(self._run.transport(host))
         await etcd.defragment(self._run.transport(host))
         after = await etcd.state(self._run.transport(host))
         if before and after:
-            self._run.progress.line(f"{(before.db_bytes - after.db_bytes) / 1e6:.1f} MB smaller", host.name)
+            self._run.progress.line(f"freed {(before.db_bytes - after.db_bytes) / 1e6:.1f} MB", host.name)
         self._defragmented.add(host.name)
 
     async def _is_defragmented(self, host: HostSpec) -> bool:
         return host.name in self._defragmented
 
     async def _disarm(self) -> None:
-        rooms = await asyncio.gather(*(_room(self._run, host) for host in self._members))
-        check_room(self._run.spec.name, rooms)
-        transport = next(self._run.transports[one.host] for one in rooms if one.answers)
+        spaces = await asyncio.gather(*(_room(self._run, host) for host in self._members))
+        check_room(self._run.spec.name, spaces)
+        transport = next(self._run.transports[one.host] for one in spaces if one.answers)
         await etcd.disarm(transport)
 
     async def _is_disarmed(self) -> bool:

@@ -1,8 +1,8 @@
 """
-`provision etcd replace`: one member of etcd forgets what it has and learns all anew from the others, on the same host.
+`provision etcd replace`: wipe one etcd member and let it resync from the others, on the same host.
 
-For a member whose data are damaged or differ from the others'. It leaves first: a member that forgot what it voted for
-must not come back as the same one.
+Use it for a member whose data is corrupt. The member is removed first, because a member that lost its voting history
+must not rejoin under the same ID.
 """
 
 import dataclasses
@@ -34,17 +34,17 @@ _DATA = "/var/lib/etcd/member"
 
 def plan_replacement(spec: ClusterSpec, members: tuple[Member, ...], name: str) -> ActionPlan:
     """
-    Pure. What an earlier run has done is not in it.
+    Plan the replacement, omitting steps that an earlier run completed. Pure.
 
     Raises:
-        InventoryError: there is no other member to learn from.
-        QuorumRefusalError: the others could not decide anything meanwhile.
+        InventoryError: There is no other member to sync from.
+        QuorumRefusalError: The other members would not have quorum.
     """
     found = next((one for one in members if one.name == name), None)
     if not any(one.voter and one.name != name for one in members):
         raise InventoryError(
             f"{name} cannot be replaced",
-            why="it is the only member, so there is nobody to learn from",
+            why="it is the only member, so there is no other member to sync from",
             next_step=f"Restore a snapshot: `provision etcd restore {spec.name}`.",
         )
     actions: list[Action] = [Action("snapshot", "take a snapshot of etcd")]
@@ -53,26 +53,26 @@ def plan_replacement(spec: ClusterSpec, members: tuple[Member, ...], name: str) 
         prove(members, leaving)
         members = after(members, leaving)
         change = Difference("etcd member", name, "")
-        actions.append(Action(f"{name}/stop", "stop its member of etcd", name))
+        actions.append(Action(f"{name}/stop", "stop the etcd member", name))
         actions.append(Action(f"etcd/remove {name}", f"remove {name}", "", (), (change,)))
     if found is None or found.voter:
         coming = MembershipStep(StepKind.ADD, name)
         prove(members, coming)
         data = Difference("data", _DATA, "")
-        actions.append(Action(f"{name}/wipe", "throw its data away", name, (), (data,)))
+        actions.append(Action(f"{name}/wipe", "delete the member's data", name, (), (data,)))
         change = Difference("etcd member", "", f"{name} (learner)")
-        actions.append(Action(f"etcd/add {name}", f"take {name} in as a learner", "", (), (change,)))
+        actions.append(Action(f"etcd/add {name}", f"add {name} as a learner", "", (), (change,)))
     change = Difference("etcd member", f"{name} (learner)", name)
     actions += [
-        Action(f"{name}/files", "write down whom it joins", name),
-        Action(f"{name}/etcd", "start its member of etcd", name),
-        Action(f"etcd/promote {name}", f"let {name} vote when it has caught up", "", (), (change,)),
+        Action(f"{name}/files", "write the configuration for joining the other members", name),
+        Action(f"{name}/etcd", "start the etcd member", name),
+        Action(f"etcd/promote {name}", f"promote {name} to a voting member once it has caught up", "", (), (change,)),
     ]
     return ActionPlan("etcd replace", spec.name, chain(actions))
 
 
 async def plan_member_replacement(run: Run, name: str) -> tuple[ActionPlan, Quorum]:
-    """Asks the other members. Raises what `plan_replacement` raises, and ProvisionError where nobody has a quorum."""
+    """Query the other members and plan. Raises like `plan_replacement`, or ProvisionError if there is no quorum."""
     host = _member_host(run.spec, name)
     others = [one for one in run.spec.with_role(Role.ETCD) if one is not host]
     await connect_hosts(run, [host], booting=False)
@@ -82,16 +82,16 @@ async def plan_member_replacement(run: Run, name: str) -> tuple[ActionPlan, Quor
 
 
 async def replace_member(run: Run, record: ClusterRecord, plan: ActionPlan, quorum: Quorum, name: str) -> None:
-    """The caller holds the cluster's lock. A run that is cut off is gone on with by the same command."""
+    """Execute the plan. The caller holds the cluster lock. The same command resumes an interrupted run."""
     host = _member_host(run.spec, name)
-    # From now on whoever starts without data joins those that are there.
+    # From now on, a member that starts without data joins the existing cluster.
     run.home.write_record(dataclasses.replace(record, quorum_formed=True))
     run = dataclasses.replace(run, spec=dataclasses.replace(run.spec, quorum_formed=True))
     reached = [one for one in run.spec.with_role(Role.ETCD) if one.name in run.transports]
     ledger = Ledger(run.home.ledger, plan.verb)
     steps = _Replacing(run, host, quorum.ids.get(name, "")).steps()
     async with locked_hosts(run, reached):
-        with run.progress.phase("Replace a member of etcd"), ledger.running(f"replace {name}"):
+        with run.progress.phase("Replace an etcd member"), ledger.running(f"replace {name}"):
             await carry_out(plan, steps, ledger, tell=log_actions(run))
 
 
@@ -99,21 +99,21 @@ def _member_host(spec: ClusterSpec, name: str) -> HostSpec:
     [host] = hosts_named(spec, [name])
     if not host.has(Role.ETCD):
         raise InventoryError(
-            f"{name} has no member of etcd",
+            f"{name} has no etcd member",
             why=f"members are on {', '.join(one.name for one in spec.with_role(Role.ETCD))}",
-            next_step="Name one of these.",
+            next_step="Specify one of these.",
         )
     return host
 
 
 def _askable(run: Run, name: str) -> tuple[list[Transport], list[HostSpec]]:
-    """Whom to ask about members, and all that may be some: the one in question is asked by nobody."""
+    """Return the connections to query, excluding the member being replaced, and all hosts that may be members."""
     hosts = list(run.spec.with_role(Role.ETCD))
     return [run.transports[one.name] for one in hosts if one.name != name and one.name in run.transports], hosts
 
 
 class _Replacing:
-    """How each action is done and seen to be done."""
+    """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, host: HostSpec, old_id: str) -> None:
         self._run = run
@@ -141,7 +141,7 @@ class _Replacing:
         return await etcd_members.find_quorum(*_askable(self._run, self._host.name), health=health)
 
     async def _take_snapshot(self) -> None:
-        """Of the others: what this one has is in doubt."""
+        """Take a snapshot from another member, because this member's data is suspect."""
         others = [one for one in self._run.spec.hosts if one is not self._host and one.name in self._run.transports]
         await take_snapshot(self._run.narrowed(others), keep=KEPT_SNAPSHOTS)
         self._snapshot = True
@@ -166,7 +166,7 @@ class _Replacing:
 
     async def _wipe(self) -> None:
         await stop_units(self._transport, (ETCD_UNIT,))
-        await etcd.must(self._transport, ["rm", "-rf", _DATA], "throw the member's data away")
+        await etcd.must(self._transport, ["rm", "-rf", _DATA], "delete the member's data")
 
     async def _is_wiped(self) -> bool:
         return (await self._transport.run(["test", "-e", _DATA])).exit_code != 0

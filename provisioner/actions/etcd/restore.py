@@ -1,9 +1,9 @@
 """
-`provision etcd restore`: the cluster as it was when a snapshot was taken, on the hosts that it has now.
+`provision etcd restore`: restore a cluster from a snapshot on its current hosts.
 
-Every member gets the same snapshot while nothing runs. Revisions are bumped far beyond any that was given out, and
-what came before is marked compacted: resourceVersions never go back, and watchers are told to list anew.
-Source of the flags: etcd 3.5, `etcdutl snapshot restore --bump-revision --mark-compacted`.
+Every member receives the same snapshot while all services are stopped. The revision is bumped far beyond any that was
+issued and earlier revisions are marked compacted, so resourceVersions never decrease and watchers must relist. Source
+of the flags: etcd 3.5, `etcdutl snapshot restore --bump-revision --mark-compacted`.
 """
 
 import asyncio
@@ -48,11 +48,11 @@ from provisioner.state_files import known_format, read_stored, write_stored
 ResultT = TypeVar("ResultT")
 
 BUMP = 1_000_000_000
-"""Revisions between the snapshot's and the first after a restore: more than a cluster makes between two snapshots."""
+"""Revisions added on restore; more than a cluster produces between two snapshots."""
 ON_HOST = "/var/lib/hanse/snapshots/restoring.db"
 DATA = "/var/lib/etcd"
 _MARK = "member/.hanse-restored"
-"""Below DATA: which restore the data is from, so that no run does it twice."""
+"""Marker file under DATA with the ID of the restore that produced the data, so that no run repeats it."""
 _SWAP = r"""
 set -eu
 cd "$1"
@@ -66,30 +66,30 @@ chown -R hanse-etcd: member
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """One restore, from its first command to its last, however many runs that takes."""
+    """The state of one restore, which may span several runs."""
 
     id: str
     snapshot: str
     """File name."""
     floor: int = 0
-    """No revision that was ever given out is above it; those after the restore are."""
+    """An upper bound of all revisions issued so far. Revisions after the restore are higher."""
     without: tuple[str, ...] = ()
-    """Hosts that are given up: they are members no more."""
+    """Excluded hosts, which are no longer members."""
     salvaged: str = ""
-    """The host whose data the snapshot was made from, if it was."""
+    """The host whose data directory the snapshot was made from, if any."""
 
 
 def bump(snapshot_revision: int, floor: int) -> int:
     """
-    How far revisions are raised, so that the first after the restore is above all that were given out. Pure.
+    Return the revision bump that puts the restored revision above all issued ones. Pure.
 
-    A second restore of the same snapshot is the case in which BUMP alone would go back.
+    BUMP alone would go backwards when the same snapshot is restored twice.
     """
     return max(BUMP, floor - snapshot_revision + BUMP)
 
 
 def unfinished_restore(home: ClusterHome) -> Restore | None:
-    """What an earlier run has begun and not ended."""
+    """Return the restore that an earlier run started but did not finish, if any."""
     return read_stored(
         home.path / "restoring.json",
         CHANGE,
@@ -99,12 +99,12 @@ def unfinished_restore(home: ClusterHome) -> Restore | None:
 
 
 def begun_restore(run: Run, snapshot: Path, *, without: Sequence[str] = (), salvaged: str = "") -> Restore:
-    """The restore of this snapshot that did not come to its end, else a new one. Raises InventoryError."""
+    """Return the unfinished restore of this snapshot, or else a new one. Raises InventoryError."""
     if not snapshot.exists() and not salvaged:
         raise InventoryError(
             f"there is no snapshot {snapshot}",
             why="no such file",
-            next_step=f"`provision etcd snapshots {run.spec.name}` lists those that were taken.",
+            next_step=f"`provision etcd snapshots {run.spec.name}` lists the available snapshots.",
         )
     begun = unfinished_restore(run.home)
     if begun is not None and (begun.snapshot, begun.without) == (snapshot.name, tuple(without)):
@@ -115,7 +115,7 @@ def begun_restore(run: Run, snapshot: Path, *, without: Sequence[str] = (), salv
 
 
 def highest_revision(home: ClusterHome) -> int:
-    """As far as is remembered here: of snapshots, and of the beginnings after restores."""
+    """Return the highest locally recorded revision, from snapshots and from earlier restores."""
     file = _highest(home)
     remembered = int(file.read_text()) if file.exists() else 0
     return max([remembered, *(one.revision for one in snapshots_in(home.snapshots))])
@@ -127,13 +127,13 @@ def _highest(home: ClusterHome) -> Path:
 
 async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bundle | None = None) -> ActionPlan:
     """
-    The caller holds the cluster's lock. A run that is cut off is gone on with by the same command.
+    Restore the snapshot. The caller holds the cluster lock. The same command resumes an interrupted run.
 
     Args:
-        run: Its description has no hosts that are given up.
-        snapshot: Its file.
+        run: A run whose spec omits the excluded hosts.
+        snapshot: The snapshot file.
         restore: From `begun_restore`.
-        release: What hosts get at the same time; they keep theirs without one.
+        release: A release to install at the same time, if any.
     """
     plan = plan_restore(
         run.spec,
@@ -160,16 +160,16 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
 
 
 async def _with_living_floor(run: Run, restore: Restore) -> Restore:
-    """Members that still answer know best which revisions were given out."""
+    """Raise the revision floor to the revisions reported by members that still respond."""
     states = await for_each(run.spec.with_role(Role.ETCD), lambda host: etcd.state(run.transport(host)))
     known = [state.revision for state in states.values() if state is not None]
     if unfinished_restore(run.home) == restore:
-        return restore  # they may run with what is restored already
+        return restore  # the members may already run with the restored data
     return dataclasses.replace(restore, floor=max([restore.floor, *known]))
 
 
 def check_snapshot(home: ClusterHome, snapshot: Path) -> None:
-    """All of it is read, before anything is stopped. Raises InventoryError."""
+    """Verify the entire snapshot before anything is stopped. Raises InventoryError."""
     key = private_key(home.pki)
     try:
         with known_format():
@@ -178,13 +178,13 @@ def check_snapshot(home: ClusterHome, snapshot: Path) -> None:
                 continue
     except SealError as error:
         raise InventoryError(
-            "the snapshot cannot be used", why=str(error), next_step="Take another one; nothing was changed."
+            "the snapshot cannot be used", why=str(error), next_step="Use another snapshot; nothing was changed."
         ) from error
     if label.cluster != home.name:
         raise InventoryError(
-            f"{snapshot.name} is of another cluster",
-            why=f"it was taken of {label.cluster}, and this is {home.name}",
-            next_step=f"`provision etcd snapshots {home.name}` lists those of this one; nothing was changed.",
+            f"{snapshot.name} belongs to another cluster",
+            why=f"it was taken from {label.cluster}, not {home.name}",
+            next_step=f"`provision etcd snapshots {home.name}` lists this cluster's snapshots; nothing was changed.",
         )
 
 
@@ -193,7 +193,7 @@ def _note(run: Run) -> Path:
 
 
 class _Restoring:
-    """How each action is done and seen to be done."""
+    """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, snapshot: Path, key: bytes, restore: Restore) -> None:
         self._run = run
@@ -222,11 +222,13 @@ class _Restoring:
         return found
 
     async def _all_restored(self) -> bool:
-        """From then on everything before is done, and running services are no reason to stop them again."""
+        """
+        Return whether all members are restored. If so, earlier steps are done and running services must not be stopped.
+        """
         return all((await for_each(self._members, self._is_restored)).values())
 
     async def _send(self, host: HostSpec) -> None:
-        await etcdutl_on(self._run, self._run.transport(host))  # found or sent before anything stops
+        await etcdutl_on(self._run, self._run.transport(host))  # locate or upload etcdutl before anything stops
         await etcd.receive_snapshot(self._run.transport(host), ON_HOST, self._pieces())
 
     def _pieces(self) -> Iterator[bytes]:
@@ -245,7 +247,9 @@ class _Restoring:
         return await self._all_restored() or not await self._any_active(self._masters, self._serving)
 
     async def _stop_members(self) -> None:
-        """Killed: their data are replaced, and a member that waits for peers that were removed takes 90 s to end."""
+        """
+        Kill the members: their data is replaced anyway, and a member waiting for removed peers takes 90 s to exit.
+        """
         await for_each(self._members, lambda host: end_unit(self._run.transport(host), "etcd"))
 
     async def _members_stopped(self) -> bool:
@@ -257,7 +261,7 @@ class _Restoring:
 
     async def _restore(self, host: HostSpec) -> None:
         transport = self._run.transport(host)
-        await etcd.must(transport, ["rm", "-rf", f"{DATA}/restoring"], "clear what an earlier run left")
+        await etcd.must(transport, ["rm", "-rf", f"{DATA}/restoring"], "remove files left by an earlier run")
         revision = (await etcd.snapshot_facts(transport, ON_HOST)).revision
         raised = bump(revision, self._floor)
         write_atomically(_highest(self._run.home), str(revision + raised).encode(), mode=0o600)
@@ -276,14 +280,16 @@ class _Restoring:
             "--mark-compacted",
         ]
         await etcd.must(transport, argv, "restore the snapshot", once=True)
-        await etcd.must(transport, ["sh", "-c", _SWAP, "sh", DATA, self._id], "put the snapshot in place", once=True)
+        await etcd.must(
+            transport, ["sh", "-c", _SWAP, "sh", DATA, self._id], "move the restored data into place", once=True
+        )
 
     async def _is_restored(self, host: HostSpec) -> bool:
         mark = await self._run.transport(host).run(["cat", f"{DATA}/{_MARK}"])
         return mark.exit_code == 0 and mark.stdout == self._id
 
     async def _give_keys(self) -> None:
-        """Behind the one that seals; `provision secrets rotate-key` drops them again."""
+        """Add the retired keys after the active one. `provision secrets rotate-key` removes them again."""
         pki = self._run.home.pki
         write_keys(pki, with_retired(pki, read_keys(pki)))
         await gather_facts(self._run, self._masters)
@@ -299,7 +305,7 @@ class _Restoring:
     async def _start_members(self) -> None:
         async def start(host: HostSpec) -> None:
             transport = self._run.transport(host)
-            # All have the same data.
+            # All members have identical data, so skip the corruption check.
             await etcd.set_for_next_start(transport, "ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=false")
             await start_units(transport, ("etcd",))
             await etcd.wait_healthy(transport)
@@ -324,7 +330,7 @@ class _Restoring:
         return any(units_to_start(host, self._run.facts_of(host), units) for host in hosts)
 
     async def _tidy(self, host: HostSpec) -> None:
-        await etcd.must(self._run.transport(host), ["rm", "-f", ON_HOST, SENT_ETCDUTL], "remove the sent snapshot")
+        await etcd.must(self._run.transport(host), ["rm", "-f", ON_HOST, SENT_ETCDUTL], "remove the uploaded snapshot")
 
     async def _is_tidy(self, host: HostSpec) -> bool:
         return (await self._run.transport(host).run(["test", "-e", ON_HOST])).exit_code != 0

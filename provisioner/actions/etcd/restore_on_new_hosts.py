@@ -1,9 +1,9 @@
 """
-`provision etcd restore-on-new-hosts`: a cluster on other hosts, from a snapshot and what this machine keeps of it.
+`provision etcd restore-on-new-hosts`: rebuild a cluster on other hosts from a snapshot and the local state.
 
-The cluster's CAs, the keys that sign tokens and encrypt Secrets, and what it was described as are in its folder below
-$HANSE_HOME; all else is in the snapshot. The new hosts first become an empty cluster of the same CAs, which is then
-put back to the snapshot; Nodes of hosts that are no more are deleted, so that their Pods are made anew elsewhere.
+The CAs, the token signing and Secret encryption keys, and the inventory are in the cluster's directory under
+$HANSE_HOME; everything else is in the snapshot. The new hosts first form an empty cluster with the same CAs, which is
+then restored from the snapshot. Nodes of the lost hosts are deleted so that their Pods are re-created elsewhere.
 """
 
 import asyncio
@@ -39,29 +39,31 @@ from provisioner.state_files import read_stored, write_stored
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Move:
-    """From which hosts to which, with what."""
+    """A move from old to new hosts, with the snapshot to restore."""
 
     before: ClusterRecord
     after: ClusterRecord
     snapshot: str
     """File name."""
     begun: bool
-    """By an earlier run that did not come to its end."""
+    """Whether an earlier, unfinished run started the move."""
 
 
 def planned_move(home: ClusterHome, record: ClusterRecord, inventory: Path | None, snapshot: Path) -> Move:
     """
-    Reads files; changes nothing. The same command gives the same move until it has come to its end.
+    Return the move. Changes nothing. The same command returns the same move until it is finished.
 
     Raises:
-        InventoryError: the options do not fit the cluster.
+        InventoryError: The options do not match the cluster.
     """
     made = Provider(record.provider).makes_machines
     if made != (inventory is None):
         raise InventoryError(
-            "--inventory does not go with machines that are made" if made else "which hosts?",
-            why="their addresses are chosen here" if made else "the new ones are listed in a file",
-            next_step="Remove --inventory." if made else "Give it with --inventory FILE.",
+            "--inventory cannot be used with machines that Hanse creates" if made else "no hosts specified",
+            why="their addresses are assigned automatically"
+            if made
+            else "the new hosts must be listed in an inventory file",
+            next_step="Remove --inventory." if made else "Specify it with --inventory FILE.",
         )
     wanted = hashlib.sha256(read_inventory(inventory).text.encode()).hexdigest() if inventory else ""
     if (told := _read_note(home)) is not None and (told["snapshot"], told["inventory"]) == (snapshot.name, wanted):
@@ -85,38 +87,40 @@ def planned_move(home: ClusterHome, record: ClusterRecord, inventory: Path | Non
 
 
 def begun_with(home: ClusterHome) -> str:
-    """File name of the snapshot with which an earlier run began; empty when there is nothing to go on with."""
+    """Return the snapshot file name of an unfinished move, or "" if there is none."""
     note = _read_note(home)
     return str(note["snapshot"]) if note else ""
 
 
 async def refuse_living(old: Run) -> None:
     """
-    Raises InventoryError when an apiserver of the old hosts still serves, or one of them answers at all: there would be
-    two of one cluster, or data on it would be lost that nobody has looked at.
+    Raise InventoryError if an old apiserver still serves or an old host responds.
+
+    Otherwise there would be two copies of the cluster, or unexamined data on the old hosts would be lost.
     """
     tls = operator_tls(old.home.pki)
     ready = await asyncio.gather(*(readiness(url, tls) for url in old.spec.api_urls))
     for url, wrong in zip(old.spec.api_urls, ready, strict=True):
         if not wrong:
             raise InventoryError(
-                f"cluster {old.spec.name} still serves",
-                why=f"{url} says that it is ready",
-                next_step="Restore it where it is (`provision etcd restore`), or stop the old hosts for good first.",
+                f"cluster {old.spec.name} is still running",
+                why=f"{url} reports that it is ready",
+                next_step="Restore it in place (`provision etcd restore`), or shut down the old hosts "
+"permanently first.",
             )  # fmt: skip
     found: dict[str, str] = {}
-    with contextlib.suppress(HostUnreachableError):  # what led to them may be lost as well
+    with contextlib.suppress(HostUnreachableError):  # the route to the hosts may be lost too
         found = await answers(old, old.spec.hosts)
     if alive := [f"{name}: {said}" for name, said in found.items() if said]:
         raise InventoryError(
             f"not every host of {old.spec.name} is lost", why="; ".join(alive),
-            next_step=f"`provision etcd collect {old.spec.name}` brings here what they have; `provision etcd restore` "
-            "makes a cluster of them again. Turn them off for good if others are to take their place.",
+            next_step=f"`provision etcd collect {old.spec.name}` copies their snapshots to this machine, and "
+f"`provision etcd restore` recovers the cluster on them. To replace them, shut them down permanently first.",
         )  # fmt: skip
 
 
 def note_move(home: ClusterHome, move: Move, inventory: Path | None) -> None:
-    """From here on the same command goes on with it."""
+    """Record the move so that the same command resumes it."""
     wanted = hashlib.sha256(read_inventory(inventory).text.encode()).hexdigest() if inventory else ""
     note = {
         "snapshot": move.snapshot,
@@ -128,16 +132,13 @@ def note_move(home: ClusterHome, move: Move, inventory: Path | None) -> None:
 
 
 async def leave_old_hosts(old: Run, move: Move, inventory: Path | None) -> None:
-    """
-    From here on the cluster is where it goes to. Machines that were made are removed; of other hosts nothing is asked,
-    they are taken for lost.
-    """
+    """Switch the record to the new hosts. Machines that Hanse created are deleted; other hosts are treated as lost."""
     home = old.home
     if not move.begun:
         note_move(home, move, inventory)
     now = home.read_record()
     if now is not None and _place(now) == _place(move.after):
-        return  # an earlier run left them, and the new ones may have a quorum already
+        return  # an earlier run did this, and the new hosts may already have a quorum
     if move.before.cloud is not None:
         with old.progress.phase("Remove the old machines"):
             await old.provider.remove(old.spec.hosts, old.progress.line)
@@ -151,13 +152,13 @@ async def leave_old_hosts(old: Run, move: Move, inventory: Path | None) -> None:
 
 
 def _place(record: ClusterRecord) -> ClusterRecord:
-    """Without what is known of hosts only once they are there."""
+    """Return the record without the values that are known only once the hosts exist."""
     cloud = dataclasses.replace(record.cloud, addresses={}, load_balancer="") if record.cloud else None
     return dataclasses.replace(record, quorum_formed=False, cloud=cloud)
 
 
 async def with_ways_in(home: ClusterHome, move: Move, progress: Progress) -> Move:
-    """The same, with the public addresses that a cloud gives to masters. The old hosts are left."""
+    """Return the move with the masters' public cloud addresses. Call it after `leave_old_hosts`."""
     now = home.read_record()
     if now is None or now.cloud is None:
         return move
@@ -168,20 +169,17 @@ async def with_ways_in(home: ClusterHome, move: Move, progress: Progress) -> Mov
 
 async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence[str]:
     """
-    The caller holds the cluster's lock. A run that is cut off is gone on with by the same command.
+    Restore the cluster on the new hosts of `run`, and return the names of the deleted Nodes.
 
-    Args:
-        run: Of the new hosts.
-
-    Returns: names of the Nodes that were deleted.
+    The caller holds the cluster lock. The same command resumes an interrupted run.
     """
     if unfinished_restore(run.home) is None:
         await apply_cluster(run, move.after)
     await restore_etcd(run, snapshot, begun_restore(run, snapshot))
-    with run.progress.phase("Put Nodes right"):
+    with run.progress.phase("Reconcile Nodes"):
         nodes = run.spec.with_role(Role.NODE)
         await connect_hosts(run, nodes, booting=False)
-        # They registered in a cluster that is no more.
+        # They registered with the empty cluster that the restore replaced.
         await for_each(nodes, lambda host: restart_units(run.transport(host), ("kubelet", "kube-proxy")))
         gone = await _delete_vanished(run)
     _note(run.home).unlink(missing_ok=True)
@@ -195,7 +193,7 @@ async def _delete_vanished(run: Run) -> list[str]:
         listed = await client.list(resources.NODES)
         gone = [node["metadata"]["name"] for node in listed["items"] if node["metadata"]["name"] not in names]
         for name in gone:
-            run.progress.line("its Node is deleted: it is no host of the cluster any more", name)
+            run.progress.line("deleting the Node, because the host is no longer part of the cluster", name)
             try:
                 await client.delete(resources.NODES, name)
             except NotFound:
@@ -205,13 +203,13 @@ async def _delete_vanished(run: Run) -> list[str]:
 
 
 def check_before(run: Run, snapshot: Path) -> None:
-    """All that can be known before anything is changed. Raises InventoryError."""
+    """Run all checks that are possible before changing anything. Raises InventoryError."""
     check_snapshot(run.home, snapshot)
     if missing := [name for name in ("ca.key", "sa.key") if not (run.home.pki / name).exists()]:
         raise InventoryError(
-            "what this machine kept of the cluster is not complete",
+            "the cluster's local state is incomplete",
             why=f"{run.home.pki} lacks {', '.join(missing)}",
-            next_step="Put back the cluster's whole folder from the operator's backup.",
+            next_step="Restore the cluster's entire state directory from your backup.",
         )
 
 

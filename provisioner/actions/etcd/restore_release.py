@@ -1,6 +1,8 @@
 """
-`provision etcd restore … --release`: the hosts get another release while nothing runs, so that what the snapshot holds
-is served by what wrote it. The way back where an upgrade has none: across a minor version of etcd or Kubernetes.
+`provision etcd restore --release`: install another release while all services are stopped.
+
+The snapshot is then served by the release that wrote it. This rolls back upgrades that cannot otherwise be reverted,
+across a minor version of etcd or Kubernetes.
 """
 
 from inventory.model import ClusterSpec
@@ -22,34 +24,34 @@ PUSH, FILES, SERVICES = "release/push", "release/files", "release/services"
 
 
 async def find_release(run: Run, digest: str) -> Bundle:
-    """One that is kept with the cluster, imported, or on every host. Connects to all. Raises InventoryError."""
+    """
+    Find a release stored with the cluster, imported, or present on all hosts. Connects to them. Raises InventoryError.
+    """
     await find_releases(run)
     return find_bundle(run.home, digest, releases_everywhere(run))
 
 
 def release_actions(spec: ClusterSpec, release: str, *, stopped: tuple[str, ...], serving: str) -> tuple[Action, ...]:
     """
-    Pure.
+    Return the actions to run before the stop, between stop and start, and after the start. Pure.
 
     Args:
         spec: The cluster.
-        release: Digest.
-        stopped: Ids after which nothing runs that reads what is stored.
-        serving: Id after which the API serves again.
-
-    Returns: what comes before anything stops, between stop and start, and after the start.
+        release: The release digest.
+        stopped: IDs of the actions after which nothing reads the stored data.
+        serving: ID of the action after which the API serves again.
     """
-    change = (Difference("release", "as it is", release),)
+    change = (Difference("release", "current", release),)
     everywhere = f"on {len(spec.hosts)} hosts"
     return (
         Action(PUSH, f"unpack release {release} {everywhere}"),
-        Action(FILES, f"lay its files down {everywhere}", after=stopped, changes=change),
-        Action(SERVICES, "restart what runs from the other release still", after=(serving,)),
+        Action(FILES, f"install the release's files {everywhere}", after=stopped, changes=change),
+        Action(SERVICES, "restart services that still run the previous release", after=(serving,)),
     )
 
 
 class Releasing:
-    """How these actions are done and seen to be done."""
+    """Implements the release actions and their postconditions."""
 
     def __init__(self, run: Run, bundle: Bundle) -> None:
         self._run = run

@@ -1,10 +1,9 @@
 """
-A snapshot from the data of one member whose cluster has no quorum any more.
+Create a snapshot from the data directory of one member whose cluster has lost quorum.
 
-The data are copied, and the copy is opened as a cluster of one behind the host's own address: what the member's log
-says is committed is applied, and nothing of the member itself changes. What the others acknowledged and this member
-never heard of (its last fifth of a second, unless it lagged) is not in it.
-Source of the flag: etcd 3.5, `etcd --force-new-cluster`.
+A copy of the data is opened as a single-member cluster on the host. Committed log entries are applied, and the original
+data is unchanged. Writes that the others acknowledged but this member never received (the last 200 ms, unless it
+lagged) are lost. Source of the flag: etcd 3.5, `etcd --force-new-cluster`.
 """
 
 import asyncio
@@ -21,13 +20,13 @@ from provisioner.operations.units import end_unit
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.run import Run
 
-CONNECT_PATIENCE = 8.0  # seconds for a host that may be dead
+CONNECT_PATIENCE = 8.0  # seconds; the host may be down
 _FOLDER = "/var/lib/etcd/salvage"
 _TAKEN = "/var/lib/hanse/snapshots/salvaged.db"
 _COPY = r"""
 set -eu
 cd /var/lib/etcd
-[ -d member/snap ] && [ -d member/wal ] || { echo "there is no member below /var/lib/etcd" >&2; exit 3; }
+[ -d member/snap ] && [ -d member/wal ] || { echo "there is no member data in /var/lib/etcd" >&2; exit 3; }
 rm -rf salvage; mkdir -m 0700 salvage
 cp -a --reflink=auto member salvage/member
 """
@@ -35,14 +34,14 @@ cp -a --reflink=auto member salvage/member
 
 async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snapshot:
     """
-    The host's member is stopped afterwards. A run that was cut off is begun anew.
+    Salvage the host's data, leaving its member stopped. An interrupted run starts over.
 
     Args:
-        others: The hosts whose members may still answer: if they have a quorum, nothing has to be salvaged.
+        others: Hosts whose members may still respond. If they have quorum, there is nothing to salvage.
 
     Raises:
-        InventoryError: there is a quorum.
-        ProvisionError: the data cannot be opened, or do not fit on the disk a second time.
+        InventoryError: There is a quorum.
+        ProvisionError: The data cannot be opened, or the disk has no space for a copy.
     """
     await connect_hosts(run, [host], booting=False)
     await _refuse_quorum(run, [host, *others])
@@ -59,14 +58,14 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
                     facts = await etcd.save_snapshot(transport, _TAKEN, endpoint=endpoint)
                     objects = await etcd.count_objects(transport, facts.revision, endpoint=endpoint)
                 told = f"revision {facts.revision}, {objects} objects, {facts.bytes / 1e6:.1f} MB"
-                run.progress.line(f"its data are {told}", host.name)
+                run.progress.line(f"salvaged {told}", host.name)
                 return await fetch_snapshot(run, transport, _TAKEN, facts, objects, dt.datetime.now(dt.UTC))
             finally:
                 await transport.run(["rm", "-rf", _FOLDER, _TAKEN])
 
 
 async def _refuse_quorum(run: Run, hosts: Sequence[HostSpec]) -> None:
-    """The first host is the survivor. Members that lost their data may have begun anew: those are no quorum of it."""
+    """Raise if the survivor (the first host) has a quorum. Members that restarted without data do not count as one."""
 
     async def in_quorum(host: HostSpec) -> etcd.EtcdState | None:
         try:
@@ -82,7 +81,7 @@ async def _refuse_quorum(run: Run, hosts: Sequence[HostSpec]) -> None:
         if state is not None and (own is None or state.revision >= own.revision):
             raise InventoryError(
                 "etcd has not lost its quorum",
-                why=f"the member on {host.name} answers as one of a quorum",
-                next_step=f"`provision etcd replace {run.spec.name} HOST` mends one member; to go back in time, "
-                "restore a snapshot. If what it has is worthless, stop its etcd first.",
+                why=f"the member on {host.name} is part of a quorum",
+                next_step=f"Use `provision etcd replace {run.spec.name} HOST` to repair one member, or restore a "
+                f"snapshot to go back in time. If that member's data is not needed, stop its etcd first.",
             )

@@ -1,4 +1,4 @@
-"""`provision etcd snapshot`: what the cluster knows, in one sealed file on the operator's side."""
+"""`provision etcd snapshot`: back up the cluster state to an encrypted file on the operator's machine."""
 
 import asyncio
 import datetime as dt
@@ -19,10 +19,10 @@ ON_HOST = "/var/lib/hanse/snapshots/taking.db"
 
 async def take_snapshot(run: Run, *, keep: int) -> Snapshot:
     """
-    From the first member that is healthy. It is checked on its host, sealed on the way, and whole under its name.
+    Take a snapshot from the first healthy member. It is verified on the host, encrypted, and written atomically.
 
     Args:
-        keep: How many of this cluster's snapshots stay; others go once the new one is there.
+        keep: The number of this cluster's snapshots to keep. Others are deleted once the new one is stored.
     """
     transport = await healthy_member(run)
     facts = await etcd.save_snapshot(transport, ON_HOST)
@@ -38,16 +38,16 @@ async def take_snapshot(run: Run, *, keep: int) -> Snapshot:
 
 
 def prune_here(run: Run, keep: int) -> None:
-    """So that `keep` of the cluster's snapshots stay on this machine."""
+    """Delete local snapshots of the cluster so that `keep` remain."""
     for old in surplus(snapshots_in(run.home.snapshots), keep):
         old.path.unlink()
-        run.progress.line(f"{old.name} is thrown away")
+        run.progress.line(f"deleted {old.name}")
 
 
 async def fetch_snapshot(
     run: Run, transport: Transport, path: str, facts: etcd.SnapshotFacts, objects: int, taken: dt.datetime
 ) -> Snapshot:
-    """From a host to this machine, sealed on the way. Raises ProvisionError when it does not arrive whole."""
+    """Download a snapshot from a host and encrypt it. Raises ProvisionError if the download is incomplete."""
     target = run.home.snapshots / file_name(run.spec.name, taken, facts.revision)
     key = await asyncio.to_thread(ensure_keys, run.home.pki)
     label = SnapshotLabel(run.spec.name, facts.revision, objects, taken.isoformat(timespec="seconds"))
@@ -56,7 +56,7 @@ async def fetch_snapshot(
 
 
 async def healthy_member(run: Run) -> Transport:
-    """The first, connected. Raises ProvisionError."""
+    """Return a connection to the first healthy member. Raises ProvisionError."""
     members = run.spec.with_role(Role.ETCD)
     why: list[str] = []
     for host in members:
@@ -69,7 +69,7 @@ async def healthy_member(run: Run) -> Transport:
             return run.transport(host)
         why.append(f"{host.name}: its member is not healthy")
     raise ProvisionError(
-        "no member of etcd can be asked for a snapshot",
+        "no etcd member is available for a snapshot",
         why="; ".join(why),
-        next_step="`provision etcd status` says more; the data of a stopped member can be restored from all the same.",
+        next_step="See `provision etcd status` for details. You can still restore from the data of a stopped member.",
     )

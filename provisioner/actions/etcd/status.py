@@ -1,4 +1,4 @@
-"""`provision etcd status`: every member's health, size and lag. Reads only."""
+"""`provision etcd status`: the health, size and lag of every member. Read-only."""
 
 import asyncio
 import datetime as dt
@@ -15,18 +15,18 @@ from provisioner.run import Run
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """One host's member; `why` says what is wrong where there is no state."""
+    """The status of one host's member. `why` has the error if there is no state."""
 
     host: str
     state: EtcdState | None
     healthy: bool
     why: str = ""
     snapshots: HostSnapshots | None = None
-    """What the host took by itself; None when it cannot be asked."""
+    """The host's automatic snapshots; None if the host is unreachable."""
 
 
 async def read_members(run: Run) -> list[MemberStatus]:
-    """In the order of the description."""
+    """Read the status of all members, in inventory order."""
     members = run.spec.with_role(Role.ETCD)
     return list(await asyncio.gather(*(_member(run, host) for host in members)))
 
@@ -40,22 +40,22 @@ async def _member(run: Run, host: HostSpec) -> MemberStatus:
     state, healthy, snapshots = await asyncio.gather(
         etcd.state(transport), etcd.is_healthy(transport), read_host_snapshots(transport, run.spec.name)
     )
-    return MemberStatus(host.name, state, healthy, "" if state else "its member does not answer", snapshots)
+    return MemberStatus(host.name, state, healthy, "" if state else "the etcd member does not respond", snapshots)
 
 
 def snapshots_of(members: list[MemberStatus], interval: int, now: dt.datetime) -> Freshness:
-    """Of those that hosts took by themselves. Pure."""
+    """Return the freshness of the hosts' automatic snapshots. Pure."""
     return freshness({one.host: one.snapshots for one in members if one.snapshots}, interval, now)
 
 
 def lag(members: list[MemberStatus]) -> dict[str, int]:
-    """Host -> entries of the log that it has yet to apply, as far as those know that answer. Pure."""
+    """Return how many log entries each responding member is behind the most advanced one. Pure."""
     newest = max((one.state.applied for one in members if one.state), default=0)
     return {one.host: newest - one.state.applied for one in members if one.state}
 
 
 def as_json(members: list[MemberStatus], quota: int) -> list[dict[str, object]]:
-    """One object a member. Pure."""
+    """Return one JSON object per member. Pure."""
     behind = lag(members)
     return [
         {
@@ -73,7 +73,7 @@ def as_json(members: list[MemberStatus], quota: int) -> list[dict[str, object]]:
 
 
 def lines(members: list[MemberStatus], quota: int) -> list[str]:
-    """For people. Pure."""
+    """Format one line per member. Pure."""
     behind = lag(members)
     found = []
     for one in members:

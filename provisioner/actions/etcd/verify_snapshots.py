@@ -1,6 +1,6 @@
 """
-`provision etcd snapshots --verify`: each snapshot is restored on a member's host, away from the member's own data,
-opened by an etcd of its own, and its objects are counted. Nothing of the cluster changes.
+`provision etcd snapshots --verify`: test-restore each snapshot in a scratch etcd on a member's host and count its
+objects. The cluster is not changed.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ _FILE = "/var/lib/hanse/snapshots/verifying.db"
 
 @dataclass(frozen=True, slots=True)
 class Verified:
-    """What became of one; `wrong` is empty for one that can be restored from."""
+    """The result for one snapshot. `wrong` is empty if it can be restored."""
 
     name: str
     label: SnapshotLabel | None = None
@@ -33,14 +33,16 @@ class Verified:
 
 
 async def verify_snapshots(run: Run, snapshots: Sequence[Snapshot]) -> list[Verified]:
-    """In the same order, one after the other. Raises ProvisionError when there is no member to do it beside."""
+    """
+    Verify the snapshots in order. Raises ProvisionError if there is no healthy member whose host can run the test.
+    """
     key = private_key(run.home.pki)
     transport = await healthy_member(run)
     found = []
     with run.progress.phase("Verify snapshots"):
         for one in snapshots:
             verified = await _verify(run, transport, one, key)
-            told = verified.wrong or f"good: {verified.label.objects if verified.label else 0} objects"
+            told = verified.wrong or f"valid: {verified.label.objects if verified.label else 0} objects"
             run.progress.line(f"{one.name}: {told}")
             found.append(verified)
     return found
@@ -50,7 +52,7 @@ async def _verify(run: Run, transport: Transport, snapshot: Snapshot, key: bytes
     try:
         label = await asyncio.to_thread(label_of, snapshot.path, key)
         if label.cluster != run.spec.name:
-            return Verified(snapshot.name, label, f"it is of cluster {label.cluster}")
+            return Verified(snapshot.name, label, f"it belongs to cluster {label.cluster}")
         await asyncio.to_thread(_read_through, snapshot, key)
         objects = await _objects(run, transport, snapshot, key)
     except (SealError, NewerFormatError) as error:
@@ -58,12 +60,12 @@ async def _verify(run: Run, transport: Transport, snapshot: Snapshot, key: bytes
     except ProvisionError as error:
         return Verified(snapshot.name, None, f"{error.what}: {error.why}")
     if objects != label.objects:
-        return Verified(snapshot.name, label, f"{objects} objects come out of it, and {label.objects} went in")
+        return Verified(snapshot.name, label, f"it contains {objects} objects, expected {label.objects}")
     return Verified(snapshot.name, label)
 
 
 def _read_through(snapshot: Snapshot, key: bytes) -> None:
-    """Before anything is sent. Raises SealError."""
+    """Decrypt the entire snapshot before uploading it. Raises SealError."""
     for _ in opened(snapshot.path, key):
         continue
 

@@ -1,4 +1,4 @@
-"""`provision nodes add`: new hosts become nodes. Touched are they and, through the API, one master."""
+"""`provision nodes add`: join new hosts as nodes. Changes only those hosts and objects in the API."""
 
 import asyncio
 import contextlib
@@ -45,13 +45,12 @@ from provisioner.state import ClusterRecord
 
 async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) -> ActionPlan:
     """
-    The caller holds the cluster's lock. Returns what was planned; what held already was not done again.
+    Add the hosts and return the plan. Completed actions are skipped. The caller holds the cluster lock.
 
     Args:
-        run: Its description has the new hosts in it.
-        new: Those that come.
-        record: What to remember: written before the first change, so that a run that is killed is gone on with by
-            `provision cluster` as well.
+        run: A run whose spec includes the new hosts.
+        new: The new hosts.
+        record: The record to store. It is written before the first change, so `provision cluster` can also resume.
     """
     plan = plan_addition(run.spec, new)
     ledger = Ledger(run.home.ledger, plan.verb)
@@ -68,7 +67,7 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
 
 
 class Joining:
-    """One host on its way. It is locked, so what is known of it holds until a step has done something there."""
+    """The steps that join one host. The host is locked, so its facts stay valid until a step changes it."""
 
     def __init__(
         self,
@@ -83,9 +82,9 @@ class Joining:
     ) -> None:
         """
         Args:
-            bundle: the release that it gets.
-            laying: describes the cluster that its first files are made for, where that is not the run's.
-            lay: lays its files down, where that is done for several hosts at once.
+            bundle: The release to install.
+            install_run: The run whose spec the host's first files are generated from, if it differs from `run`.
+            install: Installs the host's files, when that is batched for several hosts.
         """
         self._run = run
         self._bundle = bundle
@@ -97,9 +96,9 @@ class Joining:
         self._locks = locks
         self._fit = False
         self._done = 0
-        """Steps that have done something."""
+        """The number of steps that have changed the host."""
         self._seen = -1
-        """How many of them the facts tell of."""
+        """The value of `_done` when the facts were gathered."""
 
     def steps(self) -> dict[str, Step]:
         table: dict[str, tuple[Callable[[], Awaitable[None]], Callable[[], Awaitable[bool]]]] = {
@@ -112,9 +111,9 @@ class Joining:
             "services": (lambda: start_node_services(self._only), lambda: self._runs(SERVICES)),
             "ready": (self._wait_ready, self._is_ready),
         }
-        looking = ("certificates", "fit", "ready")
+        read_only = ("certificates", "fit", "ready")
         return {
-            f"{self._host.name}/{name}": Step(do if name in looking else self._counted(do), done)
+            f"{self._host.name}/{name}": Step(do if name in read_only else self._counted(do), done)
             for name, (do, done) in table.items()
         }
 
@@ -182,7 +181,7 @@ class Joining:
         return all(facts.unit(unit).active and not facts.unit(unit).stale for unit in own)
 
     async def _wait_ready(self) -> None:
-        await start_log_shippers(self._only)  # also where a run was cut off between them and the other services
+        await start_log_shippers(self._only)  # needed if an earlier run was interrupted before starting them
         await wait_nodes_ready(self._client, self._only.spec)
         await label_nodes(self._client, self._only.spec)
 

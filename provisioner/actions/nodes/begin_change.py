@@ -1,4 +1,4 @@
-"""From a command about masters to what changes, by a first run or by one that goes on with it."""
+"""Turn a command that affects masters into a control plane change, for a first run or a resumed one."""
 
 import asyncio
 import dataclasses
@@ -34,14 +34,16 @@ def first_change(
     command: Sequence[str],
 ) -> tuple[ControlPlaneChange, PendingChange]:
     """
+    Return a new change and its pending record.
+
     Args:
-        before: The cluster as it is.
-        record: What will be remembered in the end.
-        dead: Who goes does not answer.
-        command: As it would be typed again, without --dead.
+        before: The current cluster.
+        record: The record to store when the change is complete.
+        dead: Whether the removed hosts are down.
+        command: The command line that repeats this command, without --dead.
 
     Raises:
-        InventoryError: what would be left is no cluster.
+        InventoryError: The result would not be a valid cluster.
     """
     names = tuple(host.name for host in going)
     pending = PendingChange(
@@ -53,7 +55,7 @@ def first_change(
 
 
 def without(record: ClusterRecord, spec: ClusterSpec, going: Sequence[HostSpec]) -> ClusterRecord:
-    """What is remembered of the cluster once these have left it."""
+    """Return the record after removing these hosts."""
     names = [host.name for host in going]
     return dataclasses.replace(
         record, absent=tuple(sorted({*record.absent, *names})), roles=roles_of(spec, without=names)
@@ -63,13 +65,15 @@ def without(record: ClusterRecord, spec: ClusterSpec, going: Sequence[HostSpec])
 def resumed_change(
     home: ClusterHome, before: ClusterSpec, verb: str, pending: PendingChange, *, dead: bool
 ) -> ControlPlaneChange:
-    """What an earlier run began; a host that died meanwhile may be given up with --dead."""
+    """Return the change that an earlier run started. --dead may be added for a host that has died since."""
     gone = dataclasses.replace(pending, dead=pending.going) if dead else pending
     return _change(home, before, verb, gone)
 
 
 def change_elsewhere(home: ClusterHome, pending: PendingChange, failure: BaseException) -> PendingChange | None:
-    """What was begun, with other places for hosts that found no room; None when it failed otherwise, or all is full."""
+    """
+    Return the pending change with fallback placements for hosts that lacked capacity, or None if there is none to try.
+    """
     coming = DescribedCluster(describe_record(home, pending.after), pending.after)
     if (found := placed_anew(coming, failure)) is None:
         return None
@@ -102,23 +106,23 @@ async def carry_out_change(
     resumed: bool,
 ) -> Plan | None:
     """
-    Plan, and, if that is wanted, do it and remember it. None when it was not wanted.
+    Plan the change and, if approved, execute and record it. Returns None if it is not approved.
 
     Args:
-        run: Describes the cluster as it is.
-        wanted: Sees the plan first.
-        patience: Seconds that Pods get to move.
-        delete_volumes: Claims whose data leaves with the hosts may be deleted.
-        resumed: An earlier run began it.
+        run: A run on the current cluster.
+        wanted: Approves or rejects the plan.
+        drain_timeout: Seconds to wait for Pods to be evicted.
+        delete_volumes: Whether claims whose data is on the removed hosts may be deleted.
+        resumed: Whether an earlier run started the change.
 
-    Raises, before anything else, InventoryError when a host that is said to be dead answers, and ProvisionError when
-    data would be lost without a word.
+    Before changing anything, raises InventoryError if a host declared dead responds, and ProvisionError if data would
+    be lost without consent.
     """
-    # What an earlier run has found dead is half given up: whether it came back makes no difference.
+    # A host that an earlier run found dead is partly removed, so it does not matter whether it came back.
     known = pending.dead if resumed else ()
     run = dataclasses.replace(run, spec=with_open_door(run.spec, pending.going))
     await require_dead(run, [host for host in change.going if host.name in change.dead and host.name not in known])
-    if not resumed or delete_volumes:  # what an earlier run began it was allowed to
+    if not resumed or delete_volumes:  # an earlier run already had consent
         going = [host.name for host in change.going]
         data = await data_to_give_up(run.home.path / "admin.conf", going, wanted=delete_volumes)
         change = dataclasses.replace(change, data=data)
@@ -136,7 +140,7 @@ async def carry_out_change(
 
 
 async def _with_ways_in(run: Run, plan: Plan, pending: PendingChange) -> tuple[Plan, PendingChange, Run]:
-    """What the cloud gives to masters that come, and the run of the cluster as it will be."""
+    """Create the cloud endpoints of new masters, and return the updated plan, pending change and target run."""
     before = pending.after
     after = await record_with_ways_in(run.home, before, run.progress)
     change = plan.change
@@ -144,7 +148,7 @@ async def _with_ways_in(run: Run, plan: Plan, pending: PendingChange) -> tuple[P
         pending = dataclasses.replace(pending, after=after)
         write_pending(run.home, pending)
         change = dataclasses.replace(_change(run.home, run.spec, change.verb, pending), data=change.data)
-        # Masters that stay may have got a name in common with the new ones.
+        # The remaining masters may now share a DNS name with the new ones.
         await asyncio.to_thread(issue_certificates, change.after, run.home.pki, dt.datetime.now(dt.UTC))
     provider = machine_provider(run.home, after) if after.cloud else run.provider
     then = dataclasses.replace(run, spec=change.after, provider=provider)
@@ -152,6 +156,6 @@ async def _with_ways_in(run: Run, plan: Plan, pending: PendingChange) -> tuple[P
 
 
 async def tell_operator(run: Run) -> None:
-    """The operator's own ways in name the masters that there are; so does the user's file, if it has this cluster."""
+    """Update the cluster's kubeconfigs with the current masters, including the user's file if it has this cluster."""
     await write_kubeconfig(run)
     user_kubeconfigs.refresh_login(run.home)

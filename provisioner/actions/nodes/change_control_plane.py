@@ -1,8 +1,8 @@
 """
-`provision nodes add|remove|replace` where masters or members of etcd are concerned.
+`provision nodes add`, `remove` and `replace` for masters and etcd members.
 
-`plan_control_plane` finds out who is who in etcd and decides, `change_control_plane` carries out. Before each step of
-etcd's membership its members are asked anew, and the step is proved again.
+`plan_control_plane` reads the etcd membership and plans; `change_control_plane` executes the plan. Before each
+membership step, the members are queried again and the step is checked for safety again.
 """
 
 import asyncio
@@ -54,35 +54,34 @@ KEPT_SNAPSHOTS = 48
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Plan:
-    """What will be done, and what it was made from."""
+    """A control plane plan and its inputs."""
 
     change: ControlPlaneChange
     membership: tuple[MembershipStep, ...]
     actions: ActionPlan
     quorum: Quorum | None
-    """None when no member of etcd is concerned."""
+    """None if no etcd member is affected."""
 
 
 async def plan_control_plane(run: Run, change: ControlPlaneChange, *, resumed: bool = False) -> Plan:
     """
-    Ask what there is, and say what to do. `run` describes the cluster as it is; those of its hosts that answer are
-    connected afterwards.
+    Inspect the cluster and plan the change. `run` is on the current cluster, whose reachable hosts stay connected.
 
     Args:
-        resumed: An earlier run has begun: who goes may be gone.
+        resumed: An earlier run started the change, so removed hosts may no longer exist.
 
     Raises:
-        InventoryError, QuorumRefusalError: it may not be done.
-        HostUnreachableError: one that goes does not answer, and nobody said that it is dead.
+        InventoryError, QuorumRefusalError: The change is not allowed.
+        HostUnreachableError: A host to remove is unreachable and was not declared dead.
     """
-    with run.progress.phase("Look at what is there"):
+    with run.progress.phase("Inspect the current state"):
         await connect_those_that_answer(run, [host for host in run.spec.hosts if host.name not in change.dead])
     for host in change.going:
         if host.name not in change.dead and host.name not in run.transports and not resumed:
             raise HostUnreachableError(
-                f"{host.name} does not answer",
-                why="its services cannot be stopped, and its Pods not be moved",
-                next_step="Bring it back, or give it up with --dead.",
+                f"{host.name} is unreachable",
+                why="its services cannot be stopped and its Pods cannot be evicted",
+                next_step="Restore the host, or use --dead if it is permanently lost.",
                 host=host.name,
             )
     if not (change.new_members or change.old_members):
@@ -93,28 +92,29 @@ async def plan_control_plane(run: Run, change: ControlPlaneChange, *, resumed: b
 
 
 def _askable(run: Run, change: ControlPlaneChange) -> tuple[list[Transport], list[HostSpec]]:
-    """Hosts to ask about etcd, those that stay first; and all that may be members."""
-    everybody = {host.name: host for host in (*change.after.hosts, *run.spec.hosts)}
+    """Return the connections to query about etcd, remaining hosts first, and all hosts that may be members."""
+    all_hosts = {host.name: host for host in (*change.after.hosts, *run.spec.hosts)}
     staying = [host for host in change.staying if host.has(Role.ETCD)]
     others = [host for host in (*change.coming, *change.going) if host.has(Role.ETCD)]
     asked = [run.transports[host.name] for host in (*staying, *others) if host.name in run.transports]
-    return asked, [host for host in everybody.values() if host.has(Role.ETCD)]
+    return asked, [host for host in all_hosts.values() if host.has(Role.ETCD)]
 
 
 async def change_control_plane(run: Run, then: Run, plan: Plan, *, patience: float) -> None:
     """
-    The caller holds the cluster's lock and remembers what was begun; `run` describes the cluster as it is.
+    Execute the plan. The caller holds the cluster lock and records the pending change.
 
     Args:
-        then: Describes it as it will be; what is found and connected is shared.
-        patience: Seconds that Pods get to move.
+        run: A run on the current cluster.
+        then: A run on the resulting cluster, which shares facts and connections with `run`.
+        drain_timeout: Seconds to wait for Pods to be evicted.
 
-    Raises ProvisionError; the same command goes on.
+    Raises ProvisionError; the same command resumes.
     """
     change = plan.change
     bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line)
     ledger = Ledger(run.home.ledger, plan.actions.verb)
-    # Hosts that go are locked by whoever cleans them.
+    # Removed hosts are locked by the cleanup step.
     reached = [host for host in change.staying if host.name in run.transports]
     async with (
         ApiClient(_client_config(run, change), user_agent="provision") as client,
@@ -129,14 +129,14 @@ async def change_control_plane(run: Run, then: Run, plan: Plan, *, patience: flo
 
 
 async def forget_hosts(run: Run, names: Sequence[str]) -> None:
-    """Keys and records of hosts that left."""
+    """Delete the keys and records of removed hosts."""
     for name in names:
         forget_configured(run.home, name)
         await asyncio.to_thread(run.home.forget_host, name)
 
 
 def _client_config(run: Run, change: ControlPlaneChange) -> ClientConfig:
-    """The administrator's, asking masters that serve now first."""
+    """Return the admin client configuration, with the currently serving masters first."""
     config = load_kubeconfig(run.home.path / "admin.conf")
     dead = change.dead | {host.name for host in change.before.hosts if host.name not in run.transports}
     order = [host for host in change.staying if host.name not in dead]
@@ -150,7 +150,7 @@ def _url(host: HostSpec) -> str:
 
 
 class _Changing:
-    """How each action is done and seen to be done."""
+    """Implements each action and its postcondition."""
 
     def __init__(
         self,
@@ -203,7 +203,10 @@ class _Changing:
     # --- etcd ----------------------------------------------------------------------------------------------
 
     def _laying(self, host: HostSpec) -> Run:
-        """The cluster as the host finds it: a member has to know exactly those that are there when it joins."""
+        """
+        Return the run for the host's first files. A joining member must list exactly the members that exist at that
+        time.
+        """
         if self._plan.quorum is None:
             return self._then
         members = list(self._plan.quorum.members)
@@ -212,10 +215,10 @@ class _Changing:
             if step == MembershipStep(StepKind.ADD, host.name):
                 break
         names = {member.name for member in members}
-        everybody = {one.name: one for one in (*self._change.before.hosts, *self._change.after.hosts)}
+        all_hosts = {one.name: one for one in (*self._change.before.hosts, *self._change.after.hosts)}
         hosts = [
             one if (one.name in names) == one.has(Role.ETCD) else _with_etcd(one, member=one.name in names)
-            for one in everybody.values()
+            for one in all_hosts.values()
             if one in self._change.after.hosts or one.name in names
         ]
         return dataclasses.replace(self._then, spec=dataclasses.replace(self._change.after, hosts=tuple(hosts)))
@@ -224,7 +227,7 @@ class _Changing:
         return await etcd_members.find_quorum(*_askable(self._run, self._change), health=health)
 
     async def _take(self, step: MembershipStep) -> None:
-        """Raises QuorumRefusalError when it may not be taken now."""
+        """Apply a membership step. Raises QuorumRefusalError if it is unsafe now."""
         quorum, transport = await self._quorum()
         prove(quorum.members, step)
         if step.kind is StepKind.ADD:
@@ -242,10 +245,10 @@ class _Changing:
     async def _lead_elsewhere(self, name: str) -> None:
         quorum, transport = await self._quorum()
         leaving = {host.name for host in self._change.going}
-        able = [one.name for one in quorum.members if one.voter and one.healthy and one.name != name]
-        if able:
-            # One that stays, if there is one: leadership shall not move twice.
-            await etcd_members.move_leader(transport, quorum, min(able, key=lambda one: (one in leaving, one)))
+        candidates = [one.name for one in quorum.members if one.voter and one.healthy and one.name != name]
+        if candidates:
+            # Prefer a remaining member, so that leadership moves only once.
+            await etcd_members.move_leader(transport, quorum, min(candidates, key=lambda one: (one in leaving, one)))
 
     async def _leads_not(self, name: str) -> bool:
         quorum, _ = await self._quorum(health=False)
@@ -280,7 +283,7 @@ class _Changing:
         return not await readiness(_url(host), operator_tls(self._pki))
 
     async def _stop(self, host: HostSpec) -> None:
-        """The proxy first: it hands the API's address over while its apiserver still answers."""
+        """Stop kube-proxy first, so that it hands over the virtual IP while the apiserver still responds."""
         transport = self._run.transport(host)
         if host.has(Role.NODE) and self._run.spec.control_plane.virtual_address:
             await stop_units(transport, ("kube-proxy",))
@@ -295,19 +298,19 @@ class _Changing:
     def _cleaning(self, host: HostSpec, cleaning: Step) -> Step:
         async def clean() -> None:
             if self._run.spec.provider.makes_machines:
-                await disconnect(self._run, [host])  # there will be nobody at the other end
+                await disconnect(self._run, [host])  # the machine is about to be deleted
             await cleaning.do()
 
         return Step(clean, cleaning.done)
 
     async def _revoke(self, host: HostSpec) -> None:
-        async with self._revoking:  # there is one list for all
+        async with self._revoking:  # all hosts share one revocation list
             await asyncio.to_thread(revoke_host, self._pki, host.name, dt.datetime.now(dt.UTC))
 
     async def _is_revoked(self, host: HostSpec) -> bool:
         return await asyncio.to_thread(is_revoked, self._pki, host.name)
 
-    # --- everybody else ------------------------------------------------------------------------------------
+    # --- other hosts ---
 
     def _reached(self) -> list[HostSpec]:
         return [host for host in self._change.after.hosts if host.name in self._run.transports]
@@ -316,7 +319,7 @@ class _Changing:
         hosts = self._reached()
         await configure_hosts(self._then, self._bundle.digest, hosts)
         only = self._then.narrowed(hosts)
-        # Lists are followed by whoever reads them; what else has changed, as a taint may, is taken up in turn.
+        # Services reload the server lists themselves. Other changes, such as taints, are applied in order.
         await start_etcd(only)
         await start_control_plane(only)
         await start_runtime(only)

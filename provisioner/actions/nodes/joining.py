@@ -1,6 +1,8 @@
 """
-Workers on their way in. They are in the record from the first change on, so that `provision cluster` finishes them
-too; this note is what tells the same `nodes add` that it has begun already and is not to add others beside them.
+The record of workers that are being added.
+
+They are in the cluster record from the first change, so `provision cluster` can also finish them. This file lets a
+repeated `nodes add` resume instead of adding more hosts.
 """
 
 from collections.abc import Sequence
@@ -14,35 +16,31 @@ from provisioner.state_files import read_stored, write_stored
 
 
 def begin_joining(home: ClusterHome, command: Sequence[str], names: Sequence[str]) -> None:
-    """
-    Args:
-        command: As it would be typed again.
-        names: Of the hosts that come.
-    """
+    """Record the command line and the names of the hosts being added."""
     write_stored(_path(home), CHANGE, {"command": " ".join(command), "coming": list(names)})
 
 
 def end_joining(home: ClusterHome) -> None:
-    """All that came are there."""
+    """Delete the record once all hosts have joined."""
     _path(home).unlink(missing_ok=True)
 
 
 def unfinished_joining(home: ClusterHome) -> tuple[str, set[str]] | None:
-    """The command that began to add hosts and did not come to its end, and their names."""
+    """Return the command and host names of an unfinished addition, if any."""
     return read_stored(
         _path(home),
         CHANGE,
         lambda told: (str(told["command"]), set(told["coming"])),
-        next_step=f"Run `provision cluster {home.name}`, which finishes what was begun.",
+        next_step=f"Run `provision cluster {home.name}`, which finishes adding the hosts.",
     )
 
 
 def joining(home: ClusterHome, spec: ClusterSpec, command: Sequence[str]) -> list[HostSpec]:
     """
-    The hosts that an earlier run of this command began to add; empty when there was none.
+    Return the hosts that an earlier run of this command started to add, if any.
 
     Args:
-        spec: The recorded cluster. Who is not in it was not begun after all.
+        spec: The recorded cluster. Hosts that are not in it were never started.
     """
     begun = unfinished_joining(home)
     if begun is None:
@@ -51,9 +49,9 @@ def joining(home: ClusterHome, spec: ClusterSpec, command: Sequence[str]) -> lis
     coming = [host for host in spec.hosts if host.name in names]
     if coming and earlier != " ".join(command):
         raise ProvisionError(
-            f"{', '.join(host.name for host in coming)} came to {home.name} half way",
-            why="an earlier run that adds them did not come to its end",
-            next_step=f"Run `{earlier}` again, or `provision cluster {home.name}`; both finish it.",
+            f"{', '.join(host.name for host in coming)} did not finish joining {home.name}",
+            why="an earlier run that added them was interrupted",
+            next_step=f"Run `{earlier}` again, or `provision cluster {home.name}`; either one finishes it.",
         )
     return coming
 

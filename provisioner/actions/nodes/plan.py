@@ -1,4 +1,4 @@
-"""What adding and removing hosts takes, step by step, and whether it may be done at all. Pure."""
+"""Plan and validate adding and removing hosts. Pure."""
 
 from collections.abc import Collection, Mapping, Sequence
 
@@ -9,22 +9,22 @@ from provisioner.execution.actions import Action, ActionPlan, Difference
 from provisioner.operations.node_taints import taint_actions
 
 PREPARING = (
-    ("machine", "make the machine, or reach the host", ()),
-    ("fit", "ask it everything that preflight asks", ("machine",)),
+    ("machine", "create the machine or connect to the host", ()),
+    ("fit", "run the preflight checks", ("machine",)),
     ("certificates", "issue its certificates", ()),
     ("release", "unpack the release", ("fit",)),
     ("files", "write its files", ("certificates", "release")),
     ("runtime", "start the container runtime", ("files",)),
 )
-"""What brings any new host to where it can join: step, sentence, steps before."""
+"""The steps that prepare any new host for joining, as (step, summary, dependencies)."""
 JOINING = (
-    # The kubelet waits for the runtime by itself, the others need none.
+    # The kubelet waits for the runtime itself, and the other services do not need it.
     ("services", "start kubelet, kube-proxy and cluster DNS", ("files",)),
     ("ready", "wait until its Node is Ready", ("runtime", "services")),
 )
 
 
-DELETE_VOLUMES = "delete the claims whose data is there alone"
+DELETE_VOLUMES = "delete the claims whose data exists only on this host"
 
 
 def lost_claims(names: Sequence[str]) -> Difference:
@@ -32,11 +32,7 @@ def lost_claims(names: Sequence[str]) -> Difference:
 
 
 def plan_addition(spec: ClusterSpec, new: Sequence[HostSpec]) -> ActionPlan:
-    """
-    Args:
-        spec: The cluster with the new hosts in it.
-        new: Those that come.
-    """
+    """Plan adding the hosts in `new`. `spec` already includes them."""
     actions: list[Action] = []
     for host in new:
         roles = Difference("roles", "", ", ".join(sorted(host.roles)))
@@ -53,30 +49,32 @@ def plan_removal(
     spec: ClusterSpec, going: Sequence[HostSpec], *, dead: bool, data: Mapping[str, Sequence[str]] = {}
 ) -> ActionPlan:
     """
+    Plan removing hosts.
+
     Args:
-        spec: The cluster with the hosts still in it.
-        going: Those that leave.
-        dead: They do not answer: nothing is asked of them, and their Pods are given up.
-        data: Names of the claims whose data leaves with them, by host.
+        spec: The cluster, still including the hosts.
+        going: The hosts to remove.
+        dead: Whether they are down. They are then not contacted, and their Pods are force-deleted.
+        data: Host name -> the claims whose data is lost with it.
     """
     after = with_changes(spec, [host.name for host in going], {})
     actions = list(taint_actions(spec, after))
     freed = tuple(action.id for action in actions)
     for host in going:
-        steps = [("cordon", "place nothing new there", Difference("unschedulable", "false", "true"))]
+        steps = [("cordon", "cordon the Node", Difference("unschedulable", "false", "true"))]
         if data.get(host.name):
             steps.append(("volumes", DELETE_VOLUMES, lost_claims(data[host.name])))
         if dead:
-            steps.append(("pods", "give its Pods up", Difference("pods", "on a dead host", "")))
+            steps.append(("pods", "force-delete its Pods", Difference("pods", "on a dead host", "")))
         else:
             steps.append(
-                ("drain", "evict its Pods, as their budgets allow", Difference("pods", "running", "elsewhere"))
+                ("drain", "drain the Node, respecting disruption budgets", Difference("pods", "running", "elsewhere"))
             )
         if spec.provider.makes_machines:
             steps.append(("clean", "remove the machine", Difference("machine", host.address, "")))
         elif not dead:
-            steps.append(("clean", "stop everything and remove our files", Difference("files", "laid down", "")))
-        # The Node goes last: a kubelet that still ran would register it anew.
+            steps.append(("clean", "stop all services and uninstall Hanse", Difference("files", "installed", "")))
+        # Delete the Node last, because a running kubelet would register it again.
         steps.append(("node", "delete its Node", Difference("node", host.name, "")))
         before = freed
         for step, what, change in steps:
@@ -86,15 +84,15 @@ def plan_removal(
 
 
 def check_addition(spec: ClusterSpec, new: Sequence[HostSpec]) -> None:
-    """Raises InventoryError for what may not be added this way."""
+    """Raise InventoryError if there is no host to add."""
     if not new:
         raise InventoryError(
             f"cluster {spec.name} has all of these hosts already",
-            why="there is none to add",
-            next_step="Say how many more with --count, or list new hosts in --inventory.",
+            why="there is no host to add",
+            next_step="Specify how many to add with --count, or list new hosts in --inventory.",
         )
 
 
 def roles_of(spec: ClusterSpec, without: Collection[str] = ()) -> dict[str, tuple[str, ...]]:
-    """Host name -> its roles, for the record; who serves Ingresses follows from them."""
+    """Return each host's roles for the record. The ingress role is omitted, because it is derived."""
     return {host.name: tuple(sorted(host.roles - {Role.INGRESS})) for host in spec.hosts if host.name not in without}

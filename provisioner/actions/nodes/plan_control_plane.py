@@ -1,8 +1,8 @@
 """
-What it takes that masters and members of etcd come, go, or are replaced: all steps in their order. Pure.
+Plan adding, removing or replacing masters and etcd members. Pure.
 
-What needs nobody (machines, releases, draining) goes on side by side; etcd's members change one after the other; once
-the new ones serve and the old ones do not, all other hosts are told in one go.
+Independent steps (machines, releases, draining) run concurrently, and etcd membership changes run one at a time. Once
+the new masters serve and the old ones have stopped, all other hosts are reconfigured together.
 """
 
 from collections.abc import Mapping, Sequence
@@ -18,7 +18,7 @@ from provisioner.operations.node_taints import FREE, RESERVE, taint_actions
 
 @dataclass(frozen=True, slots=True)
 class ControlPlaneChange:
-    """Which hosts come and which go."""
+    """The hosts to add and remove."""
 
     verb: str
     before: ClusterSpec
@@ -26,9 +26,9 @@ class ControlPlaneChange:
     coming: tuple[HostSpec, ...] = ()
     going: tuple[HostSpec, ...] = ()
     dead: frozenset[str] = frozenset()
-    """Names of those of `going` that do not answer: their Pods are given up."""
+    """Names of the hosts in `going` that are down. Their Pods are force-deleted."""
     data: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    """Names of the claims whose data leaves with those of `going`, by host."""
+    """Name of a host in `going` -> the claims whose data is lost with it."""
 
     @property
     def new_members(self) -> tuple[str, ...]:
@@ -40,7 +40,7 @@ class ControlPlaneChange:
 
     @property
     def concerns_masters(self) -> bool:
-        """Whether more than the hosts themselves have to hear of it."""
+        """Whether the change affects masters or etcd, so that other hosts must be reconfigured."""
         return any(_leads(host) for host in (*self.coming, *self.going))
 
     @property
@@ -54,22 +54,18 @@ def _leads(host: HostSpec) -> bool:
 
 
 def plan_change(change: ControlPlaneChange, membership: Sequence[MembershipStep]) -> ActionPlan:
-    """
-    Args:
-        change: Who comes and goes.
-        membership: How etcd's members change (`membership.plan_membership`).
-    """
+    """Plan the change. `membership` is the result of `membership.plan_membership`."""
     return ActionPlan(change.verb, change.after.name, tuple(_Planning(change).actions(membership)))
 
 
 class _Planning:
-    """Actions so far, and what the next ones wait for."""
+    """Builds the list of actions and tracks their dependencies."""
 
     def __init__(self, change: ControlPlaneChange) -> None:
         self._change = change
         self._actions: list[Action] = []
         self._etcd: tuple[str, ...] = ()
-        """The last step of etcd's members: the next one waits for it."""
+        """The last etcd membership action, on which the next one depends."""
         self._stopped: set[str] = set()
         self._serving: list[str] = []
 
@@ -121,7 +117,7 @@ class _Planning:
         if host.has(Role.NODE):
             self._add(
                 f"{host.name}/cordon",
-                "place nothing new there",
+                "cordon the Node",
                 host.name,
                 [action.id for action in self._actions if action.id.endswith(f"/{FREE}")],
                 Difference("unschedulable", "false", "true"),
@@ -134,7 +130,7 @@ class _Planning:
             if dead:
                 self._add(
                     f"{host.name}/pods",
-                    "give its Pods up",
+                    "force-delete its Pods",
                     host.name,
                     emptied,
                     Difference("pods", "on a dead host", ""),
@@ -142,7 +138,7 @@ class _Planning:
             else:
                 self._add(
                     f"{host.name}/drain",
-                    "evict its Pods, as their budgets allow",
+                    "drain the Node, respecting disruption budgets",
                     host.name,
                     emptied,
                     Difference("pods", "running", "elsewhere"),
@@ -151,20 +147,18 @@ class _Planning:
             self._revoke(host, (f"{host.name}/cordon",))
 
     def _revoke(self, host: HostSpec, after: Sequence[str]) -> None:
-        what = "let its certificates count no longer for etcd"
+        what = "revoke the host's etcd certificates"
         self._add(f"{host.name}/revoke", what, "", after, Difference("revoked", "", host.name))
 
     def _member(self, step: MembershipStep) -> None:
         name = step.member
         if step.kind is StepKind.ADD:
             change = Difference("etcd member", "", f"{name} (learner)")
-            last = self._add(
-                f"etcd/add {name}", f"take {name} in as a learner", "", (*self._etcd, f"{name}/files"), change
-            )
-            self._etcd = (self._add(f"{name}/etcd", "start its member of etcd", name, (last,)),)
+            last = self._add(f"etcd/add {name}", f"add {name} as a learner", "", (*self._etcd, f"{name}/files"), change)
+            self._etcd = (self._add(f"{name}/etcd", "start the etcd member", name, (last,)),)
         elif step.kind is StepKind.PROMOTE:
             change = Difference("etcd member", f"{name} (learner)", name)
-            what = f"let {name} vote when it has caught up"
+            what = f"promote {name} to a voting member once it has caught up"
             self._etcd = (self._add(f"etcd/promote {name}", what, "", self._etcd, change),)
             host = next((host for host in self._change.coming if host.name == name), None)
             if host is not None and host.has(Role.CONTROL_PLANE):
@@ -177,7 +171,7 @@ class _Planning:
         if host is not None:
             self._stop(host)
         before = (*self._etcd, *(f"{name}/{step}" for step in ("cordon", "drain", "stop", "revoke")))
-        lead = self._add(f"{name}/lead", "let another member lead", "", before)
+        lead = self._add(f"{name}/lead", "transfer leadership to another member", "", before)
         change = Difference("etcd member", name, "")
         self._etcd = (self._add(f"etcd/remove {name}", f"remove {name}", "", (lead,), change),)
 
@@ -186,7 +180,7 @@ class _Planning:
         self._serving.append(self._add(f"{host.name}/control-plane", what, host.name, after))
 
     def _stop(self, host: HostSpec) -> None:
-        """Its successors serve first."""
+        """Stop a master after its replacements are serving."""
         if not host.has(Role.CONTROL_PLANE) or host.name in self._stopped or host.name in self._change.dead:
             return
         self._stopped.add(host.name)
@@ -201,8 +195,8 @@ class _Planning:
 
     def _tell(self) -> None:
         change = self._change
-        everybody = [action.id for action in self._actions if action.id.startswith("etcd/")]
-        everybody += [
+        dependencies = [action.id for action in self._actions if action.id.startswith("etcd/")]
+        dependencies += [
             action.id for action in self._actions if action.id.endswith(("/control-plane", "/revoke", "/stop"))
         ]
         changes = [
@@ -214,7 +208,7 @@ class _Planning:
             if before != after
         ]
         files = [f"{host.name}/files" for host in change.coming]
-        self._add("clients", "name the masters that there are now on every host", "", (*everybody, *files), *changes)
+        self._add("clients", "update the list of masters on every host", "", (*dependencies, *files), *changes)
 
     def _forget(self, host: HostSpec) -> None:
         dead = host.name in self._change.dead
@@ -235,14 +229,14 @@ class _Planning:
             gone.append(
                 self._add(
                     f"{host.name}/clean",
-                    "stop everything and remove our files",
+                    "stop all services and uninstall Hanse",
                     host.name,
                     gone,
-                    Difference("files", "laid down", ""),
+                    Difference("files", "installed", ""),
                 )
             )
         if host.has(Role.NODE):
-            # The Node goes last: a kubelet that still ran would register it anew.
+            # Delete the Node last, because a running kubelet would register it again.
             self._add(f"{host.name}/node", "delete its Node", host.name, gone, Difference("node", host.name, ""))
 
 
@@ -251,24 +245,24 @@ def _names(spec: ClusterSpec, role: Role) -> list[str]:
 
 
 def check_change(change: ControlPlaneChange) -> None:
-    """Raises InventoryError when what is left would be no cluster; etcd's members have rules of their own."""
+    """Raise InventoryError if the result would not be a valid cluster. etcd membership is checked separately."""
     after = change.after
     if not after.with_role(Role.CONTROL_PLANE):
         raise InventoryError(
             "no master would be left",
-            why="somebody has to serve the API",
+            why="at least one master must serve the API",
             next_step="Replace it with `provision nodes replace`, or remove the cluster with `provision destroy`.",
         )
     if not any(host.has(Role.NODE) and not host.taints for host in after.hosts):
         raise InventoryError(
             f"{', '.join(sorted(host.name for host in change.going))} cannot be removed",
-            why="no node would be left that takes Pods",
+            why="no schedulable node would be left",
             next_step="Add another node first.",
         )
     for host in change.coming:
         if host.has(Role.FEDERATION) or not host.roles:
             raise InventoryError(
                 f"{host.name} cannot be added as {', '.join(sorted(host.roles)) or 'nothing'}",
-                why="hosts of a cluster are nodes, masters and members of etcd",
-                next_step="Give it such roles.",
+                why="a cluster's hosts must be nodes, masters or etcd members",
+                next_step="Give it at least one of these roles.",
             )

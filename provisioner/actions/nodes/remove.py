@@ -1,4 +1,4 @@
-"""`provision nodes remove`: hosts stop being nodes; their Pods go elsewhere first, as disruption budgets allow."""
+"""`provision nodes remove`: drain nodes, respecting disruption budgets, and remove their hosts."""
 
 import asyncio
 import contextlib
@@ -25,17 +25,17 @@ async def remove_nodes(
     run: Run, going: Sequence[HostSpec], record: ClusterRecord, plan: ActionPlan, *, patience: float
 ) -> None:
     """
-    The caller holds the cluster's lock.
+    Remove the hosts. The caller holds the cluster lock.
 
     Args:
-        run: Its description has the hosts still in it.
-        going: Those that leave.
-        record: What to remember once they have left.
-        plan: What `plan_removal` says.
-        patience: Seconds that Pods get to move.
+        run: A run whose spec still includes the hosts.
+        going: The hosts to remove.
+        record: The record to store afterwards.
+        plan: The result of `plan_removal`.
+        drain_timeout: Seconds to wait for Pods to be evicted.
 
     Raises:
-        ProvisionError: budgets hold Pods back, or a host cannot be cleaned. The same command goes on.
+        ProvisionError: Disruption budgets block eviction, or a host cannot be cleaned. The same command resumes.
     """
     ledger = Ledger(run.home.ledger, plan.verb)
     async with admin_client(run) as client:
@@ -52,10 +52,10 @@ async def remove_nodes(
 
 
 class Leaving:
-    """One host on its way out."""
+    """The steps that remove one host."""
 
     def __init__(self, run: Run, host: HostSpec, going: Collection[str], client: ApiClient, patience: float) -> None:
-        """`going`: names of all that leave with it."""
+        """`going` has the names of all hosts being removed."""
         self._run = run
         self._host = host
         self._going = going

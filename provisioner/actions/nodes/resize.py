@@ -1,7 +1,4 @@
-"""
-A cluster with other hosts than it has: the description and the record afterwards, and who is new. Reads files; changes
-nothing.
-"""
+"""Compute the spec, the record and the new hosts of a cluster after adding or replacing hosts. Changes nothing."""
 
 import dataclasses
 from collections.abc import Mapping, Sequence
@@ -32,14 +29,16 @@ def with_new_hosts(
     control_plane: bool = False,
 ) -> tuple[DescribedCluster, Sequence[HostSpec]]:
     """
+    Return the cluster with hosts added, and the new hosts.
+
     Args:
-        cluster: As it is.
-        count: More local machines; None: one.
-        inventory: The file of a cluster of other hosts, with the new ones in it. Roles that it gives them hold.
-        control_plane: Who comes becomes a master with a member of etcd.
+        cluster: The current cluster.
+        count: The number of machines to create; None for one.
+        inventory: For existing hosts, an inventory that includes the new ones. Its explicit roles apply.
+        control_plane: Whether the new hosts become masters with an etcd member.
 
     Raises:
-        InventoryError, DescriptionError: the options do not fit the cluster, or the file is wrong.
+        InventoryError, DescriptionError: The options do not match the cluster, or the inventory is invalid.
     """
     wider = _wider(cluster.record, count or 1 if inventory is None else count, inventory)
     new, kept = _new_hosts(home, cluster.spec, wider, {})
@@ -57,15 +56,15 @@ def with_replaced_hosts(
     home: ClusterHome, cluster: DescribedCluster, old: Sequence[HostSpec], inventory: Path | None
 ) -> tuple[DescribedCluster, Sequence[HostSpec]]:
     """
-    As many new hosts as old ones, with the roles of these.
+    Return the cluster with each old host replaced by a new one with the same roles, and the new hosts.
 
     Args:
-        cluster: As it is.
-        old: Who leaves.
-        inventory: The file of a cluster of other hosts, with the new ones in it; the old ones may be left out.
+        cluster: The current cluster.
+        old: The hosts to replace.
+        inventory: For existing hosts, an inventory that includes the new ones. It may omit the old ones.
 
     Raises:
-        InventoryError, DescriptionError: as `with_new_hosts`, or the file has another number of new hosts.
+        InventoryError, DescriptionError: As in `with_new_hosts`, or the number of new hosts differs.
     """
     wider = _wider(cluster.record, len(old) if inventory is None else None, inventory)
     leaving = {host.name: tuple(sorted(host.roles)) for host in old}
@@ -85,22 +84,22 @@ def _wider(record: ClusterRecord, count: int | None, inventory: Path | None) -> 
     if Provider(record.provider).makes_machines:
         if inventory is not None:
             raise InventoryError(
-                "--inventory does not go with machines that are made",
-                why="their addresses are chosen here",
-                next_step="Say how many more with --count.",
+                "--inventory cannot be used with machines that Hanse creates",
+                why="their addresses are assigned automatically",
+                next_step="Specify how many to add with --count.",
             )
         return dataclasses.replace(record, nodes=record.nodes + (count or 1))
     if count is not None and inventory is not None:
         raise InventoryError(
-            "--count does not go with --inventory",
-            why="the file says which hosts come",
+            "--count cannot be combined with --inventory",
+            why="the inventory specifies the new hosts",
             next_step="Remove --count.",
         )
     if inventory is None:
         raise InventoryError(
-            "which hosts?",
-            why="hosts that exist already are listed in a file",
-            next_step="Add them to the inventory, and give it with --inventory FILE.",
+            "no hosts specified",
+            why="existing hosts must be listed in an inventory file",
+            next_step="Add them to the inventory, and pass it with --inventory FILE.",
         )
     file = read_inventory(inventory)
     return dataclasses.replace(record, inventory=file.text, inventory_name=file.source)
@@ -109,13 +108,13 @@ def _wider(record: ClusterRecord, count: int | None, inventory: Path | None) -> 
 def _new_hosts(
     home: ClusterHome, before: ClusterSpec, wider: ClusterRecord, leaving: Mapping[str, Roles]
 ) -> tuple[Sequence[HostSpec], dict[str, Roles]]:
-    """Who is new, as described; and the roles of who was there: they hold, whatever the table for so many says."""
+    """Return the new hosts and the roles of the existing hosts, which are kept regardless of the default topology."""
     kept = roles_of(before)
     described = describe_record(home, dataclasses.replace(wider, roles=kept))
     names = {host.name for host in described.hosts}
     if gone := sorted(kept.keys() - names - leaving.keys()):
         raise InventoryError(
-            f"{', '.join(gone)} would be gone",
+            f"{', '.join(gone)} would be removed",
             why=f"{wider.inventory_name} does not list them any more",
             next_step=f"Keep them there, or use `provision nodes remove {home.name} {' '.join(gone)}` first.",
         )
@@ -123,7 +122,7 @@ def _new_hosts(
 
 
 def _gives_roles(record: ClusterRecord) -> bool:
-    """Whether the file says itself what hosts do."""
+    """Return whether the inventory specifies roles explicitly."""
     if Provider(record.provider).makes_machines:
         return False
     return any("roles" in host for host in yaml.safe_load(record.inventory)["hosts"])

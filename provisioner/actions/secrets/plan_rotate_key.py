@@ -1,8 +1,8 @@
 """
-What rotating the key of Secrets takes: which files masters need in which order, and when values are sealed anew. Pure.
+Plan the rotation of the Secret encryption key. Pure.
 
-Every master must be able to open what any other one seals: so the new key comes to all as a second one before it
-becomes the first anywhere, and the old one goes when nothing is sealed with it any more.
+Every master must be able to decrypt what any other encrypts. The new key is therefore added to all masters as a
+secondary key before it becomes the first, and the old key is removed once no Secret uses it.
 """
 
 from collections.abc import Sequence
@@ -15,35 +15,37 @@ VERB = "rotate-key"
 
 def target_of(keys: Sequence[str], *, back: bool) -> str:
     """
-    Which key shall be the only one in the end; empty for one that is still to be made.
+    Return the name of the key that remains after the rotation, or "" if it has yet to be created.
 
     Args:
-        keys: Names in the file's order, ages in the order of their numbers.
-        back: Return to the oldest.
+        keys: Key names in file order. Their numbers give their age.
+        back: Whether to roll back to the oldest key.
 
     Raises:
-        InventoryError: there is no rotation to take back.
+        InventoryError: There is no rotation to roll back.
     """
     ages = sorted(keys, key=lambda name: int(name.removeprefix("key")))
     if len(keys) > 1:
         return ages[0] if back else ages[-1]
     if back:
         raise InventoryError(
-            "no rotation of the key goes on",
-            why=f"{keys[0]} is the only key that is in force",
-            next_step="`provision secrets status` tells what Secrets are sealed with.",
+            "no key rotation is in progress",
+            why=f"{keys[0]} is the only key in use",
+            next_step="`provision secrets status` shows which keys encrypt the Secrets.",
         )
     return ""
 
 
 def plan_key_rotation(cluster: str, keys: Sequence[str], target: str, *, behind: bool) -> ActionPlan:
     """
+    Plan the rotation to `target`.
+
     Args:
-        cluster: Its name.
-        keys: Names in the file's order; the first seals.
-        target: The key that shall be the only one; made by the first action if it is not among them.
-        behind: A single key is in the file and masters have not all come to that: an earlier run was cut off at its
-            end, which is what is left.
+        cluster: The cluster name.
+        keys: Key names in file order; the first encrypts.
+        target: The key that remains. The first action creates it if needed.
+        behind: The file has a single key but not all masters have that file, because an earlier run was interrupted in
+    its last step. Only that step is planned.
     """
     if len(keys) == 1 and behind:
         return ActionPlan(VERB, cluster, chain(_lay_down("drop", (), keys, keys)))
@@ -51,7 +53,7 @@ def plan_key_rotation(cluster: str, keys: Sequence[str], target: str, *, behind:
     used = (target, *(name for name in added if name != target))
     actions = [] if keys[0] == target else _lay_down("add", keys, added, added)
     actions += _lay_down("use", added, used, used)
-    actions.append(Action("rewrite", f"seal every Secret with {target}"))
+    actions.append(Action("rewrite", f"re-encrypt every Secret with {target}"))
     actions += _lay_down("drop", used, (target,), (target,))
     return ActionPlan(VERB, cluster, chain(actions))
 
@@ -59,7 +61,7 @@ def plan_key_rotation(cluster: str, keys: Sequence[str], target: str, *, behind:
 def _lay_down(step: str, now: Sequence[str], then: Sequence[str], told: Sequence[str]) -> list[Action]:
     changes = (Difference("keys", ", ".join(now), ", ".join(then)),) if now != then else ()
     return [
-        Action(f"{step}/key", f"write down {', '.join(told)}, the first one seals", changes=changes),
-        Action(f"{step}/files", "write the file on every master"),
-        Action(f"{step}/gate", "see that every apiserver has read it"),
+        Action(f"{step}/key", f"store the keys {', '.join(told)}; the first one encrypts", changes=changes),
+        Action(f"{step}/files", "write the encryption configuration on every master"),
+        Action(f"{step}/gate", "wait until every apiserver has loaded it"),
     ]

@@ -1,8 +1,8 @@
 """
-`provision secrets rotate-key`: another key for Secrets at rest, while the cluster serves.
+`provision secrets rotate-key`: rotate the key that encrypts Secrets at rest, without downtime.
 
-Read `plan_rotate_key` first. Where a run was cut off is read from the keys' file and from etcd, so the same command
-goes on. A key that was dropped is kept on the operator's side for snapshots from before.
+See `plan_rotate_key` for the plan. Progress is derived from the key file and from etcd, so the same command resumes an
+interrupted run. Retired keys are kept on the operator's machine for older snapshots.
 """
 
 import asyncio
@@ -43,16 +43,18 @@ from provisioner.polling import still_pending
 from provisioner.run import Run
 
 RELOAD_PATIENCE = 60.0
-"""Seconds until every apiserver has read a new file; they look every five."""
+"""Seconds for every apiserver to load a new file; they check every five seconds."""
 ROUNDS = 20
-"""Looks at etcd at most; each but the last seals a thousand."""
+"""Maximum number of etcd scans. Each but the last re-encrypts a thousand Secrets."""
 AT_ONCE = 8
 _METRIC = "apiserver_encryption_config_controller_last_config_info"
 _ONE_TRY = aiohttp.ClientTimeout(total=5)
 
 
 async def plan_for(run: Run, *, back: bool) -> tuple[ActionPlan, str]:
-    """The plan, and the key that it leaves. Connects to the hosts. Raises InventoryError for nothing to take back."""
+    """
+    Connect to the hosts and return the plan and its target key. Raises InventoryError if there is nothing to roll back.
+    """
     await connect_hosts(run, run.spec.hosts, booting=False)
     await gather_facts(run, run.spec.hosts)
     keys = [key.name for key in read_keys(run.home.pki)]
@@ -63,15 +65,15 @@ async def plan_for(run: Run, *, back: bool) -> tuple[ActionPlan, str]:
 
 async def rotate_key(run: Run, plan: ActionPlan, target: str) -> None:
     """
-    The caller holds the cluster's lock; plan and target are `plan_for`'s.
+    Execute a plan from `plan_for`. The caller holds the cluster lock.
 
     Raises:
-        ProvisionError: a step failed; all keys that a value needs are in force, and the same command goes on.
+        ProvisionError: A step failed. All needed keys remain active, and the same command resumes.
     """
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run), admin_client(run) as client:
         work = _Rotating(run, client, target)
-        with run.progress.phase("Rotate the key of Secrets"), ledger.running("rotate the key of Secrets"):
+        with run.progress.phase("Rotate the Secret encryption key"), ledger.running("rotate the Secret encryption key"):
             await carry_out(plan, work.steps(), ledger, tell=log_actions(run))
 
 
@@ -80,19 +82,19 @@ def masters_of(run: Run) -> list[HostSpec]:
 
 
 async def look(run: Run, wanted: str) -> SealedValues:
-    """What Secrets are sealed with, from the first healthy member. Raises ProvisionError."""
+    """Read which keys encrypt the Secrets, from the first healthy member. Raises ProvisionError."""
     for host in run.spec.with_role(Role.ETCD):
         if await etcd.is_healthy(run.transport(host)):
             return await read_sealed_values(run.transport(host), wanted)
     raise ProvisionError(
-        "cannot look at what etcd holds of Secrets",
+        "cannot read Secrets from etcd",
         why="no member is healthy",
-        next_step="Look at `provision etcd status`, then run again.",
+        next_step="Check `provision etcd status`, then run again.",
     )
 
 
 class _Rotating:
-    """How each action is done and seen to be done."""
+    """Implements each action and its postcondition."""
 
     def __init__(self, run: Run, client: ApiClient, target: str) -> None:
         self._run = run
@@ -138,7 +140,7 @@ class _Rotating:
         return are_written(self._run, masters)
 
     async def _gate(self, step: str) -> None:
-        """Raises ProvisionError when an apiserver has not read the file within RELOAD_PATIENCE."""
+        """Wait until every apiserver has loaded the file. Raises ProvisionError after RELOAD_TIMEOUT."""
         content = (self._pki / encryption_config.FILE).read_bytes()
         wanted = f'hash="sha256:{hashlib.sha256(content).hexdigest()}"'
         await for_each(masters_of(self._run), lambda host: _wait_read(self._run, host, wanted))
@@ -148,10 +150,10 @@ class _Rotating:
         return step in self._passed
 
     async def _rewrite(self) -> None:
-        """Write every Secret that another key sealed, as it is: whatever happens to it meanwhile is left as it is."""
+        """Rewrite every Secret that is encrypted with another key, unchanged. Concurrent updates are preserved."""
         slots = asyncio.Semaphore(AT_ONCE)
 
-        async def seal(namespace: str, name: str) -> None:
+        async def reencrypt(namespace: str, name: str) -> None:
             async with slots:
                 await _write_as_it_is(self._client, namespace, name)
 
@@ -159,7 +161,7 @@ class _Rotating:
             left = await look(self._run, self._target)
             if not left.others:
                 return
-            await asyncio.gather(*(seal(namespace, name) for namespace, name in left.others))
+            await asyncio.gather(*(reencrypt(namespace, name) for namespace, name in left.others))
 
     async def _is_rewritten(self) -> bool:
         return not (await look(self._run, self._target)).others
@@ -171,7 +173,7 @@ async def _write_as_it_is(client: ApiClient, namespace: str, name: str) -> None:
             found = await client.get(resources.SECRETS, name, namespace=namespace)
             await client.update(resources.SECRETS, found)
         except Conflict:
-            continue  # somebody wrote it: read again, since they may have done so before the key was in force
+            continue  # reread: the concurrent write may have happened before the new key was active
         except NotFound:
             pass
         return
@@ -180,7 +182,7 @@ async def _write_as_it_is(client: ApiClient, namespace: str, name: str) -> None:
 async def _wait_read(run: Run, host: HostSpec, wanted: str) -> None:
     url, tls = f"{host.api_url}/metrics", operator_tls(run.home.pki)
 
-    async def hindrance() -> str:
+    async def pending_reason() -> str:
         try:
             async with session.get(url, ssl=tls) as answer:
                 text = await answer.text()
@@ -189,12 +191,12 @@ async def _wait_read(run: Run, host: HostSpec, wanted: str) -> None:
         if answer.status != 200:
             return f"HTTP {answer.status}"
         read = any(_METRIC in line and wanted in line for line in text.splitlines())
-        return "" if read else "it goes by another file"
+        return "" if read else "it still uses another version of the file"
 
     async with aiohttp.ClientSession(timeout=_ONE_TRY) as session:
-        if why := await still_pending(hindrance, RELOAD_PATIENCE, again=0.5):
+        if why := await still_pending(pending_reason, RELOAD_PATIENCE, again=0.5):
             raise ProvisionError(
-                f"the apiserver has not read its keys after {RELOAD_PATIENCE:g} s",
+                f"the apiserver has not loaded the encryption configuration after {RELOAD_PATIENCE:g} s",
                 why=why,
                 host=host.name,
                 next_step="Read `journalctl -u kube-apiserver` on the host, correct the cause, then run again.",

@@ -1,4 +1,4 @@
-"""`provision status`: machines, etcd, apiservers, nodes, certificates. Reads only; a dead host is shown at once."""
+"""`provision status`: read the state of machines, etcd, apiservers, nodes and certificates. Dead hosts fail fast."""
 
 import asyncio
 import datetime as dt
@@ -32,31 +32,31 @@ HOST_PATIENCE = 8.0  # seconds until a host counts as unreachable
 
 @dataclass(slots=True)
 class HostStatus:
-    """One host. Empty strings mean that all is well, or that the host has no such role."""
+    """The status of one host. An empty string means no problem, or that the host does not have the role."""
 
     name: str
     address: str
     roles: list[str]
     machine: str
     reachable: str = ""
-    """Why it is not; empty when it is."""
+    """The reason why the host is unreachable; empty if it is reachable."""
     release: str = ""
-    """Digest of what it runs; empty when it cannot be asked."""
+    """The digest of the running release; empty if unknown."""
     idle_units: list[str] = field(default_factory=list)
     etcd: str = ""
     """healthy, unhealthy, or empty without the role."""
     apiserver: str = ""
-    """ready, or what is wrong; empty without the role."""
+    """ready, or the error; empty without the role."""
     node: str = ""
-    """Ready, or why not; empty without the role."""
+    """Ready, or the reason why not; empty without the role."""
     since: str = ""
-    """RFC 3339: since when its Node is not Ready, or a service of its does not run; empty where nobody knows."""
+    """RFC 3339 time since which the Node has been NotReady or a service has been stopped; empty if unknown."""
     takes_no_pods: bool = False
-    """Somebody has cordoned its Node."""
+    """Whether the Node is cordoned."""
     certificates_days_left: float | None = None
-    """Of the certificate in use there that ends first."""
+    """Days until the host's first certificate expires."""
     not_renewed: list[str] = field(default_factory=list)
-    """A sentence for each certificate that should have been renewed by now."""
+    """A message for each certificate whose renewal is overdue."""
 
 
 @dataclass(slots=True)
@@ -69,22 +69,22 @@ class ClusterStatus:
     etcd_members: list[str]
     hosts: list[HostStatus]
     monitoring: Monitoring | None = None
-    """What Prometheus says; None where there is none."""
+    """The status reported by Prometheus; None if monitoring is disabled."""
     snapshots: Freshness | None = None
-    """Of etcd, that hosts took by themselves; None without etcd."""
+    """The freshness of the hosts' automatic etcd snapshots; None without etcd."""
     upgrade: UpgradeState | None = None
-    """One that was begun and has not come to its end."""
+    """The unfinished upgrade, if any."""
     unfinished: list[Unfinished] = field(default_factory=list)
-    """All that was begun and has not, upgrades included."""
+    """All unfinished operations, including upgrades."""
     worked_on_by: str = ""
-    """Process and verb of a run that changes it at this moment."""
+    """The process and command that are currently changing the cluster."""
 
     def to_json(self) -> dict[str, object]:
         return asdict(self)
 
 
 async def read_status(run: Run) -> ClusterStatus:
-    """Ask everybody at once."""
+    """Query all hosts concurrently, then the API."""
     machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
     taken: dict[str, HostSnapshots] = {}
     hosts = await asyncio.gather(*(_host_status(run, host, machines[host.name], taken) for host in run.spec.hosts))
@@ -92,7 +92,7 @@ async def read_status(run: Run) -> ClusterStatus:
     monitored = await _monitoring(run, hosts)
     nodes = await _nodes(run)
     why = (
-        {host.name: "the API does not answer" for host in run.spec.hosts}
+        {host.name: "the API does not respond" for host in run.spec.hosts}
         if nodes is None
         else not_ready(run.spec, nodes)
     )
@@ -122,7 +122,7 @@ async def read_status(run: Run) -> ClusterStatus:
 
 
 async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: dict[str, HostSnapshots]) -> HostStatus:
-    """Its snapshots go into `taken`."""
+    """Read one host's status, and store its snapshots in `taken`."""
     status = HostStatus(host.name, host.address, sorted(role.value for role in host.roles), machine.value)
     if host.serves_api:
         status.apiserver = await _apiserver(run, host.api_url)
@@ -144,7 +144,7 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
         except ProvisionError as error:
             status.reachable = f"{error.what}: {error.why}"
         except TimeoutError:
-            status.reachable = f"no answer within {HOST_PATIENCE:g} s"
+            status.reachable = f"no response within {HOST_PATIENCE:g} s"
     if host.has(Role.ETCD) and not status.etcd:
         status.etcd = "unhealthy"
     look_at_certificates(status, run.home.pki / "hosts" / host.name, dt.datetime.now(dt.UTC))
@@ -158,12 +158,12 @@ async def _apiserver(run: Run, url: str) -> str:
 
 
 async def _monitoring(run: Run, hosts: Sequence[HostStatus]) -> Monitoring | None:
-    """By any apiserver that is ready."""
+    """Query Prometheus through any ready apiserver."""
     if run.spec.monitoring is None:
         return None
     ready = {status.name for status in hosts if status.apiserver == "ready"}
     url = next((host.api_url for host in run.spec.masters if host.name in ready), "")
-    return await monitoring(url, operator_tls(run.home.pki)) if url else Monitoring("the API does not answer")
+    return await monitoring(url, operator_tls(run.home.pki)) if url else Monitoring("the API does not respond")
 
 
 async def _etcd_members(run: Run) -> list[str]:
@@ -175,7 +175,7 @@ async def _etcd_members(run: Run) -> list[str]:
 
 
 async def _nodes(run: Run) -> list[Object] | None:
-    """None when the API does not answer."""
+    """Return the Nodes, or None if the API does not respond."""
     path = run.home.path / "admin.conf"
     if not run.spec.with_role(Role.NODE) or not path.exists():
         return None
@@ -190,7 +190,7 @@ async def _nodes(run: Run) -> list[Object] | None:
 
 
 def look_at_node(status: HostStatus, node: Object | None) -> None:
-    """Fill in what its Node says beside why it is not Ready."""
+    """Fill in whether the Node is cordoned and since when it has been NotReady."""
     if node is None:
         return
     status.takes_no_pods = bool(node["spec"].get("unschedulable"))
@@ -200,14 +200,14 @@ def look_at_node(status: HostStatus, node: Object | None) -> None:
 
 
 def look_at_certificates(status: HostStatus, folder: Path, now: dt.datetime) -> None:
-    """Fill in what the certificates say that the host of that folder shows, as far as it has told."""
+    """Fill in the expiry of the certificates that the host last reported as in use."""
     days = []
     for path in sorted(folder.rglob("*.crt")):
         name = path.relative_to(folder).with_suffix("")
         try:
             life = read_validity(in_use(path, folder))
         except ValueError:
-            status.not_renewed.append(f"certificate {name} does not fit its key")
+            status.not_renewed.append(f"certificate {name} does not match its key")
             continue
         days.append(life.days_left(now))
         if life.warning(now):

@@ -1,4 +1,4 @@
-"""A ClusterStatus as lines of text. Pure."""
+"""Format a ClusterStatus as lines of text. Pure."""
 
 from inventory.model import Role
 from provisioner.actions.status.read import ClusterStatus, HostStatus
@@ -18,25 +18,27 @@ def status_lines(status: ClusterStatus) -> list[str]:
     table = ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows]
     remarks = [f"{host.name}: {remark}" for host in status.hosts for remark in _remarks(status, host)]
     verdict = "healthy" if status.healthy else "not healthy"
-    members = ", ".join(status.etcd_members) or "no answer"
-    keeps = f"etcd members: {members}" if any(host.etcd for host in status.hosts) else "Its host keeps the store."
+    members = ", ".join(status.etcd_members) or "no response"
+    keeps = (
+        f"etcd members: {members}" if any(host.etcd for host in status.hosts) else "Data is stored on its single host."
+    )
     snapshots = [status.snapshots.said, *status.snapshots.warnings] if status.snapshots else []
     title = f"{status.kind.capitalize()} {status.name} ({status.provider}) is {verdict}. {keeps}"
     monitored = [_monitored(status.monitoring), *_alerts(status.monitoring)] if status.monitoring else []
-    working = [f"Process {status.worked_on_by} changes it at this moment."] if status.worked_on_by else []
+    working = [f"Process {status.worked_on_by} is changing it right now."] if status.worked_on_by else []
     return [title, *table, *remarks, *monitored, *snapshots, *working, *(one.said for one in status.unfinished)]
 
 
 def _monitored(told: Monitoring) -> str:
     if told.fault:
-        return f"Prometheus does not answer: {told.fault}"
+        return f"Prometheus does not respond: {told.fault}"
     if not told.targets:
-        return "Prometheus has just started: it has not looked at its targets yet."
+        return "Prometheus has just started and has not scraped its targets yet."
     if not told.down:
-        return f"Prometheus sees all of its {told.targets} targets."
+        return f"All {told.targets} Prometheus targets are up."
     more = f"; and {len(told.down) - _SHOWN_TARGETS} more" if len(told.down) > _SHOWN_TARGETS else ""
     return (
-        f"Prometheus misses {len(told.down)} of {told.targets} targets: {'; '.join(told.down[:_SHOWN_TARGETS])}{more}"
+        f"{len(told.down)} of {told.targets} Prometheus targets are down: {'; '.join(told.down[:_SHOWN_TARGETS])}{more}"
     )
 
 
@@ -61,7 +63,7 @@ def _row(host: HostStatus) -> tuple[str, ...]:
 
 
 def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
-    """What is wrong with it, since when, and what to do."""
+    """Describe the host's problems, when they started, and what to do."""
     since = f" (since {host.since})" if host.since else ""
     if host.reachable:
         return [f"{host.reachable}{since}. {_way_back(status, host)}", *_certificates(status, host)]
@@ -71,42 +73,46 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
     elif host.apiserver not in ("", "ready"):
         remarks.append(f"apiserver: {host.apiserver}. {_asking(status)}")
     if host.etcd == "unhealthy" and "etcd" not in host.idle_units:
-        remarks.append(f"its member of etcd is not healthy. `{_command(status, 'etcd status')}` says more.")
+        remarks.append(f"the etcd member is not healthy. See `{_command(status, 'etcd status')}` for details.")
     remarks += _certificates(status, host)
     if host.node not in ("", "Ready") and not host.idle_units:
         remarks.append(f"node{since}: {host.node}. {_asking(status)}")
     if host.takes_no_pods and not status.unfinished:
-        remarks.append(f"takes no new Pods: it is cordoned. `kubectl uncordon {host.name}` lets it.")
+        remarks.append(f"the Node is cordoned. Run `kubectl uncordon {host.name}` to schedule Pods on it again.")
     return remarks
 
 
 def _way_back(status: ClusterStatus, host: HostStatus) -> str:
-    """Of a host that does not answer."""
+    """Return advice for recovering an unreachable host."""
     lost = ""
     if status.kind == CLUSTER:
         page = "replace_master" if Role.CONTROL_PLANE in host.roles else "replace_worker"
-        lost = f"if it is lost for good, see `provision runbook show {page}`."
+        lost = f"if it is permanently lost, see `provision runbook show {page}`."
     if host.machine == MachineState.STOPPED:
         boots = f"`{_command(status, 'machines start' if lost else 'start')} {host.name}` boots it"
         return f"{boots}; {lost}" if lost else f"{boots}."
     if host.machine == MachineState.ABSENT:
         return f"{_starting(status)[:-1]}; {lost}" if lost else _starting(status)
-    return f"Look at its power and network; {lost}" if lost else "Look at its power and network."
+    return f"Check its power and network; {lost}" if lost else "Check its power and network."
 
 
 def _starting(status: ClusterStatus) -> str:
     if status.worked_on_by:
-        return "A run is at work."
+        return "Another run is in progress."
     if status.unfinished:
-        return f"`{status.unfinished[0].command}` goes on with what was begun."
-    return f"`{_converging(status)}` starts what does not run."
+        return f"`{status.unfinished[0].command}` resumes the unfinished operation."
+    return f"`{_converging(status)}` starts the stopped services."
 
 
 def _asking(status: ClusterStatus) -> str:
-    """Where the reason may be found when all runs, and nothing is half done."""
+    """Return advice on finding the cause when all services are running."""
     if status.unfinished:
-        return "What was begun goes on first."
-    return f"`provision diagnose {status.name}` collects why." if status.kind == CLUSTER else "Its log says why."
+        return "Finish the unfinished operation first."
+    return (
+        f"`provision diagnose {status.name}` collects troubleshooting data."
+        if status.kind == CLUSTER
+        else "Check its log for the cause."
+    )
 
 
 def _certificates(status: ClusterStatus, host: HostStatus) -> list[str]:

@@ -1,8 +1,8 @@
 """
-What earlier runs began and did not end, for `provision status`: a sentence each, since when, and what goes on with it.
+Find unfinished operations for `provision status`, with their start time and the command that resumes them.
 
-Notes beside the cluster decide where there are some; for other verbs the ledger does, in which each run says by which
-command it began.
+State files in the cluster directory take precedence. For other commands the ledger is used, in which each run records
+its command line.
 """
 
 from collections.abc import Collection
@@ -25,75 +25,77 @@ _BY_LEDGER = ("converge", "nodes remove", "os-update", "etcd replace", "etcd rep
 
 @dataclass(frozen=True, slots=True)
 class Unfinished:
-    """One thing."""
+    """One unfinished operation."""
 
     said: str
-    """For people, with the command."""
+    """The message for the user, including the command."""
     command: str
     since: str = ""
-    """RFC 3339 in UTC; empty when nobody wrote it down."""
+    """The start time in RFC 3339 UTC; empty if it was not recorded."""
 
 
 def unfinished_work(
     home: ClusterHome, *, upgrade: UpgradeState | None = None, present: Collection[str] = ()
 ) -> list[Unfinished]:
     """
-    Empty when all came to its end.
+    Return all unfinished operations.
 
     Args:
-        home: Of the cluster.
-        upgrade: Where one stands.
-        present: Hosts whose Nodes take Pods: nobody wants them away any more.
+        home: The cluster's state directory.
+        upgrade: The state of an upgrade in progress.
+        present: Hosts whose Nodes are schedulable, which means that their removal was abandoned.
     """
     runs = open_runs(runs_in(read_entries(home.ledger)))
     record = home.read_record()
     if record is not None and record.destroying:
-        return [_told(f"{home.kind.capitalize()} {home.name} is being taken away", home.command("destroy"), None)]
+        return [_told(f"{home.kind.capitalize()} {home.name} is being destroyed", home.command("destroy"), None)]
     if snapshot := begun_with(home):
         run = runs.get("etcd restore") or runs.get("converge")
         command = run.command if run and run.command else f"{home.command('etcd restore-on-new-hosts')} {snapshot}"
-        return [_told("The move to new hosts has not come to its end", command, run)]
+        return [_told("The move to new hosts is unfinished", command, run)]
     found = []
     if restore := unfinished_restore(home):
         run = runs.get("etcd restore")
         command = run.command if run and run.command else _restoring(home, restore)
-        found.append(_told("A restore of etcd has not come to its end", command, run))
+        found.append(_told("An etcd restore is unfinished", command, run))
     pending = read_pending(home)
     if pending:
         changes = [run for verb, run in runs.items() if verb.startswith("nodes ")]
-        what = "Masters are being changed, and that has not come to its end"
+        what = "A change of masters is unfinished"
         found.append(_told(what, pending.command, changes[-1] if changes else None))
     if begun := unfinished_joining(home):
         command, names = begun
-        found.append(_told(f"{', '.join(sorted(names))} came half way", command, runs.get("nodes add")))
+        found.append(_told(f"{', '.join(sorted(names))} did not finish joining", command, runs.get("nodes add")))
     if (rotation := read_progress(home.pki)) != Progress():
         found.append(
             _own_words(told_of_rotation(rotation, home), home.command("certs rotate-ca"), runs.get("rotate-ca"))
         )
-    if upgrade is not None and not restore:  # one may bring its own release
+    if upgrade is not None and not restore:  # a restore may install its own release
         command = f"{home.command('upgrade')}{' --back' if upgrade.back else ''}"
         found.append(_own_words(told_of_upgrade(upgrade), command, runs.get("upgrade")))
     if "rotate-key" not in runs and len(keys_in_force(home.pki)) > 1:
         command = home.command("secrets rotate-key")
-        found.append(Unfinished(f"Several keys open Secrets: `{command}` drops all but one.", command))
+        found.append(
+            Unfinished(f"Several Secret encryption keys are in use: `{command}` removes all but one.", command)
+        )
     for verb in _BY_LEDGER:
         run = runs.get(verb)
         if run is None or (verb == "nodes remove" and (pending or set(run.hosts) <= set(present))):
             continue
         if verb == "converge" and found:
-            continue  # whatever goes on with that converges
-        found.append(_told(f"A run to {run.what} did not come to its end", run.command or _command(home, verb), run))
+            continue  # resuming the other operation also converges
+        found.append(_told(f"A run to {run.what} did not finish", run.command or _command(home, verb), run))
     return found
 
 
 def _told(what: str, command: str, run: Recorded | None) -> Unfinished:
-    since = f", begun {_minute(run)}" if run else ""
-    return Unfinished(f"{what}{since}: `{command}` goes on.", command, run.began.isoformat() if run else "")
+    since = f", started {_minute(run)}" if run else ""
+    return Unfinished(f"{what}{since}: `{command}` resumes it.", command, run.began.isoformat() if run else "")
 
 
 def _own_words(said: str, command: str, run: Recorded | None) -> Unfinished:
-    """What knows more than one way to go on."""
-    since = f" Begun {_minute(run)}." if run else ""
+    """Wrap a message that already explains how to resume."""
+    since = f" Started {_minute(run)}." if run else ""
     return Unfinished(f"{said}{since}", command, run.began.isoformat() if run else "")
 
 
@@ -102,7 +104,7 @@ def _minute(run: Recorded) -> str:
 
 
 def _command(home: ClusterHome, verb: str) -> str:
-    """Of a run that did not write down what was typed."""
+    """Return the command for a run that did not record its command line."""
     if verb == "converge":
         return home.converging
     return home.command({"rotate-key": "secrets rotate-key"}.get(verb, verb))
