@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cluster import settings
-from cluster.generated_files import CURE, missing_generated
+from cluster.generated_files import REINSTALL_HINT, missing_generated
 from cluster.process.flag_values import address, port
 from cluster.shell_quoting import exported
 
@@ -84,7 +84,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         level=levels.get(flags.verbosity, logging.DEBUG), format="%(asctime)s %(levelname)s %(name)s: %(message)s"
     )
     if missing := missing_generated():
-        sys.stderr.write(f"the control plane cannot run: generated code in {missing[0]} is missing. {CURE}\n")
+        sys.stderr.write(f"the control plane cannot run: generated code in {missing[0]} is missing. {REINSTALL_HINT}\n")
         return 1
     import uvloop
 

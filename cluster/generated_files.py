@@ -6,7 +6,7 @@ By convention, a generator `build_NAME.py` writes to the `generated` directory n
 
 from pathlib import Path
 
-CURE = "Install Hanse from its source (`pip install SOURCE`, or `make setup` there) instead of copying it."
+REINSTALL_HINT = "Install Hanse from its source (`pip install SOURCE`, or `make setup` there) instead of copying it."
 
 
 def missing_generated(package: Path = Path(__file__).parent) -> list[Path]:

@@ -54,7 +54,7 @@ HOST_FILES = Format("the record of files on a host")
 RELEASES = Format("the releases of a cluster")
 RELEASE = Format("a release's metadata")
 BUNDLE = Format("an exported bundle's metadata")
-LAID_DOWN = Format("the record of files installed on hosts", (_by_host,))
+INSTALLED_FILES = Format("the record of files installed on hosts", (_by_host,))
 SHOWN_CERTIFICATES = Format("the certificates that a host renewed", (_by_path,))
 SNAPSHOT_LABEL = Format("a snapshot's label")
 USER_KUBECONFIGS = Format("the list of kubeconfigs that refer to a cluster")
@@ -77,7 +77,7 @@ def marked(format_: Format, content: Mapping[str, Any]) -> Content:
     return {"format": format_.number, "hanse": hanse_version(), **content}
 
 
-def today(format_: Format, told: Any, where: str) -> Content:
+def migrate_to_current(format_: Format, told: Any, where: str) -> Content:
     """
     Migrate decoded JSON to the current format and strip the version keys.
 
@@ -100,7 +100,7 @@ def parsed(format_: Format, told: Any, where: str, parse: Callable[[Content], Pa
     Raises the errors of both steps, except that a parse error in a file from a newer version becomes NewerFormatError,
     because such a file is not corrupt.
     """
-    content = today(format_, told, where)
+    content = migrate_to_current(format_, told, where)
     try:
         return parse(content)
     except (ValueError, TypeError, KeyError, AttributeError) as error:
@@ -126,7 +126,7 @@ def missing_mark(format_: Format, path: Path) -> str:
     return "" if number == format_.number else mark_line(format_)
 
 
-def today_lines(format_: Format, text: str, where: str) -> Iterator[Content]:
+def migrate_lines(format_: Format, text: str, where: str) -> Iterator[Content]:
     """Yield each line's object in the current format, skipping lines truncated by a crash. Raises NewerFormatError."""
     number = 1
     for line in text.splitlines():

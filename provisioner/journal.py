@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import JOURNAL, mark_line, missing_mark, today_lines
+from cluster.stored_formats import JOURNAL, mark_line, migrate_lines, missing_mark
 from provisioner.state_files import append_line, known_format
 
 
@@ -39,7 +39,7 @@ class Journal:
             return []
         found: dict[tuple[str, str], Made] = {}
         with known_format():
-            for told in today_lines(JOURNAL, self._path.read_text(), str(self._path)):
+            for told in migrate_lines(JOURNAL, self._path.read_text(), str(self._path)):
                 try:
                     made = Made(**told)
                 except TypeError:

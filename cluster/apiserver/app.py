@@ -15,7 +15,7 @@ from cluster.api.resources import NODES, PODS, Resource
 from cluster.apiserver import security, serving_certificate
 from cluster.apiserver.admission import configuration as admission_configuration
 from cluster.apiserver.admission.chain import build_admission
-from cluster.apiserver.admission.plugin import Surroundings
+from cluster.apiserver.admission.plugin import PluginContext
 from cluster.apiserver.admission.policies.plugins import MutatingAdmissionPolicy, ValidatingAdmissionPolicy
 from cluster.apiserver.admission.policies.served_kinds import ServedKinds
 from cluster.apiserver.admission.webhooks import Webhooks
@@ -111,8 +111,8 @@ class Apiserver:
         authorizer = self.security.authorizer
         self.services = ServiceResolver(self.registry, to_endpoints=options.enable_aggregator_routing)
         self.webhooks: WebhookClient | None = None
-        around = Surroundings(self.registry, self.registry, authorizer)
-        self.hooks = Webhooks(around, self._webhook_client, self.registry)
+        plugin_context = PluginContext(self.registry, self.registry, authorizer)
+        self.hooks = Webhooks(plugin_context, self._webhook_client, self.registry)
         kinds = ServedKinds(self.registry)
         admission = build_admission(
             options.enable_admission_plugins,
@@ -121,8 +121,8 @@ class Apiserver:
             self.registry,
             authorizer=authorizer,
             extra=[
-                MutatingAdmissionPolicy(around, kinds),
-                ValidatingAdmissionPolicy(around, kinds),
+                MutatingAdmissionPolicy(plugin_context, kinds),
+                ValidatingAdmissionPolicy(plugin_context, kinds),
                 *self.hooks.plugins,
             ],
             more=profile.plugins,

@@ -17,7 +17,7 @@ from cluster.machinery.status_errors import (
     RequestEntityTooLarge,
     ServiceUnavailable,
     Timeout,
-    nothing_there,
+    path_not_found,
 )
 from cluster.store.errors import StoreError
 
@@ -94,7 +94,7 @@ def no_such_page(path: str) -> web.Response:
     """Below a group of our own a Status, elsewhere a line of text."""
     parts = path.split("/")
     own = path.startswith("/api/") or (path.startswith("/apis/") and len(parts) > 3 and parts[2] in _OWN_GROUPS)
-    return error(nothing_there()) if own else page_not_found()
+    return error(path_not_found()) if own else page_not_found()
 
 
 def as_api_error(fault: Exception) -> ApiError:

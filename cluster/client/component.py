@@ -23,7 +23,7 @@ from cluster.client.leader_election import ElectionSettings, LeaderElector, Lead
 from cluster.client.metrics import Gauge
 from cluster.client.rest import ApiClient
 from cluster.process import flag_values
-from cluster.process.service import run_service, start_logging, work_until_told_to_stop
+from cluster.process.service import run_service, run_until_signal, start_logging
 from cluster.process.systemd import notify_ready
 
 log = logging.getLogger(__name__)
@@ -111,7 +111,7 @@ def run_component(
     """
     start_logging(options.v)
     try:
-        run_service(work_until_told_to_stop(_run(options, name, lead, elected, pages), name))
+        run_service(run_until_signal(_run(options, name, lead, elected, pages), name))
     except (LeadershipLost, KubeconfigError) as error:
         log.error("%s", error)
         return 1

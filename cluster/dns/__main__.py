@@ -13,7 +13,7 @@ from cluster.dns.listening import InterfaceError
 from cluster.dns.server_addresses import Resolver
 from cluster.dns.service import DnsSettings, serve_dns
 from cluster.process.flag_values import address_and_port, port
-from cluster.process.service import run_service, start_logging, work_until_told_to_stop
+from cluster.process.service import run_service, run_until_signal, start_logging
 
 log = logging.getLogger("cluster.dns")
 
@@ -84,7 +84,7 @@ async def run(flags: argparse.Namespace) -> None:
         names=NameSettings(flags.federations, dict(flags.forward_zone)),
     )
     async with ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="cluster-dns", connections=CONNECTIONS) as client:
-        await work_until_told_to_stop(serve_dns(settings, client), "cluster-dns")
+        await run_until_signal(serve_dns(settings, client), "cluster-dns")
 
 
 def main() -> int:

@@ -162,7 +162,7 @@ async def _announce(zone: Zone, services: Informer, slices: Informer) -> None:
         await services.wait_synced()
         await slices.wait_synced()
         zone.synced = True
-        zone.forget_compiled()
+        zone.clear_compiled()
 
     try:
         async with asyncio.timeout(READY_TIMEOUT):

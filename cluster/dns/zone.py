@@ -66,7 +66,7 @@ class Zone:
         self._compiled.clear()
         return True
 
-    def forget_compiled(self) -> None:
+    def clear_compiled(self) -> None:
         self._compiled.clear()
 
     def serve_clusterset(self, enabled: bool) -> None:

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
-from cluster.ingress.haproxy.beginning import Places
-from cluster.ingress.haproxy.keeper import ReloadFailed
+from cluster.ingress.haproxy.global_sections import HaproxySettings
+from cluster.ingress.haproxy.manager import ReloadFailed
 from cluster.ingress.service import IngressService, IngressSettings
 from cluster.machinery.objects import Key
 from cluster.process.flag_values import address, address_and_port, port
-from cluster.process.service import run_service, start_logging, work_until_told_to_stop
+from cluster.process.service import run_service, run_until_signal, start_logging
 
 log = logging.getLogger("cluster.ingress")
 
@@ -71,7 +71,7 @@ async def run(flags: argparse.Namespace) -> None:
     settings = IngressSettings(
         node_name=flags.hostname_override.lower(),
         node_addresses=(flags.node_ip, flags.second_node_ip) if flags.second_node_ip else (flags.node_ip,),
-        haproxy_settings=Places(
+        haproxy_settings=HaproxySettings(
             socket=flags.run_folder / "haproxy.sock",
             bind_addresses=("", "::") if flags.second_node_ip else ("",),
             metrics_port=flags.haproxy_metrics_port,
@@ -86,7 +86,7 @@ async def run(flags: argparse.Namespace) -> None:
         healthz=flags.healthz_bind_address,
     )
     async with ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="ingress", connections=CONNECTIONS) as client:
-        await work_until_told_to_stop(IngressService(settings, client).run(), "ingress")
+        await run_until_signal(IngressService(settings, client).run(), "ingress")
 
 
 def main() -> int:

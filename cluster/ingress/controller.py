@@ -14,8 +14,8 @@ from cluster.client.informer import Informer
 from cluster.client.metrics import Gauge
 from cluster.ingress.endpoints import address_of, endpoints_of
 from cluster.ingress.haproxy.configuration import Refusal
-from cluster.ingress.haproxy.keeper import HaproxyKeeper, ReloadFailed
-from cluster.ingress.parts import joined, services_of
+from cluster.ingress.haproxy.manager import HaproxyManager, ReloadFailed
+from cluster.ingress.merging import joined, services_of
 from cluster.ingress.routes import Endpoint, ServicePort, Traffic
 from cluster.machinery.objects import Key, Object, key_of
 
@@ -50,7 +50,7 @@ class IngressController:
 
     def __init__(
         self,
-        manager: HaproxyKeeper,
+        manager: HaproxyManager,
         services: Informer,
         slices: Informer,
         sources: Sequence[Callable[[], Traffic | None]],

@@ -14,7 +14,7 @@ from cluster.client.rest import ApiClient
 from cluster.ingress.annotations import NGINX
 from cluster.ingress.certificates import certificate_in
 from cluster.ingress.ingresses import ParsedIngress, merge_ingresses, read_ingress
-from cluster.ingress.parts import Note
+from cluster.ingress.merging import Note
 from cluster.ingress.routes import Certificate, Traffic
 from cluster.ingress.writes import write_all
 from cluster.machinery.objects import Key, Object, key_of

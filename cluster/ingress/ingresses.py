@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 
 from cluster.ingress.annotations import AnnotationSettings, Canary, read_annotations
 from cluster.ingress.canaries import with_canaries
+from cluster.ingress.merging import Note
 from cluster.ingress.options import Options
-from cluster.ingress.parts import Note
 from cluster.ingress.routes import (
     ANY_HOST,
     Certificate,

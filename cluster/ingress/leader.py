@@ -10,8 +10,8 @@ from cluster.client.informer import Informer
 from cluster.client.leader_election import ElectionSettings, LeaderElector, LeadershipLost
 from cluster.client.rest import ApiClient
 from cluster.ingress.ingress_source import IngressSource
-from cluster.ingress.parts import Note
-from cluster.ingress.presence import addresses
+from cluster.ingress.merging import Note
+from cluster.ingress.node_endpoints import addresses
 from cluster.ingress.sync_trigger import SyncTrigger
 from cluster.ingress.writes import write_all
 from cluster.machinery.objects import Object

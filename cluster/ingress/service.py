@@ -18,14 +18,14 @@ from cluster.client.rest import ApiClient
 from cluster.ingress.certificates import certificate_in
 from cluster.ingress.controller import IngressController
 from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
-from cluster.ingress.haproxy.beginning import Places
 from cluster.ingress.haproxy.configuration import Refusal
-from cluster.ingress.haproxy.keeper import HaproxyKeeper
+from cluster.ingress.haproxy.global_sections import HaproxySettings
+from cluster.ingress.haproxy.manager import HaproxyManager
 from cluster.ingress.ingress_source import IngressSource
 from cluster.ingress.ingresses import merge_ingresses
 from cluster.ingress.leader import IngressLeader
-from cluster.ingress.parts import Note
-from cluster.ingress.presence import addresses_for_service, is_node_slice, offer, slice_of
+from cluster.ingress.merging import Note
+from cluster.ingress.node_endpoints import addresses_for_service, is_node_slice, offer, slice_of
 from cluster.ingress.routes import Certificate, Traffic
 from cluster.ingress.secrets import ReferencedSecrets
 from cluster.machinery.objects import Key, Object, key_of
@@ -47,7 +47,7 @@ class IngressSettings:
     node_name: str
     node_addresses: tuple[str, ...]
     """One address, or one per IP family."""
-    haproxy_settings: Places
+    haproxy_settings: HaproxySettings
     folder: Path
     pid_file: Path
     haproxy: str
@@ -61,7 +61,7 @@ async def _allow_all(_: web.BaseRequest) -> bool:
     return True  # the server listens on loopback
 
 
-def self_made_certificate(now: dt.datetime) -> str:
+def fallback_certificate(now: dt.datetime) -> str:
     """Generate the PEM of the fallback certificate."""
     content = CertificateContent(common_name=OWN_NAME, dns_names=(OWN_NAME,), usages=(Usage.SERVER,))
     pair = issue_key_pair(make_authority("Hanse ingress, no certificate given", now=now), content, now=now)
@@ -71,10 +71,10 @@ def self_made_certificate(now: dt.datetime) -> str:
 class IngressService:
     def __init__(self, settings: IngressSettings, client: ApiClient) -> None:
         self._settings, self._client = settings, client
-        self._self_made = Certificate("self-made", self_made_certificate(dt.datetime.now(dt.UTC)))
+        self._self_made = Certificate("self-made", fallback_certificate(dt.datetime.now(dt.UTC)))
         self._notes: list[Note] | None = None
         self._refusals: list[Note] = []
-        self.manager = HaproxyKeeper(settings.haproxy_settings, settings.folder, settings.pid_file, settings.haproxy)
+        self.manager = HaproxyManager(settings.haproxy_settings, settings.folder, settings.pid_file, settings.haproxy)
         self._events = EventRecorder(client, "ingress", host=settings.node_name)
         self._services = Informer(client, resources.SERVICES)
         self._slices = Informer(client, resources.ENDPOINT_SLICES)

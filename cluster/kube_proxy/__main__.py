@@ -30,7 +30,7 @@ from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.service import KubeProxySettings, serve_proxy
 from cluster.net.families import FAMILIES, IPV4, Family, networks_by_family
 from cluster.process.flag_values import address_and_port
-from cluster.process.service import run_service, start_logging, work_until_told_to_stop
+from cluster.process.service import run_service, run_until_signal, start_logging
 
 log = logging.getLogger("cluster.kube_proxy")
 
@@ -137,7 +137,7 @@ async def run(flags: argparse.Namespace, settings: KubeProxySettings) -> None:
     nftables.run("list tables ip\n")  # fail early if kernel support or privileges are missing
     # With NetworkPolicies and load balancer addresses, eight watches use one connection each.
     async with ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="kube-proxy", connections=16) as client:
-        await work_until_told_to_stop(serve_proxy(settings, client, nftables), "kube-proxy")
+        await run_until_signal(serve_proxy(settings, client, nftables), "kube-proxy")
 
 
 def _clean_up(nftables: Nftables, family: Family) -> None:

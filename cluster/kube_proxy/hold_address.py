@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from cluster.client.kubeconfig import KubeconfigError, load_kubeconfig
 from cluster.kube_proxy.announced_address import VirtualAddress, VirtualAddressError
 from cluster.kube_proxy.virtual_address import keep_virtual_address
-from cluster.process.service import start_logging, work_until_told_to_stop
+from cluster.process.service import run_until_signal, start_logging
 from cluster.process.systemd import notify_ready
 
 log = logging.getLogger("cluster.kube_proxy.hold_address")
@@ -36,7 +36,7 @@ async def run(flags: argparse.Namespace) -> None:
     server = load_kubeconfig(flags.kubeconfig).servers[0]
     notify_ready()
     work = keep_virtual_address(wanted, flags.kubeconfig, server, flags.hostname_override)
-    await work_until_told_to_stop(work, "api-address")
+    await run_until_signal(work, "api-address")
 
 
 def main(argv: Sequence[str] | None = None) -> int:

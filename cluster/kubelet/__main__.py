@@ -138,7 +138,7 @@ async def serve(settings: KubeletSettings) -> None:
     from cluster.kubelet.node.shutdown import machine_is_stopping
     from cluster.kubelet.runtime.cri import CriRuntime
     from cluster.kubelet.server.app import serving
-    from cluster.process.stopping import insist_on_end
+    from cluster.process.stopping import enforce_shutdown
     from cluster.process.systemd import notify, notify_ready, notify_stopping
 
     stop = asyncio.Event()
@@ -170,7 +170,7 @@ async def serve(settings: KubeletSettings) -> None:
             running.cancel()
             stopping.cancel()
             if waiting := asyncio.current_task():
-                insist_on_end(waiting)
+                enforce_shutdown(waiting)
             await asyncio.gather(running, stopping, return_exceptions=True)
 
 

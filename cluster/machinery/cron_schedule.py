@@ -113,7 +113,7 @@ def zone_of(name: str | None) -> datetime.tzinfo:
     return ZoneInfo(name) if name else datetime.UTC
 
 
-def latest_strike(
+def latest_scheduled_time(
     schedule: Schedule, after: datetime.datetime, now: datetime.datetime, zone: datetime.tzinfo
 ) -> tuple[datetime.datetime | None, int]:
     """Return the last scheduled time in (after, now] and the number of such times, capped at 101."""

@@ -78,7 +78,7 @@ def method_not_allowed() -> MethodNotAllowed:
     return MethodNotAllowed("the server does not allow this method on the requested resource", details={})
 
 
-def nothing_there() -> NotFound:
+def path_not_found() -> NotFound:
     """Return the 404 error for an unknown path under a served group."""
     return NotFound("the server could not find the requested resource", details={})
 

@@ -10,7 +10,7 @@ import logging
 import signal
 from collections.abc import Coroutine
 
-from cluster.process.stopping import insist_on_end
+from cluster.process.stopping import enforce_shutdown
 from cluster.process.systemd import notify_stopping
 
 
@@ -32,14 +32,14 @@ def run_service(work: Coroutine[object, object, None]) -> None:
         runner.run(work)
 
 
-async def work_until_told_to_stop(work: Coroutine[object, object, None], name: str) -> None:
+async def run_until_signal(work: Coroutine[object, object, None], name: str) -> None:
     """Run `work`, cancel it on the first signal, and wait for it to finish. Its exceptions propagate."""
     task, waiting = asyncio.create_task(work, name=name), asyncio.current_task()
 
     def stop() -> None:
         task.cancel()
         if waiting is not None:
-            insist_on_end(waiting)
+            enforce_shutdown(waiting)
 
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop)

@@ -20,7 +20,7 @@ FORCED_EXIT_DELAY = 10.0
 """Additional seconds until the process dumps its threads' stacks and exits."""
 
 
-def insist_on_end(waiting: "asyncio.Task[Any]", *, grace_period: float = GRACE_PERIOD) -> None:
+def enforce_shutdown(waiting: "asyncio.Task[Any]", *, grace_period: float = GRACE_PERIOD) -> None:
     """
     Schedule forced shutdown and return immediately. Call this after cancelling all work.
 

@@ -32,7 +32,7 @@ def notify_failing(why: str) -> bool:
     return notify(f"STATUS={FAILING}{' '.join(why.split())[:300]}" if why else "STATUS=")
 
 
-def fault_in(status: str) -> str:
+def failure_reason(status: str) -> str:
     """Return the reason passed to `notify_failing`, or an empty string for any other status."""
     return status.removeprefix(FAILING) if status.startswith(FAILING) else ""
 

@@ -1,6 +1,8 @@
 """
-The agent of a pull-mode member: `python -m federation.agent --cluster=NAME --federation-server=URL --token-file=F
---discovery-token-ca-cert-hash=sha256:… [--kubeconfig=F]`; without a kubeconfig it runs in a Pod of the cluster.
+The agent of a pull-mode member cluster.
+
+`python -m federation.agent --cluster=NAME --federation-server=URL --token-file=F
+--discovery-token-ca-cert-hash=sha256:… [--kubeconfig=F]`. Without a kubeconfig it uses the in-cluster configuration.
 """
 
 import argparse
@@ -15,7 +17,7 @@ from cluster.client.component import add_bool, parse_flags
 from cluster.client.kubeconfig import ClientConfig, KubeconfigError, in_cluster_config, load_kubeconfig
 from cluster.pki.authority import PkiError
 from cluster.pki.pinning import check_pin
-from cluster.process.service import start_logging, work_until_told_to_stop
+from cluster.process.service import run_until_signal, start_logging
 from cluster.process.systemd import notify_ready
 
 log = logging.getLogger(__name__)
@@ -30,27 +32,27 @@ def _pin(text: str) -> str:
 
 def _server(text: str) -> str:
     if not text.startswith("https://"):
-        raise argparse.ArgumentTypeError(f"{text!r} is no https URL; write it like https://fed.example.com:7443")
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not an https URL; expected the form https://fed.example.com:7443"
+        )
     return text.rstrip("/")
 
 
 def parse(argv: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="federation-agent",
-        description="Connects a cluster to a federation that does not reach it.",
+        description="Connect a cluster to a federation that cannot reach it directly.",
         allow_abbrev=False,
     )
     add = parser.add_argument
-    add("--cluster", required=True, help="what the federation calls this cluster")
+    add("--cluster", required=True, help="name of this cluster in the federation")
     add("--federation-server", required=True, type=_server, help="https URL of the federation")
-    add("--token-file", type=Path, help="file with the bootstrap token; needed until there is a certificate")
-    add("--discovery-token-ca-cert-hash", action="append", type=_pin, default=[], help="pin of the federation's CA")
-    add("--kubeconfig", help="login at this cluster; the Pod's own by default")
-    add("--member-server", default="", help="where others reach this cluster's API; the kubeconfig's by default")
-    add_bool(
-        parser, "--tunnel", True, "the federation may ask this cluster's API over a connection that the agent holds"
-    )
-    add("--v", "-v", type=int, default=0, help="4 and more logs debug messages")
+    add("--token-file", type=Path, help="file with the bootstrap token; needed until a certificate is issued")
+    add("--discovery-token-ca-cert-hash", action="append", type=_pin, default=[], help="hash of the federation's CA")
+    add("--kubeconfig", help="kubeconfig for this cluster (default: in-cluster configuration)")
+    add("--member-server", default="", help="external URL of this cluster's API (default: from the kubeconfig)")
+    add_bool(parser, "--tunnel", True, "let the federation access this cluster's API through a tunnel")
+    add("--v", "-v", type=int, default=0, help="log level; 4 or higher enables debug messages")
     return parse_flags(parser, argv)
 
 
@@ -58,24 +60,24 @@ def main(argv: Sequence[str] | None = None) -> int:
     options = parse(sys.argv[1:] if argv is None else argv)
     start_logging(options.v)
     try:
-        member = _own_cluster(options.kubeconfig)
+        member = _member_config(options.kubeconfig)
     except KubeconfigError as error:
         log.error("%s", error)
         return 1
     with asyncio.Runner(loop_factory=_loop_factory()) as runner:
-        runner.run(_until_told_to_stop(options, member))
+        runner.run(_run_until_stopped(options, member))
     return 0
 
 
-def _own_cluster(kubeconfig: str | None) -> ClientConfig:
-    """Raises KubeconfigError. From a Pod no proxy leads to the Service of the API."""
+def _member_config(kubeconfig: str | None) -> ClientConfig:
+    """Load the member's client configuration. The in-cluster one never uses a proxy. Raises KubeconfigError."""
     if kubeconfig:
         return load_kubeconfig(kubeconfig).behind_proxy(os.environ)
     return in_cluster_config(os.environ)
 
 
 def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """The quick one where it is there; the agent's image is a third smaller without."""
+    """Return uvloop's loop factory if it is installed. The agent image omits it, which saves a third of its size."""
     try:
         from uvloop import new_event_loop
     except ImportError:
@@ -89,23 +91,23 @@ def _authority(member: ClientConfig) -> bytes:
     try:
         return member.ca_file.read_bytes()
     except OSError as error:
-        log.warning("others will not know this cluster's API: %s", error)
+        log.warning("cannot read the cluster's CA, so other agents cannot probe it: %s", error)
         return b""
 
 
-async def _until_told_to_stop(options: argparse.Namespace, member: ClientConfig) -> None:
+async def _run_until_stopped(options: argparse.Namespace, member: ClientConfig) -> None:
     from federation.agent.agent import run
-    from federation.agent.login import Invited
+    from federation.agent.login import AgentOptions
 
-    # Inside a Pod the address is the cluster's own Service, which means nothing elsewhere.
+    # Inside a Pod the address is the cluster's own Service IP, which is useless elsewhere.
     shown = options.member_server or (member.servers[0] if options.kubeconfig else "")
     pins = tuple(options.discovery_token_ca_cert_hash)
     authority = await asyncio.to_thread(_authority, member)
-    invited = Invited(
+    invited = AgentOptions(
         options.cluster, options.federation_server, options.token_file, pins, shown, authority, options.tunnel
     )
     notify_ready()
-    await work_until_told_to_stop(run(invited, member), "agent")
+    await run_until_signal(run(invited, member), "agent")
 
 
 if __name__ == "__main__":

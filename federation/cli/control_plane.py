@@ -17,7 +17,7 @@ from federation.errors import FederateError, WrongInputError
 from federation.host import control_plane, home as homes, hosts as hosts_of_its_own
 from federation.host.dashboard import login
 from federation.host.dns_provider import PROVIDER_DEFAULTS, ProviderFiles
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
 from federation.host.provisioning import ProgressCallback
 from federation.host.services import context_name, url
@@ -152,7 +152,7 @@ def _warn(warnings: Sequence[str]) -> None:
         click.echo(f"Warning: {warning}", err=True)
 
 
-def _print_transfer_key(description: Description, key: Path | None) -> None:
+def _print_transfer_key(description: FederationConfig, key: Path | None) -> None:
     if key is not None:
         click.echo(f"Secondaries transfer the zone {description.dns_zone} with the TSIG key in {key}.")
 
@@ -206,11 +206,11 @@ def _init_hosts(
     _print_transfer_key(config, key)
 
 
-def _progress_printer(as_json: bool) -> "Tell":
+def _progress_printer(as_json: bool) -> "ProgressCallback":
     return (lambda _: None) if as_json else (lambda line: click.echo(line, err=True))
 
 
-def _desired_config(home: Home, given: dict[str, Any], **more: str) -> Description:
+def _desired_config(home: Home, given: dict[str, Any], **more: str) -> FederationConfig:
     """Merge the given options over the stored configuration and the defaults. Raises WrongInputError."""
 
     options = {key: value for key, value in given.items() if value is not None and value != ()}
@@ -229,7 +229,7 @@ def _desired_config(home: Home, given: dict[str, Any], **more: str) -> Descripti
             why="DNS records for its Services are created in that zone",
             next_step="Specify one, for example --dns-zone=fed.example.com.",
         )
-    return Description(home.name, **{"data_dir": str(home.path / "data"), **options, **more})
+    return FederationConfig(home.name, **{"data_dir": str(home.path / "data"), **options, **more})
 
 
 @click.command()

@@ -9,7 +9,7 @@ from pathlib import Path
 from cluster.client.kubeconfig import KubeconfigError
 from cluster.client.rest import ApiClient
 from cluster.process.flag_values import port
-from cluster.process.service import run_service, start_logging, work_until_told_to_stop
+from cluster.process.service import run_service, run_until_signal, start_logging
 from federation.dns.key_files import KeyFileError, TsigSecret, read_key_file
 from federation.dns.secondaries import Secondary, read_secondary
 from federation.dns_server.service import DnsServerSettings, serve
@@ -102,7 +102,7 @@ async def run(flags: argparse.Namespace) -> None:
         allow_transfer=flags.allow_transfer,
     )
     async with ApiClient.from_kubeconfig(flags.kubeconfig, user_agent="federation-dns", connections=2) as client:
-        await work_until_told_to_stop(serve(settings, client), "federation-dns")
+        await run_until_signal(serve(settings, client), "federation-dns")
 
 
 def main() -> int:

@@ -188,7 +188,7 @@ class FederationZone:
     def names(self) -> int:
         return len(self._names)
 
-    def forget_compiled(self) -> None:
+    def clear_compiled(self) -> None:
         self._compiled.clear()
 
     def compiled(self, key: bytes) -> Answer | DynamicAnswer | None:

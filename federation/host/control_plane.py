@@ -23,7 +23,7 @@ from federation.dns.key_files import KeyFileError
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
 from federation.host import hosts
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 from federation.host.processes import Processes
 from federation.host.services import APISERVER, SERVICES, expected, prepare, processes, url
 from federation.membership.taints import as_text
@@ -32,7 +32,9 @@ START_SECONDS = 45.0
 SETTLE_SECONDS = 1.5
 
 
-async def init(home: Home, wanted: Description, files: ProviderFiles = NO_FILES) -> tuple[list[str], Sequence[str]]:
+async def init(
+    home: Home, wanted: FederationConfig, files: ProviderFiles = NO_FILES
+) -> tuple[list[str], Sequence[str]]:
     """
     Create the control plane or restart failed services. Return the started services and DNS warnings.
 
@@ -84,12 +86,12 @@ async def check_alive(running: Processes, names: Sequence[str]) -> None:
             )
 
 
-def _difference(present: Description, wanted: Description) -> str:
+def _difference(present: FederationConfig, wanted: FederationConfig) -> str:
     fields = [name for name in ("dns_zone", "data_dir") if getattr(present, name) != getattr(wanted, name)]
     return ", ".join(f"{name} is {getattr(present, name)}, not {getattr(wanted, name)}" for name in fields)
 
 
-async def _wait_ready(home: Home, description: Description, running: Processes) -> None:
+async def _wait_ready(home: Home, description: FederationConfig, running: Processes) -> None:
     deadline = time.monotonic() + START_SECONDS
     async with client(home) as api:
         while True:
@@ -271,7 +273,7 @@ async def dns_records(home: Home) -> list[dict[str, Any]]:
     ]
 
 
-def unreachable_error(home: Home, description: Description, fault: Exception) -> UnreachableError:
+def unreachable_error(home: Home, description: FederationConfig, fault: Exception) -> UnreachableError:
     return UnreachableError(
         f"federation {home.name} is unreachable at {url(description)}",
         why=str(fault) or "the request timed out",

@@ -28,7 +28,7 @@ from federation.dns.providers.provider import ProviderError
 from federation.dns.recordsets import Group, RecordSet, Target, by_name, from_spec
 from federation.errors import UnreachableError
 from federation.host import control_plane
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 
 QUERY_TIMEOUT = 2.0
 CONCURRENCY = 32
@@ -96,7 +96,7 @@ def _values(group: Group) -> Group:
     }
 
 
-async def _observe_embedded_zone(description: Description, uid: str, wanted: Wanted) -> Mapping[str, Observed]:
+async def _observe_embedded_zone(description: FederationConfig, uid: str, wanted: Wanted) -> Mapping[str, Observed]:
     """Query the embedded name server for the desired names. Raises ProviderError."""
     slots = asyncio.Semaphore(CONCURRENCY)
 
@@ -123,7 +123,7 @@ def _may_answer(record: RecordSet, values: Sequence[str]) -> bool:
     return bool(values) and (set(values) <= every if chosen else set(values) == every)
 
 
-def _name_servers(description: Description) -> list[tuple[str, int]]:
+def _name_servers(description: FederationConfig) -> list[tuple[str, int]]:
     """Return the addresses of the embedded name servers."""
     if description.on_hosts:
         return [(address, DNS_PORT) for address in description.name_servers]
@@ -131,7 +131,7 @@ def _name_servers(description: Description) -> list[tuple[str, int]]:
     return [(where, description.dns_port)]
 
 
-async def _query(description: Description, name: str, rtype: str) -> tuple[int, list[str]]:
+async def _query(description: FederationConfig, name: str, rtype: str) -> tuple[int, list[str]]:
     """Return the TTL and values from the first name server that responds. Raises ProviderError."""
     query = dns.message.make_query(name, rtype, flags=0)
     errors = []

@@ -11,7 +11,7 @@ from federation.dns.key_files import KeyFileError, write_new_key
 from federation.dns.providers.choose import EMBEDDED, OptionsError, check_options, provider_of
 from federation.dns.providers.provider import ProviderError
 from federation.errors import UnreachableError, WrongInputError
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 
 PROVIDER_DEFAULTS: Mapping[str, Any] = {"dns_servers": (), "dns_zone_id": "", "dns_private_zone": False}
 """Provider-specific configuration fields and their defaults."""
@@ -31,7 +31,7 @@ NO_FILES = ProviderFiles()
 
 
 async def configure_provider(
-    home: Home, present: Description | None, wanted: Description, files: ProviderFiles
+    home: Home, present: FederationConfig | None, wanted: FederationConfig, files: ProviderFiles
 ) -> Sequence[str]:
     """
     Validate the provider, test it if it is new or changed, and copy its files. Return warnings.
@@ -75,7 +75,7 @@ async def configure_provider(
     return warnings
 
 
-def provider_flags(home: Home, description: Description) -> list[str]:
+def provider_flags(home: Home, description: FederationConfig) -> list[str]:
     """Return the provider flags for the controller manager or the provisioner. Secrets are passed as files."""
     if description.dns_provider == EMBEDDED:
         return []
@@ -88,7 +88,7 @@ def provider_flags(home: Home, description: Description) -> list[str]:
     return [f"--dns-provider={description.dns_provider}", *servers, *keys, *zones]
 
 
-def zone_flags(home: Home, description: Description) -> list[str]:
+def zone_flags(home: Home, description: FederationConfig) -> list[str]:
     """
     Return the complete set of zone flags for the provisioner, which unsets any omitted option.
 
@@ -103,6 +103,6 @@ def zone_flags(home: Home, description: Description) -> list[str]:
     return [f"--dns-provider={EMBEDDED}", *secondaries, *([f"--dns-transfer-key-file={key}"] if key else [])]
 
 
-def _dns(description: Description) -> tuple[object, ...]:
+def _dns(description: FederationConfig) -> tuple[object, ...]:
     zone = description.dns_zone, description.dns_zone_id, description.dns_private_zone
     return description.dns_provider, description.dns_servers, *zone

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from cluster.cli_support.grafana.login import make_token, provisioning
-from cluster.cli_support.grafana.render import FEDERATION_BOARDS
+from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS
 from cluster.machinery.status_errors import ApiError
 from cluster.process.atomic_file import write_atomically
 from federation.api.kinds import SYSTEM_NAMESPACE
@@ -27,5 +27,5 @@ async def write_grafana_files(home: Home, folder: Path, days: int) -> None:
             why=str(error),
             next_step=f"Run `federate init {home.name}` to restart failed services.",
         ) from error
-    for path, text in provisioning(home.name, address, authority.decode(), token, FEDERATION_BOARDS).items():
+    for path, text in provisioning(home.name, address, authority.decode(), token, FEDERATION_DASHBOARDS).items():
         write_atomically(folder / path, text.encode())

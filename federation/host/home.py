@@ -27,7 +27,7 @@ _LABEL = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 
 
 @dataclass(frozen=True, slots=True)
-class Description:
+class FederationConfig:
     """The stored options of `federate init`."""
 
     name: str
@@ -133,7 +133,7 @@ class Home:
     def kubeconfig(self) -> Path:
         return self.path / "kubeconfig"
 
-    def transfer_key(self, description: Description) -> Path | None:
+    def transfer_key(self, description: FederationConfig) -> Path | None:
         """Return the path of the zone transfer key, or None if there is none."""
         if description.dns_transfer_key_file:
             return Path(description.dns_transfer_key_file)
@@ -149,7 +149,7 @@ class Home:
         """The copied credentials for route53."""
         return self.path / "dns-credentials"
 
-    def provider(self, description: Description) -> ProviderOptions:
+    def provider(self, description: FederationConfig) -> ProviderOptions:
         """Return the DNS provider options, including the stored credential files."""
         kind = description.dns_provider
         key = self.dns_key if kind == RFC2136 and self.dns_key.exists() else None
@@ -164,7 +164,7 @@ class Home:
             credentials,
         )
 
-    def read(self) -> Description | None:
+    def read(self) -> FederationConfig | None:
         """Return the configuration, or None if there is none. Raises FederateError if it is corrupt."""
         _read(federations_folder().with_name(home_layout.FILE), HOME, dict, next_step=home_layout.CURE)
         return _read(
@@ -174,7 +174,7 @@ class Home:
             next_step="Restore it, or remove the directory and run `federate init` again.",
         )
 
-    def require(self) -> Description:
+    def require(self) -> FederationConfig:
         """Return the configuration. Raises WrongInputError if the federation does not exist."""
         found = self.read()
         if found is None:
@@ -185,7 +185,7 @@ class Home:
             )
         return found
 
-    def write(self, description: Description) -> None:
+    def write(self, description: FederationConfig) -> None:
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         home_layout.mark_layout(federations_folder().parent)
         text = json.dumps(marked(FEDERATION, dataclasses.asdict(description)), indent=1) + "\n"
@@ -241,9 +241,9 @@ def _read(path: Path, format_: Format, parse: Callable[[Content], Parsed], *, ne
         raise FederateError(f"cannot read {path}", why=str(error), next_step=next_step) from error
 
 
-def _parse_config(fields: Content) -> Description:
+def _parse_config(fields: Content) -> FederationConfig:
     lists = {key: tuple(value) for key, value in fields.items() if isinstance(value, list)}
-    return Description(**{**fields, **lists})
+    return FederationConfig(**{**fields, **lists})
 
 
 def select_home(name: str | None) -> Home:

@@ -12,7 +12,7 @@ from cluster.cli_support.operator_files import state_folder
 from cluster.process.atomic_file import write_atomically
 from federation.errors import UnfitHostError, WrongInputError
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider, zone_flags
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 from federation.host.provisioning import ProgressCallback, provision
 
 
@@ -53,7 +53,7 @@ class HostOptions:
 class InstallResult(NamedTuple):
     """The result of installing a federation on its hosts."""
 
-    description: Description
+    description: FederationConfig
     changes: int
     """Number of changes made."""
     warnings: Sequence[str]
@@ -61,7 +61,11 @@ class InstallResult(NamedTuple):
 
 
 def init(
-    home: Home, wanted: Description, options: HostOptions, tell: ProgressCallback, files: ProviderFiles = NO_FILES
+    home: Home,
+    wanted: FederationConfig,
+    options: HostOptions,
+    report: ProgressCallback,
+    files: ProviderFiles = NO_FILES,
 ) -> InstallResult:
     """
     Install the federation on its hosts, or correct any drift.
@@ -81,7 +85,7 @@ def init(
     try:
         warnings = asyncio.run(configure_provider(home, present, wanted, files))
         zone = [f"--dns-zone={wanted.dns_zone}", *zone_flags(home, wanted)]
-        done = provision(["init", home.name, *zone, *options.arguments()], tell)
+        done = provision(["init", home.name, *zone, *options.arguments()], report)
     except WrongInputError:
         if present is None and not _has_hosts(home):
             home.forget()
@@ -97,20 +101,20 @@ def init(
     return InstallResult(described, int(done["changes"]), warnings)
 
 
-def stop(home: Home, tell: ProgressCallback, more: Sequence[str] = ()) -> list[str]:
+def stop(home: Home, report: ProgressCallback, more: Sequence[str] = ()) -> list[str]:
     """Stop the services and return `host: service` for each one that was running."""
-    stopped: list[str] = provision(["stop", home.name, *more], tell)["stopped"]
+    stopped: list[str] = provision(["stop", home.name, *more], report)["stopped"]
     return stopped
 
 
-def destroy(home: Home, tell: ProgressCallback, more: Sequence[str] = ()) -> None:
+def destroy(home: Home, report: ProgressCallback, more: Sequence[str] = ()) -> None:
     """Uninstall the federation from its hosts, then remove its local state."""
     try:
-        provision(["destroy", home.name, *more], tell)
+        provision(["destroy", home.name, *more], report)
     except WrongInputError:
         if _has_hosts(home):  # a password or cloud credentials are missing
             raise
-        tell("the federation was never installed on a host")
+        report("the federation was never installed on a host")
     home.forget()
 
 

@@ -12,7 +12,7 @@ from cluster.single_process.identity import Identity, ensure_identity
 from federation.dns.key_files import read_key_file, write_new_key
 from federation.dns.providers.choose import EMBEDDED
 from federation.host.dns_provider import provider_flags
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 from federation.host.processes import Processes, Service
 from federation.membership.invite import INFO_PATH
 
@@ -37,7 +37,7 @@ def context_name(name: str) -> str:
     return f"hanse-federation-{name}"
 
 
-def url(description: Description) -> str:
+def url(description: FederationConfig) -> str:
     if description.on_hosts:
         return description.server
     address = _reachable(description.bind_address)
@@ -52,7 +52,7 @@ def processes(home: Home) -> Processes:
     return Processes(home.path / "run")
 
 
-def prepare(home: Home, description: Description) -> list[Service]:
+def prepare(home: Home, description: FederationConfig) -> list[Service]:
     """
     Create the keys and kubeconfigs if necessary, and return the services in start order.
 
@@ -77,7 +77,7 @@ def _kubeconfigs(home: Home) -> dict[str, Path]:
     return {ADMIN: home.kubeconfig, **parts}
 
 
-def services(home: Home, description: Description, identity: Identity) -> list[Service]:
+def services(home: Home, description: FederationConfig, identity: Identity) -> list[Service]:
     """Return the configured services that are installed."""
     python, files = (sys.executable, "-P", "-m"), _kubeconfigs(home)
     store = quote(str(Path(description.data_dir) / "store.db"))
@@ -112,7 +112,7 @@ def services(home: Home, description: Description, identity: Identity) -> list[S
     return [service for service in found if service.name in expected(description) and _is_installed(service.argv[3])]
 
 
-def _metrics_flags(description: Description, identity: Identity) -> list[str]:
+def _metrics_flags(description: FederationConfig, identity: Identity) -> list[str]:
     if not description.metrics_port:
         return []
     return [
@@ -124,7 +124,7 @@ def _metrics_flags(description: Description, identity: Identity) -> list[str]:
     ]
 
 
-def expected(description: Description) -> list[str]:
+def expected(description: FederationConfig) -> list[str]:
     """Return the service names in start order. The DNS server is omitted for an external DNS provider."""
     embedded = description.dns_provider == EMBEDDED
     return [name for name in reversed(SERVICES) if embedded or name != DNS_SERVICE]
@@ -137,7 +137,7 @@ def _is_installed(module: str) -> bool:
         return False
 
 
-def _kubeconfig(description: Description, identity: Identity, user: str) -> bytes:
+def _kubeconfig(description: FederationConfig, identity: Identity, user: str) -> bytes:
     name = context_name(description.name)
     authority = base64.b64encode(identity.ca.read_bytes()).decode()
     config = {

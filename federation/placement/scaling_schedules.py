@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from zoneinfo import ZoneInfoNotFoundError
 
 from cluster.api.validation.workloads.cron import check_schedule
-from cluster.machinery.cron_schedule import Schedule, latest_strike, zone_of
+from cluster.machinery.cron_schedule import Schedule, latest_scheduled_time, zone_of
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
 from federation.placement.workloads import AUTOSCALER
@@ -43,7 +43,7 @@ def due(schedule: Object, now: dt.datetime) -> Due:
         except (ValueError, ZoneInfoNotFoundError) as wrong:
             faults.append(f"rule {rule['name']}: {wrong}")
             continue
-        strike, _ = latest_strike(parsed, since, now, zone)
+        strike, _ = latest_scheduled_time(parsed, since, now, zone)
         if strike is not None and (found.time is None or strike > found.time):
             found = Due(rule, strike, found.next_time)
         coming = parsed.next_after(now, zone)

@@ -23,7 +23,7 @@ from pathlib import Path
 
 import cluster
 from cluster import settings
-from cluster.generated_files import CURE, missing_generated
+from cluster.generated_files import REINSTALL_HINT, missing_generated
 from cluster.stored_formats import RELEASE, marked
 from provisioner.bundle import agent_image, contents, debian, images, services
 from provisioner.bundle.versions import ReleaseVersions, etcd_in
@@ -164,7 +164,7 @@ def _require_generated() -> None:
         raise services.BundleBuildError(
             "cannot build the bundle",
             why=f"{missing[0]} is missing, which a build of Hanse's package makes",
-            next_step=f"{CURE} Then run again.",
+            next_step=f"{REINSTALL_HINT} Then run again.",
         )
 
 

@@ -13,7 +13,7 @@ import tempfile
 from pathlib import Path
 from typing import IO, Any
 
-from cluster.stored_formats import BUNDLE, RELEASE, marked, today
+from cluster.stored_formats import BUNDLE, RELEASE, marked, migrate_to_current
 from provisioner.bundle.build import Bundle
 from provisioner.bundle.versions import ReleaseVersions, etcd_in
 from provisioner.errors import InventoryError, ProvisionError
@@ -90,7 +90,7 @@ def _carried_in(archive: Path, source: Path) -> ReleaseVersions:
                         break
             unpacking.kill()
         with known_format():
-            release = today(RELEASE, told[_RELEASE], str(source))
+            release = migrate_to_current(RELEASE, told[_RELEASE], str(source))
         return ReleaseVersions(str(release["kubernetes"]), etcd_in(told.get(_PACKAGES, {})))
     except (OSError, tarfile.TarError, ValueError, TypeError, KeyError) as error:
         raise InventoryError(
@@ -138,7 +138,7 @@ def _read_note(tar: tarfile.TarFile, source: Path) -> dict[str, Any]:
     if not isinstance(told, dict):
         raise ValueError(f"{_NOTE} is no JSON object")
     with known_format():
-        note = today(BUNDLE, told, str(source))
+        note = migrate_to_current(BUNDLE, told, str(source))
     # It becomes a file's name here and a folder's on hosts.
     if not all(isinstance(note.get(key), str) for key in ("digest", "sha256")):
         raise ValueError(f"{_NOTE} names no digest")

@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Literal
 
-from cluster.stored_formats import LEDGER, missing_mark, today_lines
+from cluster.stored_formats import LEDGER, migrate_lines, missing_mark
 from provisioner.execution.invocation import typed_command
 from provisioner.state_files import append_line, known_format
 
@@ -91,6 +91,6 @@ def read_entries(path: Path) -> Iterator[Entry]:
     for file in (path.with_name(f"{path.name}.1"), path):
         if file.exists():
             with known_format():
-                for told in today_lines(LEDGER, file.read_text(errors="replace"), str(file)):
+                for told in migrate_lines(LEDGER, file.read_text(errors="replace"), str(file)):
                     with contextlib.suppress(TypeError):
                         yield Entry(**told)

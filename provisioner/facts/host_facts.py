@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.process.systemd import fault_in
-from cluster.stored_formats import HOST_FILES, today
+from cluster.process.systemd import failure_reason
+from cluster.stored_formats import HOST_FILES, migrate_to_current
 from inventory.model import HostSpec, Role
 from provisioner.bundle.versions import ReleaseVersions, versions_in
 from provisioner.errors import HostUnfitError
@@ -155,7 +155,7 @@ def _refuse_newer(told: Mapping[str, Any], host: str) -> None:
     """Raises NewerVersionError for a host that a newer Hanse laid down in a way that this one would misread."""
     release, _ = told["releases"].get(told["release"], ({}, {}))
     with known_format(host):
-        today(HOST_FILES, {"format": told["records_format"], "hanse": release.get("version")}, "its files")
+        migrate_to_current(HOST_FILES, {"format": told["records_format"], "hanse": release.get("version")}, "its files")
 
 
 def parse_facts(told: Mapping[str, Any], before: float, after: float) -> HostFacts:
@@ -168,7 +168,7 @@ def parse_facts(told: Mapping[str, Any], before: float, after: float) -> HostFac
             inputs=unit["running_inputs"],
             started=int(unit["started"] or 0),
             ended=unit.get("ended", ""),
-            fault=fault_in(unit.get("status", "")),
+            fault=failure_reason(unit.get("status", "")),
         )
         for name, unit in told["units"].items()
     }

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from cluster.process.systemd import fault_in
+from cluster.process.systemd import failure_reason
 from provisioner.errors import ProvisionError
 from provisioner.transports.base import Transport
 
@@ -26,7 +26,7 @@ async def restart_units(transport: Transport, units: Sequence[str]) -> None:
 async def require_working(transport: Transport, unit: str) -> None:
     """Raises ProvisionError where one that has started says that it cannot do its work."""
     status = await transport.run(["systemctl", "show", "--property=StatusText", "--value", *_services([unit])])
-    if why := fault_in(status.stdout.strip()):
+    if why := failure_reason(status.stdout.strip()):
         raise ProvisionError(
             f"{unit} runs, and cannot do its work",
             why=why,

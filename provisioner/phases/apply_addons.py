@@ -9,7 +9,7 @@ from typing import Any
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.cli_support.grafana.login import MAY_ASK
+from cluster.cli_support.grafana.login import QUERY_RULES
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import NotFound
 from inventory.model import ClusterSpec
@@ -90,7 +90,7 @@ def _monitoring() -> list[tuple[Resource, Mapping[str, Any]]]:
     """
     pages = ["/metrics/nodes", "/metrics/objects", "/metrics/pods", "/prometheus/metrics"]
     own = [{"nonResourceURLs": pages, "verbs": ["get"]}]
-    view, _ = _granted(_MONITORING_VIEW, "", MAY_ASK)
+    view, _ = _granted(_MONITORING_VIEW, "", QUERY_RULES)
     return [*_granted(_MONITORING, "hanse:prometheus", own), view]
 
 

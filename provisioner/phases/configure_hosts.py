@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.pki.catalogue import CERTIFICATES, Renewal
-from cluster.stored_formats import LAID_DOWN, today
+from cluster.stored_formats import INSTALLED_FILES, migrate_to_current
 from inventory.ansible_export import ExportContext, ansible_inventory
 from inventory.model import HostSpec
 from provisioner.ansible_runs import PLAYBOOKS, Ansible, HostResult, raise_failed, start_ansible
@@ -132,7 +132,7 @@ async def configure_hosts(
         inputs = wanted_inputs(run, release)
         recorded = read_recorded(run.home)
         recorded |= {host.name: (inputs[host.name], run.facts_of(host).laid_down) for host in laid}
-        write_stored(_record(run.home), LAID_DOWN, {"hosts": recorded})
+        write_stored(_record(run.home), INSTALLED_FILES, {"hosts": recorded})
     raise_failed(results)
     return results
 
@@ -160,7 +160,7 @@ def read_recorded(home: ClusterHome) -> dict[str, tuple[str, str]]:
         return {}
     try:
         with known_format():
-            hosts = today(LAID_DOWN, json.loads(path.read_bytes()), str(path))["hosts"]
+            hosts = migrate_to_current(INSTALLED_FILES, json.loads(path.read_bytes()), str(path))["hosts"]
         return {name: (pair[0], pair[1]) for name, pair in hosts.items()}
     except (ValueError, IndexError, KeyError, TypeError, AttributeError):
         return {}
@@ -170,7 +170,7 @@ def forget_configured(home: ClusterHome, host: str) -> None:
     """What was laid down on a host that left."""
     recorded = read_recorded(home)
     if recorded.pop(host, None) is not None:
-        write_stored(_record(home), LAID_DOWN, {"hosts": recorded})
+        write_stored(_record(home), INSTALLED_FILES, {"hosts": recorded})
 
 
 def _record(home: ClusterHome) -> Path:

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cluster.settings import PKI_DIR
-from cluster.stored_formats import SHOWN_CERTIFICATES, today
+from cluster.stored_formats import SHOWN_CERTIFICATES, migrate_to_current
 from provisioner.state_files import known_format, write_stored
 
 
@@ -50,7 +50,7 @@ def _read(folder: Path) -> dict[str, str]:
     path = folder / "shown.json"
     try:
         with known_format():
-            return dict(today(SHOWN_CERTIFICATES, json.loads(path.read_bytes()), str(path))["renewed"])
+            return dict(migrate_to_current(SHOWN_CERTIFICATES, json.loads(path.read_bytes()), str(path))["renewed"])
     except (FileNotFoundError, ValueError, TypeError, KeyError):
         return {}
 

@@ -64,7 +64,7 @@ async def _ask(api: ApiClient, query: str) -> list[float]:
 
 async def _board_is_filled(api: ApiClient) -> bool:
     """Each of its panels shows something."""
-    for panel in render.board(render.CLUSTER_BOARDS[0])["panels"]:
+    for panel in render.board(render.CLUSTER_DASHBOARDS[0])["panels"]:
         queries = [re.sub(r"\$(cluster|namespace|node)\b", ".+", target["expr"]) for target in panel["targets"]]
         if not any([await _ask(api, query.replace("$__rate_interval", "2m")) for query in queries]):
             return False

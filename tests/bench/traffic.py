@@ -19,9 +19,9 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cluster.ingress.haproxy.beginning import Places
-from cluster.ingress.haproxy.keeper import HaproxyKeeper
-from cluster.ingress.parts import services_of
+from cluster.ingress.haproxy.global_sections import HaproxySettings
+from cluster.ingress.haproxy.manager import HaproxyManager
+from cluster.ingress.merging import services_of
 from cluster.ingress.routes import (
     Certificate,
     Endpoint,
@@ -35,7 +35,7 @@ from cluster.ingress.routes import (
     Share,
     Traffic,
 )
-from cluster.ingress.service import self_made_certificate
+from cluster.ingress.service import fallback_certificate
 from cluster.kube_proxy.network_policy.rules import PolicyRules
 from cluster.kube_proxy.nftables import open_nftables
 from cluster.kube_proxy.proxy import ServiceProxy
@@ -221,8 +221,10 @@ async def _ingress(figures: Figures) -> None:
     os.environ["LD_LIBRARY_PATH"] = str(release.parent / "lib")
     http, https = free_port(), free_port()
     with _folder() as folder:
-        keeper = HaproxyKeeper(Places(folder / "socket", ("127.0.0.1",)), folder / "files", folder / "pid", program)
-        certificate = Certificate("bench/tls", self_made_certificate(datetime.now(UTC)))
+        keeper = HaproxyManager(
+            HaproxySettings(folder / "socket", ("127.0.0.1",)), folder / "files", folder / "pid", program
+        )
+        certificate = Certificate("bench/tls", fallback_certificate(datetime.now(UTC)))
         listeners = (
             Listener("http", http, Protocol.HTTP, "ingress"),
             Listener("https", https, Protocol.HTTPS, "ingress", certificates=(certificate,)),
@@ -247,7 +249,7 @@ def _routes() -> Iterable[Route]:
             yield Route("ingress", owner, Host(f"host-{number}.example.com"), Match(f"/{path}"), (share,))
 
 
-async def _changes(figures: Figures, keeper: HaproxyKeeper, traffic: Traffic, https: int) -> None:
+async def _changes(figures: Figures, keeper: HaproxyManager, traffic: Traffic, https: int) -> None:
     endpoints = dict.fromkeys(services_of([traffic]), (Endpoint("192.0.2.1", 80),))
     traffic = replace(traffic, endpoints=endpoints)
     began = time.perf_counter()
@@ -263,7 +265,7 @@ async def _changes(figures: Figures, keeper: HaproxyKeeper, traffic: Traffic, ht
         await keeper.set_endpoints(ServicePort("bench", f"web-{number}", "80"), (Endpoint("192.0.2.2", 80),))
         changes.append(time.perf_counter() - began)
     figures.add("HAProxy: other endpoints, median", 1e3 * statistics.median(changes), "ms")
-    renewed = self_made_certificate(datetime.now(UTC))
+    renewed = fallback_certificate(datetime.now(UTC))
     first, second = traffic.listeners
     shown = replace(second, certificates=(Certificate("bench/tls", renewed),))
     began = time.perf_counter()

@@ -77,7 +77,7 @@ def test_what_is_written_down_is_what_the_boards_mean(promtool: str, tmp_path: p
 def test_own_boards_ask_what_prometheus_understands(promtool: str, tmp_path: pathlib.Path) -> None:
     asked = [
         target["expr"].replace("$__rate_interval", "5m")
-        for name in render.FEDERATION_BOARDS
+        for name in render.FEDERATION_DASHBOARDS
         for panel in render.board(name)["panels"]
         for target in panel["targets"]
     ]

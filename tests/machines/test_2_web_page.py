@@ -19,7 +19,7 @@ from tests.machines.conftest import WEB, Operator, long_run
 from tests.waiting import eventually
 
 pytestmark = [NEEDS_CHROMIUM, long_run]
-CHANGES = ("Restart", "Scale", "Delete", "Go back to this")
+CHANGES = ("Restart", "Scale", "Delete", "Roll back")
 OBJECTS = """
 apiVersion: apps/v1
 kind: Deployment
@@ -124,7 +124,7 @@ async def reads_logs(page: Page, space: str, pod: str, folder: pathlib.Path) -> 
     await page.until("new Set([...document.querySelectorAll('.log .source')].map((one) => one.textContent)).size >= 2")
 
     await look_at(page, f"pods/{space}/crashing/logs")
-    await press_toggle(page, "Before the last restart")
+    await press_toggle(page, "Previous container")
     await page.until("document.querySelector('.log').innerText.includes('last words')")
 
 
@@ -137,7 +137,7 @@ async def press_toggle(page: Page, words: str) -> None:
 async def looks_around(page: Page, space: str, pod: str) -> None:
     """What is broken and why, what happened to it, and what a Pod uses."""
     await look_at(page, "")
-    await shows(page, "crashing", "ends with exit code 3")
+    await shows(page, "crashing", "exits with code 3")
     await look_at(page, f"pods/{space}/crashing/events")
     await shows(page, "BackOff")
     await look_at(page, f"pods/{space}/{pod}")
@@ -165,7 +165,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     await shows(page, "42-here")
 
     await look_at(page, f"secrets/{shop}/login")
-    await shows(page, "11 B, covered")
+    await shows(page, "11 B, hidden")
     await press_button(page, "Reveal")
     await shows(page, "open sesame")
 
@@ -175,10 +175,10 @@ async def test_an_administrator_does_the_work_of_a_day(
     await page.until("document.querySelector('dialog input[name=replicas]')")
     await page.run("document.querySelector('dialog input[name=replicas]').value = 3")
     await confirm(page)
-    await shows(page, "shop goes to 3 replicas.")
+    await shows(page, "Scaling shop to 3 replicas.")
     await press_button(page, "Restart")
     await confirm(page)
-    await shows(page, "shop restarts.")
+    await shows(page, "Restarting shop.")
     await settled(page)
     await look_at(page, f"deployments/{shop}/shop/yaml")
     await press_button(page, "Edit")
@@ -189,15 +189,15 @@ async def test_an_administrator_does_the_work_of_a_day(
         area.value = area.value.replace('cpu: 20m', 'cpu: 30m');
         area.dispatchEvent(new Event('input'));
     })()""")
-    await press_button(page, "Check")
+    await press_button(page, "Preview")
     await page.until("/[+] +cpu: 30m/.test(document.querySelector('.diff')?.innerText)")
     await press_button(page, "Apply")
-    await shows(page, "shop is changed.")
+    await shows(page, "shop updated.")
     await settled(page)
     await look_at(page, f"deployments/{shop}/shop")
     await press_first_revision(page)
     await confirm(page)
-    await shows(page, "goes back to revision")
+    await shows(page, "Rolling back shop to revision")
     await settled(page)
     spec = (await asyncio.to_thread(cluster.get, "deployment", "shop", "-n", shop))["spec"]
     assert spec["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "20m"
@@ -207,9 +207,9 @@ async def test_an_administrator_does_the_work_of_a_day(
     await shows(page, "Conditions", "Ready", "kubelet")
     await press_button(page, "Drain")
     await confirm(page)
-    await page.until(f"document.body.innerText.includes({json.dumps(f'{node} is empty.')})", 120)
+    await page.until(f"document.body.innerText.includes({json.dumps(f'{node} drained.')})", 120)
     await press_button(page, "Uncordon")
-    await shows(page, f"{node} takes Pods again.")
+    await shows(page, f"{node} uncordoned.")
 
     # One Pod is deleted, and another comes.
     await look_at(page, f"deployments/{shop}/shop")
@@ -218,7 +218,7 @@ async def test_an_administrator_does_the_work_of_a_day(
     await look_at(page, f"pods/{shop}/{old}")
     await press_button(page, "Delete")
     await confirm(page)
-    await shows(page, "This does not exist, or not any more.")
+    await shows(page, "This object does not exist or was deleted.")
     await look_at(page, f"deployments/{shop}/shop")
     await settled(page)
     await asyncio.to_thread(cluster.kubectl, "scale", "-n", shop, "deployment/shop", "--replicas=2")
@@ -230,11 +230,11 @@ async def test_an_administrator_does_the_work_of_a_day(
     await settled(page)
     await press_button(page, "Delete")
     await confirm(page)
-    await shows(page, "Being deleted")
+    await shows(page, "Terminating")
     await press_button(page, "Delete")
-    await press_toggle(page, "At once, without waiting for its node")
+    await press_toggle(page, "Force: do not wait for the node to stop the Pod")
     await confirm(page)
-    await shows(page, "This does not exist, or not any more.")
+    await shows(page, "This object does not exist or was deleted.")
 
 
 async def settled(page: Page) -> None:
@@ -261,13 +261,13 @@ async def test_who_may_look_at_one_namespace_does_all_of_it_that_changes_nothing
     await reads_logs(page, shop, pod, tmp_path)
 
     await look_at(page, f"pods/{shop}/{pod}/terminal")
-    await shows(page, "You may not run programs in this Pod.")
+    await shows(page, "You do not have permission to run commands in this Pod.")
     await look_at(page, f"secrets/{shop}/login")
-    await shows(page, "You may not read this.")
+    await shows(page, "You do not have permission to view this object.")
     await look_at(page, f"deployments/{shop}/shop/yaml")
-    await shows(page, "cpu: 20m", "You may read this, and not change it.")
+    await shows(page, "cpu: 20m", "You have read-only access to this object.")
     await look_at(page, f"deployments/{shop}/shop")
     await shows(page, "Annotations")
     assert await offers(page, *CHANGES) == []
     await look_at(page, "nodes")
-    await shows(page, "You may not read this here")
+    await shows(page, "You do not have permission to list")

@@ -13,7 +13,7 @@ def test_own_boards_show_what_was_tried_here(cluster: Operator, equipped: None, 
     wait_for_all_pages(cluster)
     asked = [
         (f"{name}: {panel['title']}", re.sub(r"\$(cluster|namespace|node)\b", ".+", target["expr"]))
-        for name in render.CLUSTER_BOARDS
+        for name in render.CLUSTER_DASHBOARDS
         if name != "ingress"
         for panel in render.board(name)["panels"]
         for target in panel["targets"]

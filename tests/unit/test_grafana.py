@@ -6,10 +6,10 @@ import pytest
 import yaml
 
 from cluster.cli_support.grafana.login import provisioning
-from cluster.cli_support.grafana.render import FEDERATION_BOARDS, FOLDER, board
+from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS, FOLDER, board
 
 
-@pytest.mark.parametrize("name", FEDERATION_BOARDS)
+@pytest.mark.parametrize("name", FEDERATION_DASHBOARDS)
 def test_panels_lie_beside_each_other_and_choose_by_cluster(name: str) -> None:
     made = board(name)
     places = [panel["gridPos"] for panel in made["panels"]]

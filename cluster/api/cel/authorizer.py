@@ -14,7 +14,7 @@ from cluster.machinery import names
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class AuthorizationQuery:
     """The attributes of an authorization check. Hashable, so that each check runs only once."""
 
     account: tuple[str, str] | None = None
@@ -31,19 +31,19 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class AuthorizationResult:
     allowed: bool
     reason: str = ""
     error: str = ""
 
 
 class NeedsDecision(Exception):
-    def __init__(self, question: Question) -> None:
+    def __init__(self, question: AuthorizationQuery) -> None:
         super().__init__(f"undecided: {question}")
         self.question = question
 
 
-KnownDecisions = Mapping[Question, Answer]
+KnownDecisions = Mapping[AuthorizationQuery, AuthorizationResult]
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ class AuthorizerValue(Opaque):
 @dataclass(frozen=True, slots=True)
 class GroupCheck(Opaque):
     known: KnownDecisions = field(compare=False)
-    question: Question = field(default_factory=Question)
+    question: AuthorizationQuery = field(default_factory=AuthorizationQuery)
     type_name: ClassVar[str] = "kubernetes.authorization.GroupCheck"
 
 
@@ -65,13 +65,13 @@ class Check(Opaque):
     """A path check or a resource check."""
 
     known: KnownDecisions = field(compare=False)
-    question: Question = field(default_factory=Question)
+    question: AuthorizationQuery = field(default_factory=AuthorizationQuery)
     type_name: ClassVar[str] = "kubernetes.authorization.ResourceCheck"
 
 
 @dataclass(frozen=True, slots=True)
 class DecisionValue(Opaque):
-    answer: Answer
+    answer: AuthorizationResult
     type_name: ClassVar[str] = "kubernetes.authorization.Decision"
 
 
@@ -80,13 +80,13 @@ def _path(authorizer: Any, path: str) -> Check:
         raise no_overload()
     if not path:
         raise EvaluationError("path must not be empty")
-    return Check(authorizer.known, Question(authorizer.account, path=path))
+    return Check(authorizer.known, AuthorizationQuery(authorizer.account, path=path))
 
 
 def _group(authorizer: Any, group: str) -> GroupCheck:
     if not isinstance(authorizer, AuthorizerValue):
         raise no_overload()
-    return GroupCheck(authorizer.known, Question(authorizer.account, group=group))
+    return GroupCheck(authorizer.known, AuthorizationQuery(authorizer.account, group=group))
 
 
 def _service_account(authorizer: Any, namespace: str, name: str) -> AuthorizerValue:

@@ -24,7 +24,7 @@ class _SignerPlugin(Plugin):
 
     async def _is_allowed(self, request: AdmissionRequest, verb: str, signer: str) -> bool:
         """Return whether the user has `verb` on the signer, or on all signers of its domain (`domain/*`)."""
-        authorizer = self.around.authorizer
+        authorizer = self.plugin_context.authorizer
         if authorizer is None:
             return True
         for name in (signer, f"{signer.partition('/')[0]}/*"):

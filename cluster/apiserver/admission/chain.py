@@ -32,7 +32,7 @@ from cluster.apiserver.admission import (
     storage,
 )
 from cluster.apiserver.admission.configuration import Configurations
-from cluster.apiserver.admission.plugin import Plugin, Surroundings
+from cluster.apiserver.admission.plugin import Plugin, PluginContext
 from cluster.apiserver.admission.pod_security.plugin import PodSecurity
 from cluster.apiserver.requests import AdmissionRequest, Authorizer, ObjectReader, ObjectWriter
 
@@ -171,9 +171,9 @@ def build_admission(
         )
     if both := sorted(wanted & unwanted):
         raise ValueError(f"admission plugins {', '.join(both)} are both enabled and disabled")
-    around = Surroundings(reader, writer, authorizer, configurations or {}, protected_namespaces)
+    plugin_context = PluginContext(reader, writer, authorizer, configurations or {}, protected_namespaces)
     on = [
-        plugin(around)
+        plugin(plugin_context)
         for plugin in PLUGINS
         if plugin.name in ALWAYS_ON
         or (plugin.name not in unwanted and (plugin.name in wanted or plugin.name not in OFF_BY_DEFAULT))
@@ -183,4 +183,4 @@ def build_admission(
     late = sorted(
         (plugin for plugin in extra if plugin.name not in unwanted), key=lambda one: _EXTRA_PLUGIN_ORDER.index(one.name)
     )
-    return AdmissionChain((*first, *(plugin(around) for plugin in more), *late), last)
+    return AdmissionChain((*first, *(plugin(plugin_context) for plugin in more), *late), last)

@@ -28,7 +28,7 @@ class ResourceClaimStatus(Plugin):
     resources = frozenset({f"resourceclaims.{_GROUP}"})
 
     async def validate(self, request: AdmissionRequest) -> None:
-        authorizer = self.around.authorizer
+        authorizer = self.plugin_context.authorizer
         if request.subresource != "status" or authorizer is None or SUPER_GROUP in request.user.groups:
             return
         new, old = ((one or {}).get("status") or {} for one in (request.obj, request.old))

@@ -1,5 +1,5 @@
 """
-What plugins are told by the file of `--admission-control-config-file`: inline, or in a file of their own.
+Loads `--admission-control-config-file`. Each plugin's configuration is either inline or in a separate file.
 
 Source: k8s.io/apiserver, pkg/admission/config.go.
 """
@@ -16,28 +16,28 @@ API_VERSIONS = ("apiserver.config.k8s.io/v1",)
 
 @dataclass(frozen=True, slots=True)
 class PluginConfiguration:
-    """One plugin's object and the file it is in."""
+    """One plugin's configuration object and the path of its file."""
 
     fields: Fields
     path: str
 
     def open(self, kind: str, api_versions: tuple[str, ...]) -> Reading:
-        """To read it with. Raises ValueError for an object of another kind."""
+        """Return a reader for the configuration. Raises ValueError if it has the wrong kind or apiVersion."""
         given = self.fields.get("kind"), self.fields.get("apiVersion")
         if given[0] != kind or given[1] not in api_versions:
             raise ValueError(
                 f'{self.path}: no kind "{given[0]}" is registered for version "{given[1]}";'
-                f" write kind {kind}, apiVersion {api_versions[0]}"
+                f" expected kind {kind}, apiVersion {api_versions[0]}"
             )
         return Reading(self.path)
 
 
 Configurations = Mapping[str, PluginConfiguration]
-"""By plugin."""
+"""Plugin configurations by plugin name."""
 
 
 def load(path: str) -> Configurations:
-    """{} without a file. Raises OSError, or ValueError with every fault."""
+    """Load the file, or return {} if `path` is empty. Raises OSError, or ValueError listing all errors."""
     if not path:
         return {}
     found, reading = read(path, "AdmissionConfiguration", API_VERSIONS)
@@ -55,14 +55,14 @@ def load(path: str) -> Configurations:
             fields = reading.fields(one["configuration"], f"{at}.configuration")
             configurations[name] = PluginConfiguration(fields, f"{path}, {at}.configuration")
         elif own:
-            # Relative to the file that names it.
-            configurations[name] = _of_file(Path(path).parent / own)
+            # The path is relative to the admission configuration file.
+            configurations[name] = _load_plugin_file(Path(path).parent / own)
     reading.finish("AdmissionConfiguration")
     return configurations
 
 
-def _of_file(path: Path) -> PluginConfiguration:
+def _load_plugin_file(path: Path) -> PluginConfiguration:
     found, _ = value_of(path.read_bytes(), str(path))
     if not isinstance(found, dict):
-        raise ValueError(f"{path} holds no object")
+        raise ValueError(f"{path} does not contain an object")
     return PluginConfiguration(found, str(path))

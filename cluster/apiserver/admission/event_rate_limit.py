@@ -1,7 +1,8 @@
 """
-EventRateLimit: so many events a second for the whole server, a namespace, a user, or one source and object.
+EventRateLimit: limits Events per second for the server, a namespace, a user, or a source and object.
 
-Whoever tells the same over and over is refused with 429; the limits and how many keys are remembered are configured.
+Requests over a limit are rejected with 429. The limits and the number of cached keys are configurable.
+
 Source: kubernetes, plugin/pkg/admission/eventratelimit.
 """
 
@@ -10,7 +11,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from cluster.apiserver.admission.plugin import Plugin, Surroundings
+from cluster.apiserver.admission.plugin import Plugin, PluginContext
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
 from cluster.machinery.config_files import Fields, Reading
 from cluster.machinery.field_errors import invalid, not_supported
@@ -21,7 +22,7 @@ DEFAULT_KEYS = 4096
 SERVER = "Server"
 
 
-def _of_source_and_object(request: AdmissionRequest) -> str:
+def _source_and_object_key(request: AdmissionRequest) -> str:
     event = request.obj or {}
     source = event.get("source") or event.get("deprecatedSource") or {}
     about = event.get("involvedObject") or event.get("regarding") or {}
@@ -34,18 +35,18 @@ _KEYS: dict[str, Callable[[AdmissionRequest], str]] = {
     SERVER: lambda request: "",
     "Namespace": lambda request: request.namespace,
     "User": lambda request: request.user.name,
-    "SourceAndObject": _of_source_and_object,
+    "SourceAndObject": _source_and_object_key,
 }
 
 
 @dataclass(slots=True)
 class _Bucket:
     tokens: float
-    filled: float
+    refilled_at: float
 
 
 class Limit:
-    """Token buckets of one type, one a key; the least recently used is forgotten first."""
+    """The token buckets of one limit type: one per key, with least-recently-used eviction."""
 
     def __init__(self, kind: str, qps: int, burst: int, keys: int, clock: Callable[[], float]) -> None:
         self._kind, self._qps, self._burst, self._max = kind, qps, burst, keys
@@ -53,7 +54,7 @@ class Limit:
         self._clock = clock
         self._buckets: OrderedDict[str, _Bucket] = OrderedDict()
 
-    def refusal(self, request: AdmissionRequest) -> TooManyRequests | None:
+    def check(self, request: AdmissionRequest) -> TooManyRequests | None:
         key, now = self._key(request), self._clock()
         bucket = self._buckets.get(key)
         if bucket is None:
@@ -62,8 +63,8 @@ class Limit:
             bucket = self._buckets[key] = _Bucket(self._burst, now)
         else:
             self._buckets.move_to_end(key)
-        bucket.tokens = min(self._burst, bucket.tokens + (now - bucket.filled) * self._qps)
-        bucket.filled = now
+        bucket.tokens = min(self._burst, bucket.tokens + (now - bucket.refilled_at) * self._qps)
+        bucket.refilled_at = now
         if bucket.tokens >= 1:
             bucket.tokens -= 1
             return None
@@ -75,12 +76,12 @@ class EventRateLimit(Plugin):
     operations = frozenset({CREATE, UPDATE})
     resources = frozenset({"events", "events.events.k8s.io"})
 
-    def __init__(self, around: Surroundings, clock: Callable[[], float] = time.monotonic) -> None:
-        """Raises ValueError without a valid configuration."""
-        super().__init__(around)
-        given = around.configurations.get(self.name)
+    def __init__(self, plugin_context: PluginContext, clock: Callable[[], float] = time.monotonic) -> None:
+        """Raises ValueError if the configuration is missing or invalid."""
+        super().__init__(plugin_context)
+        given = plugin_context.configurations.get(self.name)
         if given is None:
-            raise ValueError("EventRateLimit needs limits; give them in --admission-control-config-file")
+            raise ValueError("EventRateLimit requires limits; configure them in --admission-control-config-file")
         reading = given.open("Configuration", API_VERSIONS)
         reading.known(given.fields, "", ("kind", "apiVersion", "limits"))
         listed = reading.objects(given.fields.get("limits"), "limits")
@@ -91,10 +92,10 @@ class EventRateLimit(Plugin):
         self._limits = limits
 
     async def validate(self, request: AdmissionRequest) -> None:
-        # Each limit counts the event, whatever the others say; the last refusal is told, as upstream.
-        refusals = [refusal for limit in self._limits if (refusal := limit.refusal(request)) is not None]
-        if refusals:
-            raise refusals[-1]
+        # Every limit counts the Event, even if another rejects it. As upstream, the last error is returned.
+        errors = [check for limit in self._limits if (check := limit.check(request)) is not None]
+        if errors:
+            raise errors[-1]
 
 
 def _limit(reading: Reading, given: Fields, path: str, clock: Callable[[], float]) -> Limit | None:

@@ -36,7 +36,7 @@ class NamespaceLifecycle(Plugin):
         raise error
 
     def _is_immortal(self, name: str) -> bool:
-        return name in IMMORTAL or name in self.around.protected_namespaces
+        return name in IMMORTAL or name in self.plugin_context.protected_namespaces
 
     async def _namespace(self, name: str) -> Object:
         found = self.reader.get(resources.NAMESPACES, "", name)

@@ -1,8 +1,9 @@
 """
-NodeRestriction: a kubelet writes its own Node, Lease and CSINode, and the pods bound to it; nothing else.
+NodeRestriction: a kubelet can write only its own Node, Lease and CSINode, and the Pods bound to it.
 
-Pairs with cluster.apiserver.authorization.node, which decides by names alone; here the objects are seen.
-Source: kubernetes, plugin/pkg/admission/noderestriction. Blocks also what CVE-2025-5187 did: own ownerReferences.
+cluster.apiserver.authorization.node decides by object name; this plugin checks contents. It also prevents a node from
+changing its own ownerReferences (CVE-2025-5187).
+Source: kubernetes, plugin/pkg/admission/noderestriction.
 """
 
 from cluster.api import resources
@@ -33,7 +34,7 @@ KUBELET_LABELS = frozenset(
     }
 )
 KUBELET_LABEL_NAMESPACES = ("kubelet.kubernetes.io", "node.kubernetes.io")
-"""Label namespaces, and those below them, in which a kubelet may label its Node as it likes."""
+"""Label prefixes, including their subdomains, under which a kubelet can set any label on its Node."""
 
 
 class NodeRestriction(Plugin):
@@ -78,18 +79,18 @@ class NodeRestriction(Plugin):
                 _resource_slice(request, node)
 
     async def _pod(self, request: AdmissionRequest, node: str) -> None:
-        shown = quoted(node)
+        quoted_node = quoted(node)
         match (request.subresource, request.operation):
             case ("", "CREATE"):
                 await self._mirror_pod(request, node)
             case ("", "DELETE"):
                 pod = request.old if request.old is not None else await self._existing_pod(request, request.name)
                 if spec_of(pod).get("nodeName") != node:
-                    raise refuse(request, f"node {shown} can only delete pods with spec.nodeName set to itself")
+                    raise refuse(request, f"node {quoted_node} can only delete pods with spec.nodeName set to itself")
             case ("", _):
                 raise refuse(
                     request,
-                    f'unexpected operation "{request.operation}", node {shown} can only create and delete mirror pods',
+                    f'unexpected operation "{request.operation}", node {quoted_node} can only create and delete mirror pods',
                 )
             case ("status", "UPDATE"):
                 self._pod_status(request, node)
@@ -110,16 +111,16 @@ class NodeRestriction(Plugin):
                 )
 
     def _pod_status(self, request: AdmissionRequest, node: str) -> None:
-        shown = quoted(node)
+        quoted_node = quoted(node)
         old, new = request.old or {}, request.obj or {}
         if spec_of(old).get("nodeName") != node:
-            why = f"node {shown} can only update pod status for pods with spec.nodeName set to itself"  # noqa: S608  # no SQL
+            why = f"node {quoted_node} can only update pod status for pods with spec.nodeName set to itself"  # noqa: S608  # no SQL
             raise refuse(request, why)
         if (old["metadata"].get("labels") or {}) != ((new.get("metadata") or {}).get("labels") or {}):
-            raise refuse(request, f"node {shown} cannot update labels through pod status")
+            raise refuse(request, f"node {quoted_node} cannot update labels through pod status")
         claims = [(pod.get("status") or {}).get("resourceClaimStatuses") or [] for pod in (old, new)]
         if claims[0] != claims[1]:
-            raise refuse(request, f"node {shown} cannot update resource claim statues")
+            raise refuse(request, f"node {quoted_node} cannot update resource claim statues")
 
     async def _existing_pod(self, request: AdmissionRequest, name: str) -> Object:
         pod = self.reader.get(resources.PODS, request.namespace, name)
@@ -130,25 +131,29 @@ class NodeRestriction(Plugin):
         return pod
 
     async def _mirror_pod(self, request: AdmissionRequest, node: str) -> None:
-        shown = quoted(node)
+        quoted_node = quoted(node)
         metadata, spec = metadata_of(request), spec_of(request.obj)
         if MIRROR_ANNOTATION not in (metadata.get("annotations") or {}):
             raise refuse(
                 request,
-                f'pod does not have "{MIRROR_ANNOTATION}" annotation, node {shown} can only create mirror pods',
+                f'pod does not have "{MIRROR_ANNOTATION}" annotation, node {quoted_node} can only create mirror pods',
             )
         if spec.get("nodeName") != node:
-            raise refuse(request, f"node {shown} can only create pods with spec.nodeName set to itself")
+            raise refuse(request, f"node {quoted_node} can only create pods with spec.nodeName set to itself")
         owners = metadata.get("ownerReferences") or []
         if len(owners) > 1:
-            raise refuse(request, f"node {shown} can only create pods with a single owner reference set to itself")
+            raise refuse(
+                request, f"node {quoted_node} can only create pods with a single owner reference set to itself"
+            )
         owner = owners[0] if owners else {}
         if (owner.get("apiVersion"), owner.get("kind"), owner.get("name")) != ("v1", "Node", node):
-            raise refuse(request, f"node {shown} can only create pods with an owner reference set to itself")
+            raise refuse(request, f"node {quoted_node} can only create pods with an owner reference set to itself")
         if not owner.get("controller"):
-            raise refuse(request, f"node {shown} can only create pods with a controller owner reference set to itself")
+            raise refuse(
+                request, f"node {quoted_node} can only create pods with a controller owner reference set to itself"
+            )
         if owner.get("blockOwnerDeletion"):
-            raise refuse(request, f"node {shown} must not set blockOwnerDeletion on an owner reference")
+            raise refuse(request, f"node {quoted_node} must not set blockOwnerDeletion on an owner reference")
         existing = self.reader.get(resources.NODES, "", node)
         if existing is None:
             existing = await self.reader.get_current(resources.NODES, "", node)
@@ -158,10 +163,10 @@ class NodeRestriction(Plugin):
         if owner.get("uid") != uid:
             raise refuse(request, f"node {node} UID mismatch: expected {owner.get('uid')} got {uid}")
         if what := _references(spec):
-            raise refuse(request, f"node {shown} can not create pods that reference {what}")
+            raise refuse(request, f"node {quoted_node} can not create pods that reference {what}")
 
     async def _token(self, request: AdmissionRequest, node: str) -> None:
-        """A kubelet asks for tokens of pods that it runs, and for no others."""
+        """Allow a kubelet to request tokens only for Pods on its node."""
         if request.operation != CREATE or request.subresource != "token":
             return
         reference = spec_of(request.obj).get("boundObjectRef") or {}
@@ -185,7 +190,7 @@ def _name(request: AdmissionRequest) -> str:
 
 
 def _references(spec: Object) -> str:
-    """What a mirror pod refers to although it may not; empty when it refers to nothing."""
+    """Return the kind of object that a mirror Pod references but must not, or an empty string."""
     if spec.get("serviceAccountName"):
         return "a service account"
     volumes = spec.get("volumes") or ()
@@ -212,10 +217,10 @@ def _references(spec: Object) -> str:
 
 
 def _node(request: AdmissionRequest, node: str) -> None:
-    shown = quoted(node)
+    quoted_node = quoted(node)
     name = _name(request)
     if name != node:
-        raise refuse(request, f"node {shown} is not allowed to modify node {quoted(name)}")
+        raise refuse(request, f"node {quoted_node} is not allowed to modify node {quoted(name)}")
     if request.operation == DELETE:
         return
     spec, old_spec = spec_of(request.obj), spec_of(request.old)
@@ -226,18 +231,18 @@ def _node(request: AdmissionRequest, node: str) -> None:
     forbidden_labels = ", ".join(sorted(key for key in modified if not _kubelet_may_label(key)))
     if request.operation == CREATE:
         if spec.get("configSource") is not None:
-            raise refuse(request, f"node {shown} is not allowed to create pods with a non-nil configSource")
+            raise refuse(request, f"node {quoted_node} is not allowed to create pods with a non-nil configSource")
         if forbidden_labels:
-            raise refuse(request, f"node {shown} is not allowed to set the following labels: {forbidden_labels}")
+            raise refuse(request, f"node {quoted_node} is not allowed to set the following labels: {forbidden_labels}")
         return
     if spec.get("configSource") is not None and spec.get("configSource") != old_spec.get("configSource"):
-        raise refuse(request, f"node {shown} is not allowed to update configSource to a new non-nil configSource")
+        raise refuse(request, f"node {quoted_node} is not allowed to update configSource to a new non-nil configSource")
     if (spec.get("taints") or []) != (old_spec.get("taints") or []):
-        raise refuse(request, f"node {shown} is not allowed to modify taints")
+        raise refuse(request, f"node {quoted_node} is not allowed to modify taints")
     if forbidden_labels:
         raise refuse(request, f"is not allowed to modify labels: {forbidden_labels}")
     if (metadata.get("ownerReferences") or []) != (old_metadata.get("ownerReferences") or []):
-        raise refuse(request, f"node {shown} is not allowed to modify ownerReferences")
+        raise refuse(request, f"node {quoted_node} is not allowed to modify ownerReferences")
 
 
 def _kubelet_may_label(key: str) -> bool:

@@ -25,7 +25,7 @@ ALL_OPERATIONS = frozenset({CREATE, UPDATE, DELETE, CONNECT})
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class PluginContext:
     """The dependencies available to a plugin."""
 
     reader: ObjectReader
@@ -47,9 +47,9 @@ class Plugin:
     resources: frozenset[str] | None = None
     """Qualified plurals, `pods` or `ingresses.networking.k8s.io`; None means every resource."""
 
-    def __init__(self, around: Surroundings) -> None:
-        self.around = around
-        self.reader = around.reader
+    def __init__(self, plugin_context: PluginContext) -> None:
+        self.plugin_context = plugin_context
+        self.reader = plugin_context.reader
 
     async def mutate(self, request: AdmissionRequest) -> None:
         """Change `request.obj` in place, or raise ApiError."""

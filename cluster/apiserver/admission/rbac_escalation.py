@@ -18,7 +18,7 @@ class RbacEscalation(Plugin):
     )
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if request.obj is None or self.around.authorizer is None or SUPER_GROUP in request.user.groups:
+        if request.obj is None or self.plugin_context.authorizer is None or SUPER_GROUP in request.user.groups:
             return
         if request.resource.plural in ("roles", "clusterroles"):
             await self._role(request, request.obj)
@@ -63,7 +63,7 @@ class RbacEscalation(Plugin):
         return self.reader.get(CLUSTER_ROLES, "", name)
 
     async def _is_allowed(self, request: AdmissionRequest, verb: str, plural: str, name: str) -> bool:
-        authorizer = self.around.authorizer
+        authorizer = self.plugin_context.authorizer
         namespace = request.namespace
         if authorizer is None:
             return True
@@ -71,7 +71,7 @@ class RbacEscalation(Plugin):
         return (await authorizer.authorize(attributes)).allowed
 
     def _missing(self, request: AdmissionRequest, rules: tuple[PolicyRule, ...], namespace: str) -> list[PolicyRule]:
-        authorizer = self.around.authorizer
+        authorizer = self.plugin_context.authorizer
         rbac = authorizer.rbac if isinstance(authorizer, UnionAuthorizer) else None
         if rbac is None:
             return []  # without the RBAC authorizer, RBAC objects grant nothing

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from cluster.api import quota, resources
 from cluster.api.quota_scopes import scopes_match
 from cluster.apiserver.admission.configuration import PluginConfiguration
-from cluster.apiserver.admission.plugin import Plugin, Surroundings
+from cluster.apiserver.admission.plugin import Plugin, PluginContext
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
 from cluster.machinery.field_errors import required
 from cluster.machinery.objects import Object, copy_object
@@ -27,10 +27,10 @@ class ResourceQuota(Plugin):
     name = "ResourceQuota"
     operations = frozenset({CREATE, UPDATE})
 
-    def __init__(self, around: Surroundings) -> None:
+    def __init__(self, plugin_context: PluginContext) -> None:
         """Raises ValueError if the configuration is invalid."""
-        super().__init__(around)
-        self._limited = _limited_resources(around.configurations.get(self.name))
+        super().__init__(plugin_context)
+        self._limited = _limited_resources(plugin_context.configurations.get(self.name))
 
     async def validate(self, request: AdmissionRequest) -> None:
         if not request.namespace or request.obj is None or not _applies_to(request):
@@ -72,7 +72,7 @@ class ResourceQuota(Plugin):
             if charged is None or request.dry_run:
                 return
             try:
-                await self.around.writer.update(RESOURCE_QUOTAS, charged, "status")
+                await self.plugin_context.writer.update(RESOURCE_QUOTAS, charged, "status")
             except Conflict:
                 name = existing["metadata"]["name"]
                 current = await self.reader.get_current(RESOURCE_QUOTAS, request.namespace, name)

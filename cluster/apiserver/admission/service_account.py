@@ -1,4 +1,4 @@
-"""ServiceAccount: every pod has an account, its credentials mounted and its pull secrets."""
+"""ServiceAccount: sets a Pod's service account, mounts its token and adds its image pull secrets."""
 
 import asyncio
 import copy
@@ -13,9 +13,9 @@ from cluster.machinery.objects import Object
 TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105
 VOLUME_PREFIX = "kube-api-access-"
 TOKEN_SECONDS = 3607
-"""An hour and 7 s; the odd number tells such tokens from those asked for by hand. Source: upstream."""
+"""One hour and 7 s, as upstream. The unusual value distinguishes these tokens from manually requested ones."""
 DEFAULT_ACCOUNT_ATTEMPTS = 9
-DEFAULT_ACCOUNT_INTERVAL = 0.1  # seconds; upstream waits 0.1 to 0.2 s, as often
+DEFAULT_ACCOUNT_INTERVAL = 0.1  # seconds; upstream waits 0.1 to 0.2 s, with the same number of attempts
 MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 ENFORCE_ANNOTATION = "kubernetes.io/enforce-mountable-secrets"
 
@@ -30,7 +30,7 @@ class ServiceAccount(Plugin):
             return
         pod = request.obj
         if MIRROR_ANNOTATION in (metadata_of(request).get("annotations") or {}):
-            return  # a kubelet compares its mirror pods with their files: they stay as they are
+            return  # mirror Pods are not mutated, because the kubelet compares them with their manifests
         spec = pod.setdefault("spec", {})
         spec.setdefault("serviceAccountName", "")
         if not spec["serviceAccountName"]:
@@ -73,7 +73,7 @@ class ServiceAccount(Plugin):
             found = await self.reader.get_current(resources.SERVICE_ACCOUNTS, namespace, name)
         attempts = DEFAULT_ACCOUNT_ATTEMPTS if name == "default" else 0
         while found is None and attempts:
-            # A controller makes the default account a moment after the namespace: worth a short wait.
+            # A controller creates the default service account shortly after the namespace.
             attempts -= 1
             await asyncio.sleep(DEFAULT_ACCOUNT_INTERVAL)
             found = self.reader.get(resources.SERVICE_ACCOUNTS, namespace, name)
@@ -84,7 +84,7 @@ class ServiceAccount(Plugin):
 
 
 def _mounts_token(account: Object, spec: Object) -> bool:
-    """The pod's word goes before the account's; without any, yes."""
+    """Return whether to mount the token. The Pod's setting overrides the account's; the default is true."""
     for holder in (spec, account):
         if holder.get("automountServiceAccountToken") is not None:
             return bool(holder["automountServiceAccountToken"])

@@ -1,4 +1,4 @@
-"""DenyServiceExternalIPs and AlwaysPullImages: off by default, asked for by hardening guides."""
+"""DenyServiceExternalIPs and AlwaysPullImages: disabled by default, recommended by hardening guides."""
 
 from cluster.api.pod_references import containers_of
 from cluster.apiserver.admission.plugin import Plugin, spec_of
@@ -6,7 +6,7 @@ from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, refuse
 
 
 class DenyServiceExternalIPs(Plugin):
-    """Nobody adds an external address to a Service: whoever can is able to take over traffic (CVE-2020-8554)."""
+    """Rejects new external IPs on a Service, because they can be used to intercept traffic (CVE-2020-8554)."""
 
     name = "DenyServiceExternalIPs"
     operations = frozenset({CREATE, UPDATE})
@@ -21,7 +21,7 @@ class DenyServiceExternalIPs(Plugin):
 
 
 class AlwaysPullImages(Plugin):
-    """Every start of a container asks the registry, so a cached private image is no way around its pull secret."""
+    """Forces a pull at every container start, so that a cached private image cannot be used without credentials."""
 
     name = "AlwaysPullImages"
     operations = frozenset({CREATE, UPDATE})

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.apiserver.admission.plugin import Plugin, Surroundings
+from cluster.apiserver.admission.plugin import Plugin, PluginContext
 from cluster.apiserver.requests import AdmissionRequest
 
 if TYPE_CHECKING:
@@ -30,15 +30,17 @@ class Dispatcher(Protocol):
 class Webhooks:
     """Both webhook plugins and their metrics."""
 
-    def __init__(self, around: Surroundings, client: "Callable[[], WebhookClient]", versions: "Versions") -> None:
+    def __init__(
+        self, plugin_context: PluginContext, client: "Callable[[], WebhookClient]", versions: "Versions"
+    ) -> None:
         """`client` is not invoked until a webhook configuration exists."""
-        self._around = around
+        self._around = plugin_context
         self._client = client
         self._versions = versions
         self._counts: WebhookMetrics | None = None
         self.plugins: tuple[Plugin, Plugin] = (
-            MutatingAdmissionWebhook(around, self.mutating),
-            ValidatingAdmissionWebhook(around, self.validating),
+            MutatingAdmissionWebhook(plugin_context, self.mutating),
+            ValidatingAdmissionWebhook(plugin_context, self.validating),
         )
 
     def lines(self) -> list[str]:
@@ -48,26 +50,30 @@ class Webhooks:
     def mutating(self) -> Dispatcher:
         from cluster.apiserver.webhooks import calls, dispatcher, hooks, metrics
 
-        around = self._around
+        plugin_context = self._around
         counts = self._counts = self._counts or metrics.WebhookMetrics()
-        caller = calls.Asking("admit", around.reader, around.authorizer, self._client(), self._versions, counts)
-        configured = hooks.ConfiguredHooks(around.reader, _MUTATING)
+        caller = calls.Asking(
+            "admit", plugin_context.reader, plugin_context.authorizer, self._client(), self._versions, counts
+        )
+        configured = hooks.ConfiguredHooks(plugin_context.reader, _MUTATING)
         return dispatcher.Mutating(MutatingAdmissionWebhook.name, configured, caller, self._versions)
 
     def validating(self) -> Dispatcher:
         from cluster.apiserver.webhooks import calls, dispatcher, hooks, metrics
 
-        around = self._around
+        plugin_context = self._around
         counts = self._counts = self._counts or metrics.WebhookMetrics()
-        caller = calls.Asking("validating", around.reader, around.authorizer, self._client(), self._versions, counts)
-        return dispatcher.Validating(hooks.ConfiguredHooks(around.reader, _VALIDATING), caller)
+        caller = calls.Asking(
+            "validating", plugin_context.reader, plugin_context.authorizer, self._client(), self._versions, counts
+        )
+        return dispatcher.Validating(hooks.ConfiguredHooks(plugin_context.reader, _VALIDATING), caller)
 
 
 class _LazyDispatcher:
     """Creates the dispatcher when the first webhook configuration appears."""
 
-    def __init__(self, around: Surroundings, resource: Resource, make: Callable[[], Dispatcher]) -> None:
-        self._reader = around.reader
+    def __init__(self, plugin_context: PluginContext, resource: Resource, make: Callable[[], Dispatcher]) -> None:
+        self._reader = plugin_context.reader
         self._resource = resource
         self._make = make
         self._empty_version = -1
@@ -90,9 +96,9 @@ class _LazyDispatcher:
 class MutatingAdmissionWebhook(Plugin):
     name = "MutatingAdmissionWebhook"
 
-    def __init__(self, around: Surroundings, make: Callable[[], Dispatcher]) -> None:
-        super().__init__(around)
-        self._lazy = _LazyDispatcher(around, _MUTATING, make)
+    def __init__(self, plugin_context: PluginContext, make: Callable[[], Dispatcher]) -> None:
+        super().__init__(plugin_context)
+        self._lazy = _LazyDispatcher(plugin_context, _MUTATING, make)
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if (current := self._lazy.current()) is not None:
@@ -102,9 +108,9 @@ class MutatingAdmissionWebhook(Plugin):
 class ValidatingAdmissionWebhook(Plugin):
     name = "ValidatingAdmissionWebhook"
 
-    def __init__(self, around: Surroundings, make: Callable[[], Dispatcher]) -> None:
-        super().__init__(around)
-        self._lazy = _LazyDispatcher(around, _VALIDATING, make)
+    def __init__(self, plugin_context: PluginContext, make: Callable[[], Dispatcher]) -> None:
+        super().__init__(plugin_context)
+        self._lazy = _LazyDispatcher(plugin_context, _VALIDATING, make)
 
     async def validate(self, request: AdmissionRequest) -> None:
         if (current := self._lazy.current()) is not None:

@@ -1,8 +1,7 @@
 """
-Which requests are written down, and how much of them: the file of `--audit-policy-file` (audit.k8s.io/v1 Policy).
+The audit policy (`--audit-policy-file`, audit.k8s.io/v1): which requests are logged, and at what level.
 
-Pure, except that `load` is given a file's bytes. The first rule that fits decides; without one nothing is written.
-Called by   recorder.py, once a request.
+Pure functions. The first matching rule applies; a request that matches no rule is not logged.
 Source: k8s.io/apiserver, pkg/audit/policy and pkg/apis/audit/validation.
 """
 
@@ -18,7 +17,7 @@ from cluster.machinery.names import dns_subdomain
 
 
 class Level(IntEnum):
-    """How much is written; each holds what those before it do."""
+    """The audit level. Each level includes the ones before it."""
 
     NONE = 0
     METADATA = 1
@@ -39,27 +38,27 @@ LEVEL_NAMES = {
     "Request": Level.REQUEST,
     "RequestResponse": Level.REQUEST_RESPONSE,
 }
-LEVEL_TEXTS = {level: name for name, level in LEVEL_NAMES.items()}
+NAMES_BY_LEVEL = {level: name for name, level in LEVEL_NAMES.items()}
 
 
 @dataclass(frozen=True, slots=True)
 class Resources:
-    """Kinds of one API group: `pods`, `pods/log`, `*/status`, `pods/*`; none means all of them."""
+    """Resources of one API group: `pods`, `pods/log`, `*/status`, `pods/*`. An empty list matches all."""
 
     group: str
     resources: tuple[str, ...]
     names: tuple[str, ...]
 
-    def fits(self, a: Attributes) -> bool:
+    def matches(self, a: Attributes) -> bool:
         if self.group != a.group:
             return False
         if not self.resources:
             return True
         if self.names and a.name not in self.names:
             return False
-        whole = f"{a.resource}/{a.subresource}" if a.subresource else a.resource
+        qualified = f"{a.resource}/{a.subresource}" if a.subresource else a.resource
         return any(
-            pattern in ("*", whole)
+            pattern in ("*", qualified)
             or (a.subresource and pattern == f"*/{a.subresource}")
             or pattern == f"{a.resource}/*"
             for pattern in self.resources
@@ -67,8 +66,8 @@ class Resources:
 
 
 @dataclass(frozen=True, slots=True)
-class Decided:
-    """What one request's record holds."""
+class AuditConfig:
+    """The audit settings that apply to one request."""
 
     level: Level
     omitted: frozenset[Stage]
@@ -77,7 +76,7 @@ class Decided:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    decided: Decided
+    decided: AuditConfig
     users: tuple[str, ...]
     groups: tuple[str, ...]
     verbs: tuple[str, ...]
@@ -85,8 +84,8 @@ class Rule:
     resources: tuple[Resources, ...]
     urls: tuple[str, ...]
 
-    def fits(self, a: Attributes, *, known: bool) -> bool:
-        """`known` is false when nobody could be authenticated: then no rule about users fits."""
+    def matches(self, a: Attributes, *, known: bool) -> bool:
+        """Return whether the rule matches. If authentication failed, `known` is false and no user rule matches."""
         if self.users and not (known and a.user.name in self.users):
             return False
         if self.groups and not (known and any(group in self.groups for group in a.user.groups)):
@@ -96,7 +95,7 @@ class Rule:
         if self.namespaces or self.resources:
             if not a.is_resource or (self.namespaces and a.namespace not in self.namespaces):
                 return False
-            return not self.resources or any(resources.fits(a) for resources in self.resources)
+            return not self.resources or any(resources.matches(a) for resources in self.resources)
         if self.urls:
             return not a.is_resource and any(_covers(pattern, a.path) for pattern in self.urls)
         return True
@@ -106,14 +105,14 @@ class Rule:
 class Policy:
     rules: tuple[Rule, ...]
 
-    def decide(self, attributes: Attributes, *, known: bool = True) -> Decided:
+    def decide(self, attributes: Attributes, *, known: bool = True) -> AuditConfig:
         for rule in self.rules:
-            if rule.fits(attributes, known=known):
+            if rule.matches(attributes, known=known):
                 return rule.decided
-        return _NOTHING
+        return _NOT_AUDITED
 
 
-_NOTHING = Decided(Level.NONE, frozenset(), omit_managed_fields=False)
+_NOT_AUDITED = AuditConfig(Level.NONE, frozenset(), omit_managed_fields=False)
 
 
 def _covers(pattern: str, path: str) -> bool:
@@ -122,10 +121,10 @@ def _covers(pattern: str, path: str) -> bool:
 
 def load(data: bytes, path: str) -> Policy:
     """
-    Read a policy file.
+    Parse a policy file.
 
     Raises:
-        ValueError: It is no valid Policy; the message has the file and every fault.
+        ValueError: The policy is invalid. The message names the file and lists all errors.
     """
     found, reading = parse(data, path, "Policy", ("audit.k8s.io/v1",))
     reading.known(found, "", ("kind", "apiVersion", "metadata", "rules", "omitStages", "omitManagedFields"))
@@ -159,14 +158,14 @@ def _rule(reading: Reading, given: Fields, path: str, shared: _Shared) -> Rule:
     elif level not in LEVEL_NAMES:
         reading.faults.append(not_supported(f"{path}.level", level, list(LEVEL_NAMES)))
     urls = reading.words(given.get("nonResourceURLs"), f"{path}.nonResourceURLs")
-    reading.faults += _url_faults(urls, f"{path}.nonResourceURLs")
+    reading.faults += _url_errors(urls, f"{path}.nonResourceURLs")
     if urls and (given.get("resources") or given.get("namespaces")):
         why = "rules cannot apply to both regular resources and non-resource URLs"
         reading.faults.append(invalid(f"{path}.nonResourceURLs", list(urls), why))
     own = given.get("omitManagedFields")
     listed = reading.objects(given.get("resources"), f"{path}.resources")
     return Rule(
-        Decided(
+        AuditConfig(
             LEVEL_NAMES.get(level, Level.NONE),
             shared.omitted | _stages(reading, given.get("omitStages"), f"{path}.omitStages"),
             omit_managed_fields=reading.flag(own, f"{path}.omitManagedFields", shared.omit_managed_fields),
@@ -193,7 +192,7 @@ def _resources(reading: Reading, given: Fields, path: str) -> Resources:
     return Resources(group, kinds, names)
 
 
-def _url_faults(urls: Sequence[str], path: str) -> list[FieldError]:
+def _url_errors(urls: Sequence[str], path: str) -> list[FieldError]:
     faults = []
     for at, url in enumerate(urls):
         if url != "*" and not url.startswith("/"):

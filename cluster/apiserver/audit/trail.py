@@ -15,7 +15,7 @@ from typing import Any
 import orjson
 from aiohttp import web
 
-from cluster.apiserver.audit.policy import LEVEL_TEXTS, Decided, Level, Stage
+from cluster.apiserver.audit.policy import NAMES_BY_LEVEL, AuditConfig, Level, Stage
 from cluster.apiserver.requests import Attributes, Decision, UserInfo, user_info
 from cluster.machinery import decode
 from cluster.machinery.objects import Object
@@ -33,7 +33,7 @@ class Trail:
     """The audit record of one request."""
 
     def __init__(
-        self, request: web.BaseRequest, decided: Decided, attributes: Attributes, *, known: bool = True
+        self, request: web.BaseRequest, decided: AuditConfig, attributes: Attributes, *, known: bool = True
     ) -> None:
         """`known` is false if authentication failed."""
         self.id = request.headers.get(HEADER, "")[:_MAX_ID] or str(uuid.uuid4())
@@ -131,7 +131,7 @@ class Trail:
         event: Object = {
             "kind": "Event",
             "apiVersion": "audit.k8s.io/v1",
-            "level": LEVEL_TEXTS[self.decided.level],
+            "level": NAMES_BY_LEVEL[self.decided.level],
             "auditID": self.id,
             "stage": str(stage),
             **self._head,

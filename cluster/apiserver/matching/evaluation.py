@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from cluster.api.cel.authorizer import Answer, AuthorizerValue, Check, NeedsDecision, Question
+from cluster.api.cel.authorizer import AuthorizationQuery, AuthorizationResult, AuthorizerValue, Check, NeedsDecision
 from cluster.api.cel.costs import MATCH_CONDITIONS_BUDGET
 from cluster.api.cel.values import CelError, CostExceededError, OutOfTimeError
 from cluster.apiserver.requests import AdmissionRequest, Attributes, Authorizer, UserInfo
@@ -35,7 +35,9 @@ OUT_OF_BUDGET = "validation failed due to running out of cost budget, no further
 class Evaluation:
     """One attempt to evaluate a policy's expressions, with its remaining time and cost budget."""
 
-    def __init__(self, known: dict[Question, Answer], budget: int, deadline: float, *, last: bool) -> None:
+    def __init__(
+        self, known: dict[AuthorizationQuery, AuthorizationResult], budget: int, deadline: float, *, last: bool
+    ) -> None:
         """With `last`, a timeout is an expression error instead of a reason to retry in the thread."""
         self.known = known
         self._budget = budget
@@ -98,7 +100,7 @@ def _thread() -> ThreadPoolExecutor:
 
 async def evaluate(work: Work[Result], budget: int, request: AdmissionRequest, authorizer: Authorizer | None) -> Result:
     """Run `work` with a total cost `budget` for all its expressions. Exceptions from `work` propagate."""
-    known: dict[Question, Answer] = {}
+    known: dict[AuthorizationQuery, AuthorizationResult] = {}
     inline = True
     while True:
         try:
@@ -112,13 +114,17 @@ async def evaluate(work: Work[Result], budget: int, request: AdmissionRequest, a
             inline = False
 
 
-def _try(work: Work[Result], known: dict[Question, Answer], budget: int, seconds: float, *, last: bool) -> Result:
+def _try(
+    work: Work[Result], known: dict[AuthorizationQuery, AuthorizationResult], budget: int, seconds: float, *, last: bool
+) -> Result:
     return work(Evaluation(known, budget, time.thread_time() + seconds, last=last))
 
 
-async def _authorize(question: Question, user: UserInfo, authorizer: Authorizer | None) -> Answer:
+async def _authorize(
+    question: AuthorizationQuery, user: UserInfo, authorizer: Authorizer | None
+) -> AuthorizationResult:
     if authorizer is None:
-        return Answer(True)
+        return AuthorizationResult(True)
     if question.account is not None:
         namespace, name = question.account
         groups = ("system:serviceaccounts", f"system:serviceaccounts:{namespace}", "system:authenticated")
@@ -139,8 +145,8 @@ async def _authorize(question: Question, user: UserInfo, authorizer: Authorizer 
     try:
         decision = await authorizer.authorize(attributes)
     except ApiError as error:
-        return Answer(False, error=str(error))
-    return Answer(decision.allowed, decision.reason)
+        return AuthorizationResult(False, error=str(error))
+    return AuthorizationResult(decision.allowed, decision.reason)
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,9 +159,9 @@ class Inputs:
     namespace: Object | None = None
     """The Namespace of a namespaced request."""
 
-    def variables(self, known: dict[Question, Answer]) -> dict[str, Any]:
+    def variables(self, known: dict[AuthorizationQuery, AuthorizationResult]) -> dict[str, Any]:
         request = self.request
-        own = Question(
+        own = AuthorizationQuery(
             group=request.resource.group,
             resource=request.resource.plural,
             subresource=request.subresource,

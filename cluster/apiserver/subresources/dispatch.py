@@ -16,7 +16,7 @@ from cluster.apiserver.subresources.http_proxy import PageProxy
 from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
 from cluster.apiserver.verbs import Verbs
 from cluster.machinery.decode import decode_body
-from cluster.machinery.status_errors import method_not_allowed, not_found, nothing_there
+from cluster.machinery.status_errors import method_not_allowed, not_found, path_not_found
 
 Handler = Callable[[Verbs, Call], Awaitable[web.StreamResponse]]
 
@@ -65,7 +65,7 @@ class Subresources:
         if sub is None and call.kind.custom:
             raise not_found(resource.group, resource.plural, call.route.name)
         if sub is None or handler is None:
-            raise nothing_there()
+            raise path_not_found()
         if call.route.verb not in sub.verbs and (name, call.route.verb) != ("proxy", "options"):
             raise method_not_allowed()
         await connect_admission.admit(verbs.writer.admission, call)
@@ -73,7 +73,7 @@ class Subresources:
 
     async def _token(self, verbs: Verbs, call: Call) -> web.StreamResponse:
         if self._issuer is None:
-            raise nothing_there()
+            raise path_not_found()
         options = write_options.check_write(call.route, "CreateOptions")
         data = await call.request.read()
         request = decode_body(data, call.request.headers.get("Content-Type", ""), "TokenRequest").obj

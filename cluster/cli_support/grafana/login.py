@@ -1,4 +1,4 @@
-"""An account for Grafana that may ask Prometheus and nothing else, and what Grafana is told of it."""
+"""Create a ServiceAccount that may only query Prometheus, and Grafana's provisioning files for it."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -13,21 +13,23 @@ from cluster.machinery.objects import Object
 
 ACCOUNT = "hanse-grafana"
 _RBAC = "rbac.authorization.k8s.io"
-_QUESTIONS = [f"/prometheus/api/v1/{name}" for name in ("query", "query_range", "query_exemplars", "series", "labels")]
-MAY_ASK: list[dict[str, Any]] = [
-    {"nonResourceURLs": ["/prometheus", "/prometheus/*"], "verbs": ["get"]},
-    # Grafana posts its questions. What else can be posted there changes something.
-    {"nonResourceURLs": _QUESTIONS, "verbs": ["post"]},
+_QUERY_PATHS = [
+    f"/prometheus/api/v1/{name}" for name in ("query", "query_range", "query_exemplars", "series", "labels")
 ]
-"""Rules of a ClusterRole. Whoever has them learns of the Pods of all namespaces."""
+QUERY_RULES: list[dict[str, Any]] = [
+    {"nonResourceURLs": ["/prometheus", "/prometheus/*"], "verbs": ["get"]},
+    # Grafana sends queries by POST. The other POST endpoints modify data.
+    {"nonResourceURLs": _QUERY_PATHS, "verbs": ["post"]},
+]
+"""The ClusterRole rules for querying Prometheus. They expose metrics about Pods in all namespaces."""
 
 
 async def make_token(api: ApiClient, namespace: str, days: int, labels: Mapping[str, str] | None = None) -> str:
     """
-    For the account, which is made where it is not there.
+    Return a token for Grafana's ServiceAccount, creating the account if necessary.
 
     Args:
-        labels: of the objects that are made.
+        labels: labels for the created objects.
 
     Raises ApiError.
     """
@@ -54,7 +56,7 @@ def _objects(namespace: str, labels: Mapping[str, str]) -> list[tuple[resources.
         ),
         (
             resources.named(f"clusterroles.{_RBAC}"),
-            {"apiVersion": api_version, "kind": "ClusterRole", "metadata": metadata, "rules": MAY_ASK},
+            {"apiVersion": api_version, "kind": "ClusterRole", "metadata": metadata, "rules": QUERY_RULES},
         ),
         (
             resources.named(f"clusterrolebindings.{_RBAC}"),
@@ -70,7 +72,7 @@ def _objects(namespace: str, labels: Mapping[str, str]) -> list[tuple[resources.
 
 
 def provisioning(name: str, api: str, authority: str, token: str, boards: Iterable[str]) -> dict[str, str]:
-    """Files below Grafana's folder of provisioning, by path. The data source holds the token."""
+    """Return Grafana's provisioning files by relative path. The data source file contains the token."""
     return {
         f"datasources/hanse-{name}.yaml": yaml.safe_dump(render.source(name, api, authority, token), sort_keys=False),
         "dashboards/hanse.yaml": yaml.safe_dump(render.provider(), sort_keys=False),

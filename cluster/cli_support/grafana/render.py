@@ -1,9 +1,9 @@
 """
-Boards and data sources as Grafana's provisioning reads them. Pure but for the descriptions in `boards/`.
+Render dashboards and data sources for Grafana provisioning, from the definitions in `boards/`.
 
-A board is a title, more variables than the cluster, and panels: queries by legend, their unit, and `show: number` for
-one that is a number and not a line.
-Source of the form: grafana.com/docs, "Provision Grafana"; dashboards of schema 39.
+A definition has a title, optional variables in addition to the cluster, and panels. A panel has queries by legend, a
+unit, and `show: number` for a stat panel instead of a time series.
+Source of the format: grafana.com/docs, "Provision Grafana"; dashboard schema 39.
 """
 
 from collections.abc import Iterator, Mapping
@@ -13,20 +13,20 @@ from typing import Any
 import yaml
 
 FOLDER = "/etc/grafana/provisioning"
-"""Where Grafana looks, in its packages and its image."""
+"""Grafana's provisioning directory in its packages and container image."""
 NEXT_STEP = (
-    "Copy what is in {folder} to " + FOLDER + " on Grafana's host, where its user has to be able to read it, "
-    "and start Grafana anew. It holds a login."
+    "Copy the contents of {folder} to " + FOLDER + " on the Grafana host, make them readable by Grafana's user, "
+    "and restart Grafana. The files contain credentials."
 )
-CLUSTER_BOARDS = ("cluster", "nodes", "api", "workloads", "ingress")
-FEDERATION_BOARDS = ("federation", *CLUSTER_BOARDS)
+CLUSTER_DASHBOARDS = ("cluster", "nodes", "api", "workloads", "ingress")
+FEDERATION_DASHBOARDS = ("federation", *CLUSTER_DASHBOARDS)
 _SOURCE = {"type": "prometheus", "uid": "${source}"}
 _NUMBER, _LINES = (4, 4), (12, 8)
-"""Width of 24, and height."""
+"""Panel width (out of 24) and height."""
 
 
 def described(name: str) -> dict[str, Any]:
-    """A board as it is written down here."""
+    """Load a dashboard definition."""
     found: dict[str, Any] = yaml.safe_load(
         files("cluster.cli_support.grafana").joinpath("boards", f"{name}.yaml").read_text("utf-8")
     )
@@ -34,7 +34,7 @@ def described(name: str) -> dict[str, Any]:
 
 
 def board(name: str) -> dict[str, Any]:
-    """What Grafana shows."""
+    """Return a dashboard's Grafana JSON model."""
     about = described(name)
     asked = {"cluster": "label_values(up, cluster)", **about.get("variables", {})}
     source = {"name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus"}
@@ -56,7 +56,7 @@ def _variable(name: str, query: str) -> dict[str, Any]:
 
 
 def _panels(described: list[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
-    """From left to right, a new row where the width is full or the height changes."""
+    """Lay out panels from left to right, starting a new row when one is full or the height changes."""
     x = y = height_before = 0
     for number, panel in enumerate(described, 1):
         is_number = panel.get("show") == "number"
@@ -80,12 +80,12 @@ def _panels(described: list[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
 
 def source(name: str, api: str, authority: str, token: str) -> dict[str, Any]:
     """
-    The data source of one cluster or federation.
+    Return the data source of one cluster or federation.
 
     Args:
-        api: URL of its API.
-        authority: PEM of the CA that has signed its certificate.
-        token: of who may ask Prometheus there.
+        api: URL of its API server.
+        authority: PEM of the CA that signed the server's certificate.
+        token: a token that may query Prometheus.
     """
     one = {
         "name": f"Hanse {name}",
@@ -102,6 +102,6 @@ def source(name: str, api: str, authority: str, token: str) -> dict[str, Any]:
 
 
 def provider() -> dict[str, Any]:
-    """Tells Grafana where the boards lie."""
+    """Return the dashboard provider, which points Grafana to the dashboard files."""
     options = {"path": f"{FOLDER}/dashboards/hanse"}
     return {"apiVersion": 1, "providers": [{"name": "hanse", "folder": "Hanse", "type": "file", "options": options}]}

@@ -21,7 +21,7 @@ from cluster.controller_manager.ownership import (
     owner_reference,
 )
 from cluster.controller_manager.pods import condition
-from cluster.machinery.cron_schedule import Schedule, latest_strike, zone_of
+from cluster.machinery.cron_schedule import Schedule, latest_scheduled_time, zone_of
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
@@ -186,7 +186,7 @@ class CronJobController:
         deadline = spec.get("startingDeadlineSeconds")
         if deadline is not None:
             after = max(after, now - datetime.timedelta(seconds=float(deadline)))
-        due, missed = latest_strike(schedule, after, now, zone)
+        due, missed = latest_scheduled_time(schedule, after, now, zone)
         if missed > 100:
             self._events.record(
                 cron_job,

@@ -19,7 +19,7 @@ from cluster.api.resources import Resource
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
-from cluster.ingress.gateway.doors import (
+from cluster.ingress.gateway.gateway_service import (
     desired_services,
     differs,
     doorways,
@@ -31,7 +31,7 @@ from cluster.ingress.gateway.snapshot import Snapshot
 from cluster.ingress.gateway.statuses import class_status, gateway_status, others, route_status
 from cluster.ingress.gateway.translation import Translation, translate
 from cluster.ingress.haproxy.configuration import Refusal
-from cluster.ingress.presence import addresses_for_service, offer
+from cluster.ingress.node_endpoints import addresses_for_service, offer
 from cluster.ingress.routes import Traffic
 from cluster.ingress.sync_trigger import SyncTrigger
 from cluster.ingress.writes import Write, write_all

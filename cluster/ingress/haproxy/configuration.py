@@ -15,8 +15,16 @@ from dataclasses import dataclass, field, replace
 from itertools import chain, groupby
 from pathlib import Path
 
-from cluster.ingress.haproxy.beginning import AUTHORIZE, BY_SERVICE, HERE, MIRROR, NOWHERE, Places, global_lines
 from cluster.ingress.haproxy.filters import lines_of, mirror_pool, users_of
+from cluster.ingress.haproxy.global_sections import (
+    AUTHORIZE,
+    BY_SERVICE,
+    HERE,
+    MIRROR,
+    NOWHERE,
+    HaproxySettings,
+    global_lines,
+)
 from cluster.ingress.haproxy.quoting import InvalidConfigValue, argument, digest, map_key, quoted, token
 from cluster.ingress.haproxy.streams import POOL_LINES, PROTOCOLS, stream_port
 from cluster.ingress.routes import (
@@ -101,7 +109,7 @@ class Configuration:
         )
 
 
-def configure(traffic: Traffic, haproxy_settings: Places) -> Configuration:
+def configure(traffic: Traffic, haproxy_settings: HaproxySettings) -> Configuration:
     """Build the configuration. Routes that cannot be expressed are reported in `refusals` and return 503."""
     config = Configuration([], {}, {name: {} for name in MAPS}, {}, {})
     choices: list[Line] = []
@@ -264,7 +272,7 @@ def _with_cluster_ip_fallback(pool: Pool, addresses: Mapping[ServicePort, Endpoi
 
 def _frontend(
     config: Configuration,
-    haproxy_settings: Places,
+    haproxy_settings: HaproxySettings,
     port: int,
     listeners: list[Listener],
     choices: Iterable[Line],

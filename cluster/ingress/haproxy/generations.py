@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.ingress.haproxy.beginning import HERE
 from cluster.ingress.haproxy.configuration import Configuration, Line, render_lines
+from cluster.ingress.haproxy.global_sections import HERE
 from cluster.ingress.routes import Endpoint, Owner, ServicePort
 from cluster.process.atomic_file import write_atomically
 

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.ingress.haproxy.beginning import BY_SERVICE
+from cluster.ingress.haproxy.global_sections import BY_SERVICE
 from cluster.ingress.routes import Endpoint
 
 PAYLOAD = 12_000

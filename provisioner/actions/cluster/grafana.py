@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from cluster.cli_support.grafana.login import make_token, provisioning
-from cluster.cli_support.grafana.render import CLUSTER_BOARDS
+from cluster.cli_support.grafana.render import CLUSTER_DASHBOARDS
 from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError
@@ -32,5 +32,5 @@ async def write_grafana_files(run: Run, folder: Path, days: int) -> None:
         ) from error
     server = load_kubeconfig(home.kubeconfig).servers[0]
     authority = (home.pki / "ca.crt").read_text()
-    for path, text in provisioning(home.name, server, authority, token, CLUSTER_BOARDS).items():
+    for path, text in provisioning(home.name, server, authority, token, CLUSTER_DASHBOARDS).items():
         write_atomically(folder / path, text.encode())

@@ -19,7 +19,7 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ApiError, NotFound
 from cluster.settings import SERVERS_EXTENSION
 from federation.api.resources import CLUSTERS
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 from federation.host.services import prepare, url
 from tests.integration.control_plane_processes import process
 from tests.ports import free_ports
@@ -119,7 +119,7 @@ def _prepared(home: pathlib.Path) -> tuple[Federation, Mapping[str, Sequence[str
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("HANSE_HOME", str(home))
         place = Home("world")
-        wanted = Description(
+        wanted = FederationConfig(
             "world", "world.example", data_dir=str(place.path / "data"), secure_port=port, dns_port=port
         )
         place.path.mkdir(mode=0o700, parents=True)

@@ -26,7 +26,7 @@ import psutil
 import pytest
 import yaml
 
-from cluster.cli_support.grafana.render import FEDERATION_BOARDS
+from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS
 from federation.dns.key_files import read_key_file
 from tests.integration.control_plane_processes import ROOT
 from tests.integration.federation.processes import NEEDS_KUBECTL, Endpoint
@@ -148,7 +148,7 @@ def test_a_federation_from_its_making_to_its_end(operator: Operator) -> None:
     [source] = yaml.safe_load((folder / "datasources" / "hanse-prod.yaml").read_text())["datasources"]
     assert source["url"] == f"{made['server']}/prometheus"
     assert stat.S_IMODE((folder / "datasources" / "hanse-prod.yaml").stat().st_mode) == 0o600
-    assert len(list((folder / "dashboards" / "hanse").iterdir())) == len(FEDERATION_BOARDS)
+    assert len(list((folder / "dashboards" / "hanse").iterdir())) == len(FEDERATION_DASHBOARDS)
 
     # A second run finds everything as it is.
     first = operator.pid()

@@ -13,8 +13,8 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from cluster.ingress.haproxy.beginning import Places
-from cluster.ingress.haproxy.keeper import HaproxyKeeper
+from cluster.ingress.haproxy.global_sections import HaproxySettings
+from cluster.ingress.haproxy.manager import HaproxyManager
 from cluster.ingress.routes import Endpoint, Listener, Protocol, Traffic
 from tests.ports import free_port, free_ports
 
@@ -79,7 +79,7 @@ class Front:
     """HAProxy, and a client of it."""
 
     port: int
-    manager: HaproxyKeeper
+    manager: HaproxyManager
     session: aiohttp.ClientSession
     metrics_port: int
 
@@ -101,8 +101,8 @@ async def front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     if program.startswith(os.environ.get("HANSE_ETCD_BIN") or "/nowhere"):
         monkeypatch.setenv("LD_LIBRARY_PATH", str(Path(program).parents[1] / "lib"))  # what it links came with it
     addresses = (IPV4, IPV6) if has_ipv6() else (IPV4,)
-    haproxy_settings = Places(socket=tmp_path / "socket", bind_addresses=addresses, metrics_port=metrics_port)
-    manager = HaproxyKeeper(haproxy_settings, tmp_path / "files", tmp_path / "pid", program)
+    haproxy_settings = HaproxySettings(socket=tmp_path / "socket", bind_addresses=addresses, metrics_port=metrics_port)
+    manager = HaproxyManager(haproxy_settings, tmp_path / "files", tmp_path / "pid", program)
     async with aiohttp.ClientSession() as session:
         made = Front(port, manager, session, metrics_port)
         await manager.prepare(Traffic((made.listener,)))

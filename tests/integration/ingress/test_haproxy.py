@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 
 from cluster.cli_support.grafana.render import board
-from cluster.ingress.haproxy.keeper import MIN_RELOAD_INTERVAL
+from cluster.ingress.haproxy.manager import MIN_RELOAD_INTERVAL
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
 from cluster.ingress.ingresses import merge_ingresses, read_ingress
 from cluster.ingress.options import Cors, ExternalAuth, Options
@@ -32,7 +32,7 @@ from cluster.ingress.routes import (
     Traffic,
     in_order,
 )
-from cluster.ingress.service import self_made_certificate
+from cluster.ingress.service import fallback_certificate
 from cluster.kubelet.server import neighbours
 from cluster.pki.authority import Authority, make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
@@ -200,7 +200,7 @@ async def test_all_that_annotations_ask_for(front: Front) -> None:
             }
             read.append(read_ingress(ingress, lambda _: {"auth": ADA}))
         made, notes = merge_ingresses(
-            read, lambda _: "", Certificate("own", self_made_certificate(NOW)), (front.port, free_port())
+            read, lambda _: "", Certificate("own", fallback_certificate(NOW)), (front.port, free_port())
         )
         assert notes == []
         web = ServicePort("shop", "web", "80")
@@ -214,7 +214,7 @@ async def test_all_that_annotations_ask_for(front: Front) -> None:
         assert await front.get("moved.example.com") == "301"
         assert await front.get("spoils.example.com") == "404"
 
-        renewed, before = self_made_certificate(NOW), front.manager.reloads
+        renewed, before = fallback_certificate(NOW), front.manager.reloads
         http, https = made.listeners
         listeners = (http, replace(https, certificates=(Certificate("own", renewed),)))
         await front.manager.apply(replace(made, listeners=listeners, endpoints={web: (one.endpoint,)}))
@@ -314,7 +314,7 @@ async def test_clients_show_a_certificate(front: Front, tmp_path: Path) -> None:
         spec = {"tls": [{"hosts": [host], "secretName": "tls"}], "rules": [rule]}
         metadata = {"namespace": "shop", "name": host, "annotations": asked}
         read.append(read_ingress({"metadata": metadata, "spec": spec}, lambda _: {"ca.crt": shop.certificate_pem}))
-    own, port = Certificate("own", self_made_certificate(NOW)), free_port()
+    own, port = Certificate("own", fallback_certificate(NOW)), free_port()
     made, notes = merge_ingresses(read, lambda _: pem, own, (front.port, port))
     assert notes == []
 

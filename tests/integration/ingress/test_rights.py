@@ -12,7 +12,7 @@ from cluster.client.informer import Informer
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.ingress.gateway.source import GatewaySource, Node, SharedState
-from cluster.ingress.presence import offer, slice_of
+from cluster.ingress.node_endpoints import offer, slice_of
 from cluster.machinery.manifests import read_manifests
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden, NotFound

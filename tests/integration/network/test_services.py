@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from cluster.kube_proxy.nftables import LibraryNftables
-from cluster.process.systemd import fault_in
+from cluster.process.systemd import failure_reason
 from tests.integration.network.api import ClusterApi, cluster_api
 from tests.integration.network.namespaces import (
     Echo,
@@ -463,7 +463,7 @@ def test_systemd_is_told_while_the_kernel_refuses_the_table(lab: Lab) -> None:
         channel.bind(address)
         channel.settimeout(TIMEOUT)
         with program(argv, lab.directory / "refusals.log", {"NOTIFY_SOCKET": address}):
-            assert fault_in(channel.recv(1000).decode().removeprefix("STATUS=")).startswith("nftables refused")
+            assert failure_reason(channel.recv(1000).decode().removeprefix("STATUS=")).startswith("nftables refused")
             assert channel.recv(1000) == b"READY=1"
             owner.run("delete table ip hanse-proxy\n")
             assert channel.recv(1000) == b"STATUS="

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.api import resources
 from cluster.apiserver.admission.namespace_lifecycle import NamespaceLifecycle
-from cluster.apiserver.admission.plugin import Surroundings
+from cluster.apiserver.admission.plugin import PluginContext
 from cluster.apiserver.custom_resources.strategy import DefinitionStrategy
 from cluster.apiserver.profile import CLUSTER
 from cluster.apiserver.requests import LOOPBACK, AdmissionRequest
@@ -34,6 +34,6 @@ async def test_namespaces_of_a_profile_may_not_be_deleted() -> None:
     request = AdmissionRequest(
         "DELETE", resources.NAMESPACES, "", "", "federation-system", obj=None, old=None, user=LOOPBACK
     )
-    await NamespaceLifecycle(Surroundings(store, store)).mutate(request)
+    await NamespaceLifecycle(PluginContext(store, store)).mutate(request)
     with pytest.raises(Forbidden, match="may not be deleted"):
-        await NamespaceLifecycle(Surroundings(store, store, protected_namespaces=profile().namespaces)).mutate(request)
+        await NamespaceLifecycle(PluginContext(store, store, protected_namespaces=profile().namespaces)).mutate(request)

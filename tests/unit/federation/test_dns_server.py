@@ -97,7 +97,7 @@ def test_denials_say_whether_the_name_or_only_the_type_is_missing(zone: Federati
         assert (empty.rcode(), len(empty.answer), len(empty.authority)) == (dns.rcode.NOERROR, 0, 1)
     assert server.ask("stranger.example.org").rcode() == dns.rcode.REFUSED
     zone.synced = False
-    zone.forget_compiled()
+    zone.clear_compiled()
     assert server.ask("nobody.example.com").rcode() == dns.rcode.SERVFAIL
 
 

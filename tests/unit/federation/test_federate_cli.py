@@ -16,7 +16,7 @@ from federation.cli import federate
 from federation.cli.control_plane import format_status
 from federation.errors import FederateError
 from federation.host.control_plane import check_alive
-from federation.host.home import Description, Home, checked_zone
+from federation.host.home import FederationConfig, Home, checked_zone
 from federation.host.processes import Processes, Service
 
 SLEEP = Service("sleeper", (sys.executable, "-c", "import time; time.sleep(60)"))
@@ -69,14 +69,14 @@ def test_errors_are_json_for_scripts() -> None:
 
 def test_of_several_federations_one_has_to_be_named() -> None:
     for name in ("one", "two"):
-        Home(name).write(Description(name, "a.b"))
+        Home(name).write(FederationConfig(name, "a.b"))
     refused = CliRunner().invoke(federate, ("kubeconfig",))
     assert refused.exit_code == 2
     assert "one, two" in refused.output
 
 
 def test_a_cluster_joins_by_a_kubeconfig_unless_an_agent_of_it_comes() -> None:
-    Home("here").write(Description("here", "a.b"))
+    Home("here").write(FederationConfig("here", "a.b"))
     refused = CliRunner().invoke(federate, ("join", "east"))
     assert (refused.exit_code, "there is no --kubeconfig" in refused.output) == (2, True)
 
@@ -149,7 +149,7 @@ def test_status_tells_ages_and_counts_as_people_do() -> None:
 
 
 def test_a_terminal_has_to_type_the_name_of_what_is_destroyed() -> None:
-    described = Description("prod", "a.b")
+    described = FederationConfig("prod", "a.b")
     Home("prod").write(described)
     operator, terminal = pty.openpty()
     command = [sys.executable, "-m", "federation", "destroy", "prod"]

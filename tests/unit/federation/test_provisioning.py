@@ -8,7 +8,7 @@ import pytest
 
 from federation.errors import FederateError, UnfitHostError, UnreachableError, WrongInputError
 from federation.host import hosts
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
 from federation.host.provisioning import as_error, provision, read_events
 
@@ -75,7 +75,7 @@ def test_what_the_provisioner_refuses_leaves_nothing(
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
     home = Home("prod")
     with pytest.raises(WrongInputError) as caught:
-        hosts.init(home, Description("prod", "fed.example.com", provider="local"), options, lambda _: None)
+        hosts.init(home, FederationConfig("prod", "fed.example.com", provider="local"), options, lambda _: None)
     assert why in caught.value.why
     assert not home.path.exists()
     assert not (tmp_path / "federation-hosts").exists()
@@ -86,7 +86,7 @@ def test_a_federation_that_was_never_laid_down_can_be_destroyed(
 ) -> None:
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
     home = Home("prod")
-    home.write(Description("prod", "fed.example.com", provider="local"))
+    home.write(FederationConfig("prod", "fed.example.com", provider="local"))
     told: list[str] = []
     hosts.destroy(home, told.append)
     assert told == ["no host was ever laid down for it"]
@@ -99,7 +99,7 @@ def test_a_federation_whose_hosts_cannot_be_removed_yet_is_not_forgotten(
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
     monkeypatch.setenv("HANSE_BECOME_PASSWORD_FILE", "/nowhere")
     home = Home("prod")
-    home.write(Description("prod", "fed.example.com", provider="static"))
+    home.write(FederationConfig("prod", "fed.example.com", provider="static"))
     record = {
         "provider": "static",
         "inventory": "hosts: [{name: a, address: 192.0.2.1}]",
@@ -115,10 +115,10 @@ def test_a_federation_whose_hosts_cannot_be_removed_yet_is_not_forgotten(
 def test_a_federation_of_this_host_does_not_move(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
     home = Home("prod")
-    home.write(Description("prod", "fed.example.com"))
+    home.write(FederationConfig("prod", "fed.example.com"))
     with pytest.raises(WrongInputError, match="runs on this host"):
-        hosts.init(home, Description("prod", "fed.example.com", provider="local"), HostOptions(nodes=1), print)
-    assert home.read() == Description("prod", "fed.example.com")
+        hosts.init(home, FederationConfig("prod", "fed.example.com", provider="local"), HostOptions(nodes=1), print)
+    assert home.read() == FederationConfig("prod", "fed.example.com")
 
 
 def test_a_provisioner_that_says_nothing_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:

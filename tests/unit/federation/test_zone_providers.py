@@ -13,12 +13,12 @@ from federation.dns.providers.route53_api import Route53Api
 from federation.errors import WrongInputError
 from federation.host import hosts
 from federation.host.dns_provider import NO_FILES, ProviderFiles, configure_provider, zone_flags
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 from federation.host.hosts import HostOptions
 
 KEY = f'key "fed" {{ algorithm hmac-sha256; secret "{base64.b64encode(bytes(32)).decode()}"; }};'
-HOSTS = Description("prod", "fed.example.com", provider="static")
-BIND = Description("prod", "fed.example.com", "rfc2136", ("127.0.0.1:9",), provider="static")
+HOSTS = FederationConfig("prod", "fed.example.com", provider="static")
+BIND = FederationConfig("prod", "fed.example.com", "rfc2136", ("127.0.0.1:9",), provider="static")
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ async def test_a_key_is_copied_and_goes_on_as_a_file(home: Home, tmp_path: Path)
 
 
 def test_secondaries_get_a_key_which_stays(home: Home) -> None:
-    followed = Description("prod", "fed.example.com", dns_secondaries="192.0.2.7,192.0.2.8", provider="static")
+    followed = FederationConfig("prod", "fed.example.com", dns_secondaries="192.0.2.7,192.0.2.8", provider="static")
     home.path.mkdir(parents=True)
     flags = zone_flags(home, followed)
     assert flags[:3] == ["--dns-provider=embedded", "--dns-secondary=192.0.2.7", "--dns-secondary=192.0.2.8"]
@@ -56,7 +56,7 @@ def test_a_provider_that_lacks_something_leaves_nothing(home: Home) -> None:
 
 
 def test_another_provider_does_not_inherit_what_was_said_of_the_former(home: Home) -> None:
-    home.write(Description("prod", "fed.example.com", "rfc2136", ("127.0.0.1:9",)))
+    home.write(FederationConfig("prod", "fed.example.com", "rfc2136", ("127.0.0.1:9",)))
     refused = CliRunner().invoke(federate, ("init", "prod", "--dns-provider=rfc2136"))
     assert "needs --dns-key-file" in refused.output
     refused = CliRunner().invoke(federate, ("init", "prod", "--dns-provider=embedded", "--dns-zone-id=Z1"))

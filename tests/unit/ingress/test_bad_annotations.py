@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ingress.haproxy.beginning import Places
 from cluster.ingress.haproxy.configuration import configure
+from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.ingresses import merge_ingresses, read_ingress
 from cluster.ingress.routes import Certificate, ServicePort
 from cluster.machinery.objects import Object
@@ -41,7 +41,7 @@ def test_lines_that_only_the_canary_wants_are_the_canarys() -> None:
     traffic, _ = merge_ingresses(
         map(read_ingress, (ingress("old", "2026-01-01"), canary)), lambda _: "", OWN, (80, 443)
     )
-    made = configure(traffic, Places(Path("/run/socket")))
+    made = configure(traffic, HaproxySettings(Path("/run/socket")))
     assert {line.owner.name for line in made.head if line.owner and "unclosed" in line.text} == {"new"}
 
 

@@ -8,7 +8,7 @@ from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.ingress.controller import RETRY_DELAY, IngressController
 from cluster.ingress.endpoints import address_of
-from cluster.ingress.haproxy.keeper import Applied
+from cluster.ingress.haproxy.manager import Applied
 from cluster.ingress.routes import ANY_HOST, Endpoint, Owner, Route, ServicePort, Share, Traffic
 from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient

@@ -2,9 +2,9 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ingress.haproxy.beginning import Places
 from cluster.ingress.haproxy.configuration import configure, render_lines
 from cluster.ingress.haproxy.filters import milliseconds
+from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.haproxy.quoting import InvalidConfigValue, literal, quoted, token
 from cluster.ingress.routes import (
     Endpoint,
@@ -22,7 +22,7 @@ from cluster.ingress.routes import (
     Traffic,
 )
 
-PLACES = Places(Path("/run/socket"))
+PLACES = HaproxySettings(Path("/run/socket"))
 WEB = ServicePort("shop", "web", "80")
 LISTENER = Listener("http", 80, Protocol.HTTP, "ingress")
 

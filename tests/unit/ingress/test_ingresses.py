@@ -4,7 +4,7 @@ import pytest
 
 from cluster.api.ingress_classes import CONTROLLER, is_ours
 from cluster.ingress.ingresses import merge_ingresses, read_ingress
-from cluster.ingress.parts import Note
+from cluster.ingress.merging import Note
 from cluster.ingress.routes import Certificate, Host, ServicePort, Traffic
 from cluster.machinery.objects import Key
 from tests.fakes.ingress_requests import Request, find

@@ -8,7 +8,7 @@ from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.ingress.ingress_source import IngressSource
 from cluster.ingress.leader import IngressLeader
-from cluster.ingress.presence import slice_of
+from cluster.ingress.node_endpoints import slice_of
 from cluster.ingress.routes import Certificate
 from tests.fakes import virtual_time
 from tests.fakes.memory_api import MemoryApi, MemoryClient

@@ -4,7 +4,7 @@ import datetime
 
 import pytest
 
-from cluster.machinery.cron_schedule import Schedule, latest_strike, zone_of
+from cluster.machinery.cron_schedule import Schedule, latest_scheduled_time, zone_of
 
 UTC = datetime.UTC
 
@@ -49,8 +49,11 @@ def test_only_the_last_of_missed_strikes_counts_even_after_a_year() -> None:
     now = datetime.datetime(2026, 1, 1, 0, 7, 30, tzinfo=UTC)
     every_minute = Schedule.parse("* * * * *")
 
-    assert latest_strike(every_minute, now - datetime.timedelta(minutes=3), now, UTC) == (
+    assert latest_scheduled_time(every_minute, now - datetime.timedelta(minutes=3), now, UTC) == (
         now.replace(second=0),
         3,
     )
-    assert latest_strike(every_minute, now - datetime.timedelta(days=365), now, UTC) == (now.replace(second=0), 101)
+    assert latest_scheduled_time(every_minute, now - datetime.timedelta(days=365), now, UTC) == (
+        now.replace(second=0),
+        101,
+    )

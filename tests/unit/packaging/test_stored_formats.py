@@ -16,7 +16,7 @@ import pytest
 from cluster import stored_formats, version
 from cluster.stored_formats import NewerFormatError
 from federation.errors import FederateError
-from federation.host.home import Description, Home
+from federation.host.home import FederationConfig, Home
 from playbooks.library import hanse_files
 from provisioner.actions import pending_change
 from provisioner.actions.nodes import joining
@@ -53,7 +53,7 @@ def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:
     served_certificates._write(home.pki / "hosts" / "a", {"kubelet.crt": "PEM"})
     Journal(home.journal).will_make("bridge", "b0")
     Ledger(home.ledger, "apply").write("begun", what="x")
-    Home("fed").write(Description("fed", "fed.example.com"))
+    Home("fed").write(FederationConfig("fed", "fed.example.com"))
     return {
         "format.json": home.read_record,
         "clusters/dev/cluster.json": home.read_record,
@@ -106,15 +106,15 @@ def test_a_field_that_only_a_newer_version_knows_is_no_damage(home: ClusterHome)
 
 def test_without_the_name_of_a_version_the_advice_is_still_right() -> None:
     with pytest.raises(NewerFormatError, match="Use the version that wrote it, or a newer one"):
-        stored_formats.today(stored_formats.CLUSTER, {"format": 2}, "x")
+        stored_formats.migrate_to_current(stored_formats.CLUSTER, {"format": 2}, "x")
 
 
 def test_an_older_format_goes_through_each_migration_after_it() -> None:
     third = stored_formats.Format("x", (lambda old: {"two": old["one"]}, lambda old: {"three": old["two"]}))
 
-    assert stored_formats.today(third, {"one": 1}, "x") == {"three": 1}
-    assert stored_formats.today(third, {"format": 2, "two": 2}, "x") == {"three": 2}
-    assert stored_formats.today(third, stored_formats.marked(third, {"three": 3}), "x") == {"three": 3}
+    assert stored_formats.migrate_to_current(third, {"one": 1}, "x") == {"three": 1}
+    assert stored_formats.migrate_to_current(third, {"format": 2, "two": 2}, "x") == {"three": 2}
+    assert stored_formats.migrate_to_current(third, stored_formats.marked(third, {"three": 3}), "x") == {"three": 3}
 
 
 def test_lines_have_the_format_of_the_mark_above_them(tmp_path: pathlib.Path) -> None:
@@ -124,7 +124,7 @@ def test_lines_have_the_format_of_the_mark_above_them(tmp_path: pathlib.Path) ->
     mark = stored_formats.missing_mark(second, path)
     path.write_text('{"one": 1}\n{"one": \n' + mark + '{"two": 2}\n')
 
-    assert list(stored_formats.today_lines(second, path.read_text(), "x")) == [{"two": 1}, {"two": 2}]
+    assert list(stored_formats.migrate_lines(second, path.read_text(), "x")) == [{"two": 1}, {"two": 2}]
     assert stored_formats.missing_mark(second, path) == ""
 
 

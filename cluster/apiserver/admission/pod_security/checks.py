@@ -1,8 +1,8 @@
 """
-The Pod Security Standards: what a pod of level baseline or restricted may not ask for. Pure.
+The checks of the baseline and restricted Pod Security Standards. Pure functions.
 
-Each check looks at one pod (metadata and spec) and returns None or (reason, detail) in upstream's words.
-Used by `plugin.py`. Source: kubernetes, staging/src/k8s.io/pod-security-admission/policy.
+Each check takes a Pod's metadata and spec and returns None or (reason, detail), with upstream's messages.
+Source: kubernetes, staging/src/k8s.io/pod-security-admission/policy.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -21,7 +21,7 @@ class Violation(NamedTuple):
 
 
 Check = Callable[[Object, Object], Violation | None]
-"""(metadata, spec) -> what is wrong."""
+"""(metadata, spec) -> the violation, or None."""
 
 BASELINE_CAPABILITIES = frozenset(
     {
@@ -48,7 +48,7 @@ APPARMOR_PREFIX = "container.apparmor.security.beta.kubernetes.io/"
 
 
 def violations(level: str, metadata: Object, spec: Object) -> list[Violation]:
-    """What a pod violates of `baseline` or `restricted`, by the names of the checks; `privileged` allows all."""
+    """Return the Pod's violations of `baseline` or `restricted`, ordered by check name. `privileged` has none."""
     checks = _CHECKS.get(level, ())
     return [found for check in checks if (found := check(metadata, spec)) is not None]
 
@@ -66,7 +66,7 @@ def _containers(names: Sequence[str]) -> str:
 
 
 def _setters(pod: bool, names: Sequence[str]) -> str:
-    """`pod and container "c"`: who sets something bad."""
+    """Name the parts of the Pod that set a forbidden value, e.g. `pod and container "c"`."""
     return " and ".join([*(["pod"] if pod else []), *([_containers(names)] if names else [])])
 
 
@@ -293,7 +293,7 @@ def privilege_escalation(metadata: Object, spec: Object) -> Violation | None:
 
 def run_as_non_root(metadata: Object, spec: Object) -> Violation | None:
     if spec.get("hostUsers") is False:
-        return None  # root in a user namespace is nobody outside
+        return None  # root in a user namespace is unprivileged on the host
     reason = "runAsNonRoot != true"
     of_pod = _security(spec).get("runAsNonRoot")
     explicit = _bad_containers(spec, lambda s: s.get("runAsNonRoot") is False)
@@ -318,7 +318,7 @@ def run_as_user(metadata: Object, spec: Object) -> Violation | None:
     return Violation("runAsUser=0", f"{_setters(pod, bad)} must not set runAsUser=0")
 
 
-# The order in messages: sorted by upstream's names of the checks, those of the lower level first.
+# The order in messages: baseline checks first, then by upstream's check name.
 _BASELINE: tuple[Check, ...] = (
     app_armor, capabilities_baseline, host_namespaces, host_path_volumes, host_ports, host_probes, privileged,
     proc_mount, se_linux, seccomp_baseline, sysctls, windows_host_process,

@@ -1,5 +1,5 @@
 """
-PodSecurity's configuration: which standard namespaces without labels have, and who is exempt.
+PodSecurity configuration: the default levels for unlabeled namespaces, and exemptions.
 
 Source: k8s.io/pod-security-admission, admission/api.
 """
@@ -25,14 +25,14 @@ Policy = tuple[str, str]
 @dataclass(frozen=True, slots=True)
 class PodSecuritySettings:
     defaults: dict[str, Policy] = field(default_factory=lambda: dict.fromkeys(MODES, ("privileged", "latest")))
-    """By mode."""
+    """The default policy for each mode."""
     namespaces: frozenset[str] = frozenset()
     usernames: frozenset[str] = frozenset()
     runtime_classes: frozenset[str] = frozenset()
 
 
 def settings_of(given: PluginConfiguration | None) -> PodSecuritySettings:
-    """Raises ValueError with every fault."""
+    """Parse the configuration. Raises ValueError listing all errors."""
     if given is None:
         return PodSecuritySettings()
     reading = given.open("PodSecurityConfiguration", API_VERSIONS)

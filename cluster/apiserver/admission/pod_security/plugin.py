@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from cluster.api import resources
-from cluster.apiserver.admission.plugin import Plugin, Surroundings, spec_of
+from cluster.apiserver.admission.plugin import Plugin, PluginContext, spec_of
 from cluster.apiserver.admission.pod_security.checks import violations
 from cluster.apiserver.admission.pod_security.configuration import LEVELS, MODES, Policy, settings_of
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, metadata_of, refuse
@@ -31,10 +31,10 @@ class PodSecurity(Plugin):
     operations = frozenset({CREATE, UPDATE})
     resources = frozenset({"pods", "namespaces", *TEMPLATES})
 
-    def __init__(self, around: Surroundings) -> None:
+    def __init__(self, plugin_context: PluginContext) -> None:
         """Raises ValueError if the configuration is invalid."""
-        super().__init__(around)
-        self._settings = settings_of(around.configurations.get(self.name))
+        super().__init__(plugin_context)
+        self._settings = settings_of(plugin_context.configurations.get(self.name))
 
     async def validate(self, request: AdmissionRequest) -> None:
         if request.obj is None:

@@ -8,7 +8,7 @@ Source: k8s.io/apiserver, pkg/admission/plugin/policy/{validating,mutating}.
 from typing import TYPE_CHECKING
 
 from cluster.api.resources import Resource
-from cluster.apiserver.admission.plugin import Plugin, Surroundings
+from cluster.apiserver.admission.plugin import Plugin, PluginContext
 from cluster.apiserver.admission.policies.kinds import (
     MUTATING,
     MUTATING_BINDINGS,
@@ -27,8 +27,8 @@ class _PolicyPlugin(Plugin):
     policies: Resource
     bindings: Resource
 
-    def __init__(self, around: Surroundings, kinds: Kinds) -> None:
-        super().__init__(around)
+    def __init__(self, plugin_context: PluginContext, kinds: Kinds) -> None:
+        super().__init__(plugin_context)
         self._kinds = kinds
         self._bound: BoundPolicies | None = None
         self.present = False
@@ -62,7 +62,7 @@ class MutatingAdmissionPolicy(_PolicyPlugin):
         if self.present and request.obj is not None and self._applies_to(request):
             from cluster.apiserver.admission.policies import mutating
 
-            await mutating.admit(self._bound_policies(), self.around.authorizer, request)
+            await mutating.admit(self._bound_policies(), self.plugin_context.authorizer, request)
 
 
 class ValidatingAdmissionPolicy(_PolicyPlugin):
@@ -73,4 +73,4 @@ class ValidatingAdmissionPolicy(_PolicyPlugin):
         if self.present and self._applies_to(request):
             from cluster.apiserver.admission.policies import validating
 
-            await validating.admit(self._bound_policies(), self.around.authorizer, request)
+            await validating.admit(self._bound_policies(), self.plugin_context.authorizer, request)

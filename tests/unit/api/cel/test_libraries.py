@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cluster.api.cel import environment
-from cluster.api.cel.authorizer import Answer, AuthorizerValue, NeedsDecision, Question
+from cluster.api.cel.authorizer import AuthorizationQuery, AuthorizationResult, AuthorizerValue, NeedsDecision
 from cluster.api.cel.costs import PER_CALL_LIMIT
 from cluster.api.cel.values import CelError, CompileError, CostExceededError
 from tests.scenario_files import read_yaml
@@ -49,11 +49,11 @@ def test_the_authorizer_is_asked_between_two_tries() -> None:
         "authorizer.serviceAccount('ns', 'a').group('apps').resource('deployments').subresource('scale')"
         ".namespace('ns').name('n').check('update').allowed()"
     )
-    question = Question(("ns", "a"), "", "apps", "deployments", "scale", "ns", "n", "update")
+    question = AuthorizationQuery(("ns", "a"), "", "apps", "deployments", "scale", "ns", "n", "update")
     with pytest.raises(NeedsDecision) as needed:
         value(expression, authorizer=AuthorizerValue({}))
     assert needed.value.question == question
-    known = {question: Answer(True, "because")}
+    known = {question: AuthorizationResult(True, "because")}
     assert value(expression, authorizer=AuthorizerValue(known)) is True
     assert value(expression.replace("allowed", "reason"), authorizer=AuthorizerValue(known)) == "because"
     with pytest.raises(NeedsDecision):

@@ -11,7 +11,7 @@ from cluster.api import resources
 from cluster.apiserver.admission import configuration
 from cluster.apiserver.admission.configuration import Configurations, PluginConfiguration
 from cluster.apiserver.admission.event_rate_limit import EventRateLimit
-from cluster.apiserver.admission.plugin import Surroundings
+from cluster.apiserver.admission.plugin import PluginContext
 from cluster.apiserver.admission.pod_security.plugin import PodSecurity
 from cluster.apiserver.admission.resource_quota import ResourceQuota
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
@@ -30,9 +30,9 @@ def load(directory: Path, *plugins: dict[str, Any]) -> Configurations:
     return configuration.load(str(path))
 
 
-def around(name: str, fields: dict[str, Any], *objects: dict[str, Any]) -> Surroundings:
+def plugin_context(name: str, fields: dict[str, Any], *objects: dict[str, Any]) -> PluginContext:
     known = FakeObjects(*objects)
-    return Surroundings(known, known, None, {name: PluginConfiguration(fields, "admission.yaml")})
+    return PluginContext(known, known, None, {name: PluginConfiguration(fields, "admission.yaml")})
 
 
 def test_a_plugin_is_configured_inline_or_by_a_file_beside(tmp_path: Path) -> None:
@@ -75,7 +75,7 @@ class Clock:
 
 
 def rate_limit(clock: Clock, *limits: dict[str, Any]) -> EventRateLimit:
-    return EventRateLimit(around("EventRateLimit", {**RATE, "limits": list(limits)}), clock)
+    return EventRateLimit(plugin_context("EventRateLimit", {**RATE, "limits": list(limits)}), clock)
 
 
 @pytest.mark.parametrize(
@@ -148,7 +148,7 @@ async def test_pod_security_has_defaults_and_exemptions_and_tells_the_audit_log(
     }
     labels = {"pod-security.kubernetes.io/enforce": "privileged"}
     open_namespace = {"kind": "Namespace", "apiVersion": "v1", "metadata": {"name": "open", "labels": labels}}
-    plugin = PodSecurity(around("PodSecurity", fields, open_namespace))
+    plugin = PodSecurity(plugin_context("PodSecurity", fields, open_namespace))
     with pytest.raises(Forbidden, match='violates PodSecurity "baseline:latest": host namespaces'):
         await plugin.validate(pod())
     for request, what in (
@@ -177,7 +177,7 @@ async def test_pod_security_has_defaults_and_exemptions_and_tells_the_audit_log(
 )
 def test_wrong_pod_security(change: dict[str, Any], told: str) -> None:
     with pytest.raises(ValueError, match=re.escape(told)):
-        PodSecurity(around("PodSecurity", SECURITY | change))
+        PodSecurity(plugin_context("PodSecurity", SECURITY | change))
 
 
 async def test_what_is_limited_needs_a_quota() -> None:
@@ -187,9 +187,11 @@ async def test_what_is_limited_needs_a_quota() -> None:
         "spec": {"hard": {"pods": "5", "count/pods": "5"}},
         "status": {"hard": {"pods": "5", "count/pods": "5"}, "used": {"pods": "0", "count/pods": "0"}},
     }  # fmt: skip
-    plugin = ResourceQuota(around("ResourceQuota", fields, quota))
+    plugin = ResourceQuota(plugin_context("ResourceQuota", fields, quota))
     with pytest.raises(Forbidden, match="insufficient quota to consume: count/pods,pods"):
         await plugin.validate(pod("poor"))
     await plugin.validate(pod("rich"))
     with pytest.raises(ValueError, match='unknown field "matchScopes"'):
-        ResourceQuota(around("ResourceQuota", {**QUOTA, "limitedResources": [{"resource": "pods", "matchScopes": []}]}))
+        ResourceQuota(
+            plugin_context("ResourceQuota", {**QUOTA, "limitedResources": [{"resource": "pods", "matchScopes": []}]})
+        )

@@ -9,7 +9,7 @@ import pytest
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.api.validation.extension.admission_policies import validate_admission_binding, validate_admission_policy
-from cluster.apiserver.admission.plugin import Surroundings
+from cluster.apiserver.admission.plugin import PluginContext
 from cluster.apiserver.admission.policies.plugins import MutatingAdmissionPolicy, ValidatingAdmissionPolicy
 from cluster.apiserver.authorization.authorizer import build_authorizer
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
@@ -77,13 +77,13 @@ def creation(obj: Object) -> AdmissionRequest:
     )
 
 
-def around(objects: FakeObjects) -> Surroundings:
-    return Surroundings(objects, objects, build_authorizer(["RBAC"], objects))
+def plugin_context(objects: FakeObjects) -> PluginContext:
+    return PluginContext(objects, objects, build_authorizer(["RBAC"], objects))
 
 
 async def judged(objects: FakeObjects, obj: Object) -> AdmissionRequest:
     request = creation(obj)
-    await ValidatingAdmissionPolicy(around(objects), Kinds()).validate(request)
+    await ValidatingAdmissionPolicy(plugin_context(objects), Kinds()).validate(request)
     return request
 
 
@@ -220,7 +220,7 @@ async def test_warnings_and_annotations_are_handed_on() -> None:
 
 async def changed(*objects: Object, obj: Object | None = None) -> Object:
     request = creation(obj or config_map(a="x"))
-    await MutatingAdmissionPolicy(around(world(*objects)), Kinds()).mutate(request)
+    await MutatingAdmissionPolicy(plugin_context(world(*objects)), Kinds()).mutate(request)
     assert request.obj is not None
     return request.obj
 

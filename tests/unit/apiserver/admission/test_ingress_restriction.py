@@ -7,8 +7,8 @@ import pytest
 from cluster.api.gateway_api.kinds import GATEWAYS
 from cluster.api.ingress_names import SERVICE, USER
 from cluster.apiserver.requests import UserInfo
-from cluster.ingress.gateway.doors import slice_of_node
-from cluster.ingress.presence import slice_of
+from cluster.ingress.gateway.gateway_service import slice_of_node
+from cluster.ingress.node_endpoints import slice_of
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Forbidden
 from tests.fakes.object_store import FakeObjects

@@ -1,7 +1,7 @@
 """The Services by which Gateways get their addresses, and the ports behind them."""
 
 from cluster.api.ingress_names import GATEWAY_SERVICE_LABEL
-from cluster.ingress.gateway.doors import (
+from cluster.ingress.gateway.gateway_service import (
     FIRST_PORT,
     desired_services,
     differs,

@@ -17,9 +17,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from cluster.client.metrics import Counter
-from cluster.ingress.haproxy.beginning import Places
 from cluster.ingress.haproxy.configuration import MAPS, Configuration, Refusal, configure
 from cluster.ingress.haproxy.generations import Endpoints, Generation, Generations
+from cluster.ingress.haproxy.global_sections import HaproxySettings
 from cluster.ingress.haproxy.quoting import digest
 from cluster.ingress.haproxy.runtime import RuntimeRefused, RuntimeSocket
 from cluster.ingress.routes import Endpoint, Owner, ServicePort, Traffic
@@ -54,14 +54,16 @@ class Applied:
     """Seconds until the next reload is allowed; 0 if everything has been applied."""
 
 
-class HaproxyKeeper:
+class HaproxyManager:
     """
     Manages one HAProxy. One task calls `prepare` and `apply`; another may update endpoints concurrently.
 
     HAProxy must be started with `haproxy.cfg` in `folder`. `pid_file` belongs to its master process.
     """
 
-    def __init__(self, haproxy_settings: Places, folder: Path, pid_file: Path, binary: str = "haproxy") -> None:
+    def __init__(
+        self, haproxy_settings: HaproxySettings, folder: Path, pid_file: Path, binary: str = "haproxy"
+    ) -> None:
         self._places, self._pid_file = haproxy_settings, pid_file
         self._generations = Generations(folder, binary)
         self._socket = RuntimeSocket(haproxy_settings.socket)

@@ -12,7 +12,7 @@ from cluster.api.gateway_api.kinds import GATEWAYS, GROUP
 from cluster.api.ingress_names import GATEWAY_MANAGER, GATEWAY_SERVICE_LABEL, MANAGER_LABEL, SERVICE_LABEL
 from cluster.ingress.gateway.snapshot import ServiceBinding
 from cluster.ingress.gateway.translation import TranslatedGateway, refusal
-from cluster.ingress.presence import slice_name
+from cluster.ingress.node_endpoints import slice_name
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.net.families import family_of
 

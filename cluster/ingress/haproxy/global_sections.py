@@ -13,7 +13,7 @@ HERE = "@here@"
 
 
 @dataclass(frozen=True, slots=True)
-class Places:
+class HaproxySettings:
     """Process-wide HAProxy settings: runtime socket, bind addresses, resolver and user."""
 
     socket: Path
@@ -37,7 +37,7 @@ class Places:
         return f"unix@{self.socket.with_name('mirror.sock')}"
 
 
-def global_lines(haproxy_settings: Places, programs: Collection[str], client_auth: bool) -> Iterator[str]:
+def global_lines(haproxy_settings: HaproxySettings, programs: Collection[str], client_auth: bool) -> Iterator[str]:
     yield "global"
     yield f"  stats socket {haproxy_settings.socket} mode 600 level admin"
     yield "  hard-stop-after 1h"
