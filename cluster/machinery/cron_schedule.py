@@ -1,12 +1,17 @@
 """
-Compute the run times of a cron schedule. Times are timezone-aware; the API server has validated the schedule.
+Parse a cron schedule and compute its run times, which are timezone-aware.
 
-As in cron, if both day of month and day of week are restricted, a day that matches either one is scheduled.
+Syntax and error messages are those of the parser that upstream uses, robfig/cron v3. As in cron, if both day of month
+and day of week are restricted, a day that matches either one is scheduled.
 """
 
 import datetime
-from dataclasses import dataclass
-from zoneinfo import ZoneInfo
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from fractions import Fraction
+from typing import NamedTuple
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 _DESCRIPTORS = {
     "@yearly": "0 0 1 1 *",
@@ -17,34 +22,88 @@ _DESCRIPTORS = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
-_NAMES = {
-    name: number
-    for names, first in ((("jan feb mar apr may jun jul aug sep oct nov dec"), 1), (("sun mon tue wed thu fri sat"), 0))
-    for number, name in enumerate(names.split(), first)
+_NANOSECONDS = {
+    "ns": 1,
+    "us": 10**3,
+    "µs": 10**3,
+    "μs": 10**3,
+    "ms": 10**6,
+    "s": 10**9,
+    "m": 60 * 10**9,
+    "h": 3600 * 10**9,
 }
-_BOUNDS = ((0, 59), (0, 23), (1, 31), (1, 12), (0, 6))
-_UNITS = {"h": 3600, "m": 60, "s": 1}
+_MAX_INT64 = 2**63 - 1
 YEARS_AHEAD = 5
 """A schedule with no run time within this many years (such as 31 February) never runs."""
 
 
-def _values(field: str, low: int, high: int) -> frozenset[int]:
-    found: set[int] = set()
-    for expression in filter(None, field.split(",")):
-        span, _, step = expression.partition("/")
-        first, _, last = span.partition("-")
-        if first in ("*", "?"):
-            start, end = low, high
-        else:
-            start = _number(first)
-            end = _number(last) if last else (high if step else start)
-        found |= set(range(start, end + 1, int(step or 1)))
-    return frozenset(found)
+class CronError(ValueError):
+    """The schedule is invalid."""
+
+
+class _Bounds(NamedTuple):
+    low: int
+    high: int
+    names: Sequence[str] = ()
+    """The names of the values, starting at `low`."""
+
+
+_FIELDS = (
+    _Bounds(0, 59),
+    _Bounds(0, 23),
+    _Bounds(1, 31),
+    _Bounds(1, 12, ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")),
+    _Bounds(0, 6, ("sun", "mon", "tue", "wed", "thu", "fri", "sat")),
+)
+
+
+def _parse_field(field: str, bounds: _Bounds) -> tuple[frozenset[int], bool]:
+    """Return the values of a field and whether it is a wildcard."""
+    ranges = [_parse_range(expression, bounds) for expression in field.split(",") if expression]
+    return frozenset(value for values, _ in ranges for value in values), any(wildcard for _, wildcard in ranges)
+
+
+def _parse_range(expression: str, bounds: _Bounds) -> tuple[range, bool]:
+    parts = expression.split("/")
+    edges = parts[0].split("-")
+    wildcard = edges[0] in ("*", "?")
+    if wildcard:
+        low, high = bounds.low, bounds.high
+    else:
+        low = _number_or_name(edges[0], bounds)
+        if len(edges) > 2:
+            raise CronError(f"too many hyphens: {expression}")
+        high = _number_or_name(edges[1], bounds) if len(edges) == 2 else low
+    if len(parts) > 2:
+        raise CronError(f"too many slashes: {expression}")
+    step = _number(parts[1]) if len(parts) == 2 else 1
+    if len(parts) == 2 and len(edges) == 1:
+        high = bounds.high
+    if low < bounds.low:
+        raise CronError(f"beginning of range ({low}) below minimum ({bounds.low}): {expression}")
+    if high > bounds.high:
+        raise CronError(f"end of range ({high}) above maximum ({bounds.high}): {expression}")
+    if low > high:
+        raise CronError(f"beginning of range ({low}) beyond end of range ({high}): {expression}")
+    if step == 0:
+        raise CronError(f"step of range should be a positive number: {expression}")
+    return range(low, high + 1, step), wildcard and step == 1
+
+
+def _number_or_name(text: str, bounds: _Bounds) -> int:
+    name = text.lower()
+    return bounds.low + bounds.names.index(name) if name in bounds.names else _number(text)
 
 
 def _number(text: str) -> int:
-    named = _NAMES.get(text.lower())
-    return int(text) if named is None else named
+    failure = f'failed to parse int from {text}: strconv.Atoi: parsing "{text}"'
+    if not re.fullmatch(r"[+-]?[0-9]+", text):
+        raise CronError(f"{failure}: invalid syntax")
+    if len(text) > 100 or abs(number := int(text)) > _MAX_INT64:
+        raise CronError(f"{failure}: value out of range")
+    if number < 0:
+        raise CronError(f"negative number ({number}) not allowed: {text}")
+    return number
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,23 +116,28 @@ class Schedule:
     either_day: bool
     """Both day of month and day of week are restricted, so matching either one is enough."""
     every: datetime.timedelta | None = None
+    zone: datetime.tzinfo | None = None
+    """The zone of a legacy `TZ=` or `CRON_TZ=` prefix. It overrides the zone that the caller passes."""
 
     @staticmethod
     def parse(text: str) -> "Schedule":
-        if text.startswith("@every "):
-            none: frozenset[int] = frozenset()
-            return Schedule(none, none, none, none, none, False, _duration(text.removeprefix("@every ").strip()))
-        fields = _DESCRIPTORS.get(text, text).split()
-        minutes, hours, days, months, weekdays = (
-            _values(field, *bounds) for field, bounds in zip(fields, _BOUNDS, strict=True)
-        )
-        restricted = [field.split("/")[0] not in ("*", "?") for field in (fields[2], fields[4])]
-        return Schedule(minutes, hours, days, months, weekdays, all(restricted))
+        """Raises CronError."""
+        if not text:
+            raise CronError("empty spec string")
+        if not text.startswith(("TZ=", "CRON_TZ=")):
+            return _parse_times(text)
+        name, _, times = text.partition("=")[2].partition(" ")
+        try:
+            zone = zone_of(None if name == "Local" else name)
+        except (ZoneInfoNotFoundError, ValueError, OSError):
+            raise CronError(f"provided bad location {name}: unknown time zone {name}") from None
+        return replace(_parse_times(times.strip()), zone=zone)
 
     def next_after(self, moment: datetime.datetime, zone: datetime.tzinfo) -> datetime.datetime | None:
         """Return the first scheduled time after `moment`, or None if the schedule never runs."""
         if self.every is not None:
             return moment.replace(microsecond=0) + self.every
+        zone = self.zone or zone
         local = moment.astimezone(zone).replace(second=0, microsecond=0, tzinfo=None) + datetime.timedelta(minutes=1)
         end = local.year + YEARS_AHEAD
         while local.year <= end:
@@ -97,15 +161,40 @@ class Schedule:
         return day or weekday if self.either_day else day and weekday
 
 
-def _duration(text: str) -> datetime.timedelta:
-    seconds, number = 0.0, ""
-    for letter in text:
-        if letter in _UNITS:
-            seconds += float(number) * _UNITS[letter]
-            number = ""
-        else:
-            number += letter
-    return datetime.timedelta(seconds=max(round(seconds), 1))
+def _parse_times(text: str) -> Schedule:
+    if text.startswith("@every "):
+        try:
+            seconds = _nanoseconds(text.removeprefix("@every ")) // 10**9
+        except ValueError as error:
+            raise CronError(f"failed to parse duration {text}: time: {error}") from None
+        none: frozenset[int] = frozenset()
+        return Schedule(none, none, none, none, none, False, datetime.timedelta(seconds=max(seconds, 1)))
+    if text.startswith("@") and text not in _DESCRIPTORS:
+        raise CronError(f"unrecognized descriptor: {text}")
+    fields = _DESCRIPTORS.get(text, text).split()
+    if len(fields) != len(_FIELDS):
+        raise CronError(f"expected exactly {len(_FIELDS)} fields, found {len(fields)}: [{' '.join(fields)}]")
+    (minutes, _), (hours, _), (days, any_day), (months, _), (weekdays, any_weekday) = map(_parse_field, fields, _FIELDS)
+    return Schedule(minutes, hours, days, months, weekdays, either_day=not (any_day or any_weekday))
+
+
+def _nanoseconds(duration: str) -> int:
+    """Parse a duration as Go's time.ParseDuration does. Raises ValueError with Go's message."""
+    terms = duration[1:] if duration.startswith(("+", "-")) else duration
+    if terms == "0":
+        return 0
+    total = 0
+    for number, unit in re.findall(r"(?=.)([0-9]*\.?[0-9]*)([^0-9.]*)", terms, re.DOTALL) or [("", "")]:
+        if not number.strip("."):
+            raise ValueError(f'invalid duration "{duration}"')
+        if not unit:
+            raise ValueError(f'missing unit in duration "{duration}"')
+        if unit not in _NANOSECONDS:
+            raise ValueError(f'unknown unit "{unit}" in duration "{duration}"')
+        total += int(Fraction(number) * _NANOSECONDS[unit])
+    if total > _MAX_INT64:
+        raise ValueError(f'invalid duration "{duration}"')
+    return -total if duration.startswith("-") else total
 
 
 def zone_of(name: str | None) -> datetime.tzinfo:

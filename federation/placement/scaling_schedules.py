@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from zoneinfo import ZoneInfoNotFoundError
 
-from cluster.api.validation.workloads.cron import check_schedule
 from cluster.machinery.cron_schedule import Schedule, latest_scheduled_time, zone_of
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import parse_time
@@ -38,7 +37,6 @@ def due(schedule: Object, now: dt.datetime) -> Due:
         if rule.get("suspend"):
             continue
         try:
-            check_schedule(rule["schedule"])
             parsed, zone = Schedule.parse(rule["schedule"]), zone_of(rule.get("timeZone"))
         except (ValueError, ZoneInfoNotFoundError) as wrong:
             faults.append(f"rule {rule['name']}: {wrong}")

@@ -21,7 +21,7 @@ from cluster.controller_manager.ownership import (
     owner_reference,
 )
 from cluster.controller_manager.pods import condition
-from cluster.machinery.cron_schedule import Schedule, latest_scheduled_time, zone_of
+from cluster.machinery.cron_schedule import CronError, Schedule, latest_scheduled_time, zone_of
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time, parse_time
@@ -102,7 +102,11 @@ class CronJobController:
             self.controller.enqueue(new)
             return
         now = datetime.datetime.now(datetime.UTC)
-        following = Schedule.parse(new["spec"]["schedule"]).next_after(now, zone_of(new["spec"].get("timeZone")))
+        try:
+            following = Schedule.parse(new["spec"]["schedule"]).next_after(now, zone_of(new["spec"].get("timeZone")))
+        except (CronError, ZoneInfoNotFoundError):
+            self.controller.enqueue(new)  # the sync reports the error as an Event
+            return
         if following is not None:
             self.controller.queue.add_after(key_of(new), (following - now).total_seconds() + SKEW)
 
@@ -181,7 +185,12 @@ class CronJobController:
                 cron_job, "Warning", "UnknownTimeZone", f"invalid timeZone: unknown time zone {spec['timeZone']!r}"
             )
             return None
-        schedule = Schedule.parse(spec["schedule"])
+        try:
+            schedule = Schedule.parse(spec["schedule"])
+        except CronError as error:  # stored before validation rejected it
+            message = f'unparseable schedule: "{spec["schedule"]}" : {error}'
+            self._events.record(cron_job, "Warning", "UnparseableSchedule", message)
+            return None
         after = parse_time(status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"])
         deadline = spec.get("startingDeadlineSeconds")
         if deadline is not None:

@@ -4,14 +4,14 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.api.validation.workloads.batch import validate_cron_job
-from cluster.api.validation.workloads.cron import CronError, check_schedule
+from cluster.machinery.cron_schedule import CronError, Schedule
 
 
 @pytest.mark.parametrize(
     "schedule", ["* * * * *", "*/15 0-6/2 1,15 jan-mar ?", "@hourly", "@every 5m", "59 23 31 12 6", "5/10 * * * sun"]
 )
 def test_a_schedule_that_can_be_kept(schedule: str) -> None:
-    check_schedule(schedule)
+    Schedule.parse(schedule)
 
 
 @pytest.mark.parametrize(
@@ -26,12 +26,17 @@ def test_a_schedule_that_can_be_kept(schedule: str) -> None:
         ("*/0 * * * *", "step of range should be a positive number: */0"),
         ("1-2-3 * * * *", "too many hyphens: 1-2-3"),
         ("1/2/3 * * * *", "too many slashes: 1/2/3"),
+        ("@every soon", 'failed to parse duration @every soon: time: invalid duration "soon"'),
+        ("@every 5", 'failed to parse duration @every 5: time: missing unit in duration "5"'),
+        ("@every 1d", 'failed to parse duration @every 1d: time: unknown unit "d" in duration "1d"'),
+        ("@every 9999999h", 'failed to parse duration @every 9999999h: time: invalid duration "9999999h"'),
+        ("TZ=Mars/Base * * * * *", "provided bad location Mars/Base: unknown time zone Mars/Base"),
         ("@fortnightly", "unrecognized descriptor: @fortnightly"),
     ],
 )
 def test_a_schedule_nobody_can_keep(schedule: str, fault: str) -> None:
     with pytest.raises(CronError) as raised:
-        check_schedule(schedule)
+        Schedule.parse(schedule)
     assert str(raised.value) == fault
 
 

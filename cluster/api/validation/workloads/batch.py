@@ -21,10 +21,10 @@ from cluster.api.validation.rules import (
     text,
 )
 from cluster.api.validation.selectors import in_order, validate_selector
-from cluster.api.validation.workloads.cron import CronError, check_schedule
 from cluster.api.validation.workloads.job_policies import validate_failure_policy, validate_success_policy
 from cluster.api.validation.workloads.templates import check_labels, selector_matches
 from cluster.machinery import field_errors, names
+from cluster.machinery.cron_schedule import CronError, Schedule
 from cluster.machinery.objects import Object, copy_object
 
 _NAME_LIMIT = 52
@@ -278,7 +278,7 @@ def _check_cron_job(cron_job: Object, old: Object | None) -> Errors:
 def _check_schedule(schedule: str, zone: str | None, old: Object | None) -> Errors:
     errors: Errors = []
     try:
-        check_schedule(schedule)
+        Schedule.parse(schedule)
     except CronError as error:
         errors.append(field_errors.invalid("spec.schedule", schedule, str(error)))
     if "TZ" not in schedule:
