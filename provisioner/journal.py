@@ -1,8 +1,8 @@
 """
-What this project made on the operator's machine, so that `destroy` removes that and nothing else.
+The journal of resources that Hanse created, so that `destroy` removes those and nothing else.
 
-Lines of JSON, each on disk before the thing is made: a run killed in between leaves an entry for something that does
-not exist, never something without an entry. Removing what is gone already is no error.
+Each JSON line is on disk before its resource is created. A killed run may leave an entry without a resource, but never
+a resource without an entry. Removing a missing resource is not an error.
 """
 
 import json
@@ -16,7 +16,9 @@ from provisioner.state_files import append_line, known_format
 
 @dataclass(frozen=True, slots=True)
 class Made:
-    """One thing. `kind` is bridge, nft_table, sysctl, machine or directory; `before` is a sysctl's earlier value."""
+    """
+    One resource. `kind` is bridge, nft_table, sysctl, machine or directory; `before` is a sysctl's previous value.
+    """
 
     kind: str
     name: str
@@ -24,16 +26,16 @@ class Made:
 
 
 class Journal:
-    """An append-only file; one writer at a time (the cluster's lock sees to that)."""
+    """An append-only file. The cluster lock ensures a single writer."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def entries(self) -> list[Made]:
         """
-        In the order of making, each once. A last line cut short by a crash is left out: nothing was made yet.
+        Return the entries in creation order, without duplicates. Raises NewerVersionError.
 
-        Raises NewerVersionError.
+        A last line truncated by a crash is skipped, because its resource was not created yet.
         """
         if not self._path.exists():
             return []
@@ -44,19 +46,19 @@ class Journal:
                     made = Made(**told)
                 except TypeError:
                     continue
-                # The first entry knows the value from before our first run.
+                # The first entry has the value from before Hanse's first run.
                 found.setdefault((made.kind, made.name), made)
         return list(found.values())
 
     def will_make(self, kind: str, name: str, before: str = "") -> None:
-        """Call before making it."""
+        """Record a resource. Call this before creating it."""
         made = Made(kind, name, before)
         if any((known.kind, known.name) == (kind, name) for known in self.entries()):
             return
         append_line(self._path, missing_mark(JOURNAL, self._path) + json.dumps(asdict(made)) + "\n")
 
     def has_removed(self, kind: str, name: str) -> None:
-        """Call after it is gone."""
+        """Delete a resource's entry. Call this after removing it."""
         rest = [made for made in self.entries() if (made.kind, made.name) != (kind, name)]
         lines = [mark_line(JOURNAL), *(json.dumps(asdict(made)) + "\n" for made in rest)]
         write_atomically(self._path, "".join(lines).encode())

@@ -1,7 +1,7 @@
 """
-The operator's kubeconfig: rendered for a cluster, merged into the user's own without touching what else is in there.
+Render a cluster's kubeconfig, and merge it into the user's file without changing other entries.
 
-Pure but for `merge_into_file` and `remove_from_file`.
+Pure, except for the functions that read or write files.
 """
 
 import base64
@@ -28,13 +28,13 @@ def context_name(cluster: str, kind: str = CLUSTER) -> str:
 
 def render(name: str, server: str, servers: Sequence[str], pki: Path) -> Config:
     """
-    A kubeconfig that needs no other file.
+    Return a self-contained kubeconfig.
 
     Args:
-        name: What context, cluster and user are called: `context_name`.
-        server: URL for clients that know one.
-        servers: Every apiserver, for our own clients, which fail over.
-        pki: Holds ca.crt, admin.crt and admin.key.
+        name: The name of the context, cluster and user, from `context_name`.
+        server: The URL for clients that support only one server.
+        servers: All apiservers, for Hanse's clients, which fail over.
+        pki: The directory with ca.crt, admin.crt and admin.key.
     """
     extension = {"name": SERVERS_EXTENSION, "extension": {"servers": list(servers)}}
     return {
@@ -69,20 +69,20 @@ def to_bytes(config: Mapping[str, Any]) -> bytes:
     return yaml.safe_dump(dict(config), sort_keys=False).encode()
 
 
-def merge(existing: Mapping[str, Any], ours: Mapping[str, Any], *, current: bool = True) -> Config:
-    """`existing` with our cluster, user and context put in or replaced, and made current. Others stay as they are."""
+def merge(existing: Mapping[str, Any], new_config: Mapping[str, Any], *, current: bool = True) -> Config:
+    """Add or replace the cluster, user and context in `existing`, optionally making it current. Keeps other entries."""
     merged = dict(existing) or {"apiVersion": "v1", "kind": "Config", "preferences": {}}
     for section in ("clusters", "users", "contexts"):
-        names = {entry["name"] for entry in ours[section]}
+        names = {entry["name"] for entry in new_config[section]}
         kept = [entry for entry in merged.get(section) or [] if entry.get("name") not in names]
-        merged[section] = [*kept, *ours[section]]
+        merged[section] = [*kept, *new_config[section]]
     if current:
-        merged["current-context"] = ours["current-context"]
+        merged["current-context"] = new_config["current-context"]
     return merged
 
 
 def without(existing: Mapping[str, Any], name: str) -> Config:
-    """`existing` without the cluster, user and context of that name."""
+    """Return `existing` without the named cluster, user and context."""
     rest = dict(existing)
     for section in ("clusters", "users", "contexts"):
         rest[section] = [entry for entry in rest.get(section) or [] if entry.get("name") != name]
@@ -92,34 +92,36 @@ def without(existing: Mapping[str, Any], name: str) -> Config:
 
 
 def user_file() -> Path:
-    """The file kubectl writes to: the first of $KUBECONFIG, else ~/.kube/config."""
+    """Return the file that kubectl writes to: the first in $KUBECONFIG, or ~/.kube/config."""
     first = os.environ.get("KUBECONFIG", "").split(os.pathsep)[0]
     return Path(first).expanduser() if first else home_folder() / ".kube" / "config"
 
 
-def merge_into_file(path: Path, ours: Mapping[str, Any], *, current: bool = True) -> bool:
-    """Returns whether the file had to change. Raises ProvisionError, and leaves it alone, when it is not understood."""
+def merge_into_file(path: Path, new_config: Mapping[str, Any], *, current: bool = True) -> bool:
+    """
+    Merge into a file and return whether it changed. If it is malformed, raises ProvisionError without changing it.
+    """
     existing = read(path)
-    merged = merge(existing, ours, current=current)
+    merged = merge(existing, new_config, current=current)
     if merged == existing:
         return False
     write_atomically(path, to_bytes(merged), mode=0o600)
     return True
 
 
-def refresh_in_file(path: Path, ours: Mapping[str, Any]) -> bool:
-    """As `merge_into_file`, where our context is there already; which one is current stays. Returns whether it is."""
+def refresh_in_file(path: Path, new_config: Mapping[str, Any]) -> bool:
+    """Update the file only if it already has this context, and return whether it does. Keeps the current context."""
     existing = read(path)
-    if not any(entry.get("name") == ours["current-context"] for entry in existing.get("contexts") or []):
+    if not any(entry.get("name") == new_config["current-context"] for entry in existing.get("contexts") or []):
         return False
-    merged = {**merge(existing, ours), "current-context": existing.get("current-context", "")}
+    merged = {**merge(existing, new_config), "current-context": existing.get("current-context", "")}
     if merged != existing:
         write_atomically(path, to_bytes(merged), mode=0o600)
     return True
 
 
 def remove_from_file(path: Path, name: str) -> None:
-    """`name` is a context's."""
+    """Remove the named context, with its cluster and user, from a file."""
     if not path.exists():
         return
     existing = read(path)
@@ -129,17 +131,17 @@ def remove_from_file(path: Path, name: str) -> None:
 
 
 def read(path: Path) -> Config:
-    """{} when there is none."""
+    """Read a kubeconfig, or return {} if the file does not exist."""
     if not path.exists():
         return {}
     try:
         found = yaml.safe_load(text_file.read(path))
     except (yaml.YAMLError, ValueError) as error:
-        raise _not_ours(path, f"it is no YAML: {str(error).splitlines()[0]}") from error
+        raise _not_ours(path, f"invalid YAML: {str(error).splitlines()[0]}") from error
     if found is None:
         return {}
     if not isinstance(found, dict):
-        raise _not_ours(path, "it is no mapping")
+        raise _not_ours(path, "the file is not a YAML mapping")
     return found
 
 
@@ -147,7 +149,7 @@ def _not_ours(path: Path, why: str) -> ProvisionError:
     return ProvisionError(
         f"cannot merge into {path}",
         why=why,
-        next_step="Repair the file, or run with --no-merge and use the cluster's own.",
+        next_step="Repair the file, or run with --no-merge and use the cluster's own kubeconfig.",
     )
 
 

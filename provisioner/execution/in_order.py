@@ -1,4 +1,4 @@
-"""Work of which some parts need others: each begins as soon as those before it are done."""
+"""Run tasks with dependencies, starting each as soon as its dependencies are done."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -9,13 +9,13 @@ PartT = TypeVar("PartT")
 
 async def in_order(after: Mapping[PartT, Collection[PartT]], do: Callable[[PartT], Awaitable[None]]) -> None:
     """
-    The first failure ends what still runs, and nothing else begins.
+    Run all parts. The first failure cancels the running ones and starts no others.
 
     Args:
-        after: Each part, and which are done before it.
-        do: Does one.
+        after: Each part and its dependencies.
+        do: Runs one part.
 
-    Raises: what `do` raised; an ExceptionGroup when several failed at once.
+    Raises the error from `do`, or an ExceptionGroup if several parts failed.
     """
     done = {part: asyncio.Event() for part in after}
 

@@ -1,4 +1,4 @@
-"""The command that runs, as the operator would type it to go on with it."""
+"""Reconstruct the current command line, so that the operator can repeat it to resume."""
 
 import shlex
 from collections.abc import Iterator
@@ -7,11 +7,11 @@ import click
 from click.core import ParameterSource
 
 _OF_ONE_RUN = frozenset({"as_json", "digest", "dry_run", "sure"})
-"""How it tells, which plan it found, who was asked: another run decides anew."""
+"""Parameters that apply to a single run (output format, plan, confirmation) and are not repeated."""
 
 
 def typed_command() -> str:
-    """`provision nodes remove ops ops-4`, with what was given; empty where no command of ours runs."""
+    """Return the command line, e.g. `provision nodes remove ops ops-4`, or "" outside a `provision` command."""
     context = click.get_current_context(silent=True)
     if context is None:
         return ""

@@ -1,8 +1,8 @@
 """
-What was done, when, and by which run: lines of JSON that are on disk before the thing begins.
+The ledger: a JSON Lines log of what each run did and when. Entries are on disk before the action starts.
 
-One file a cluster on the operator's side; hosts keep the lines that concern them. Nothing decides by it (probes do);
-reports, status and the diagnostics bundle are made from it.
+The operator's machine has one file per cluster, and each host keeps its own entries. It feeds reports, status and the
+support bundle. Decisions are based on probes, never on the ledger.
 """
 
 import contextlib
@@ -23,12 +23,12 @@ from provisioner.state_files import append_line, known_format
 Event = Literal["run-begun", "run-ended", "run-failed", "begun", "done", "failed", "held-already"]
 HOST_LEDGER = "/var/lib/hanse/ledger"
 KEPT_BYTES = 4 << 20
-"""A larger file becomes `ledger.1` when the next run begins."""
+"""A larger file is rotated to `ledger.1` when the next run starts."""
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One line. `at` is RFC 3339 in UTC; `action` is empty for what concerns the whole run."""
+    """One ledger line. `at` is RFC 3339 in UTC; `action` is empty for entries about the entire run."""
 
     at: str
     run: str
@@ -39,12 +39,12 @@ class Entry:
     what: str = ""
     why: str = ""
     command: str = ""
-    """Of a run that begins: what goes on with it."""
+    """In a `run-begun` entry, the command that resumes the run."""
 
 
 @dataclass(slots=True)
 class Ledger:
-    """One run's writer. `operator` is who ran it, as that machine knows them."""
+    """Writes the entries of one run. `operator` is the user@host that started it."""
 
     path: Path
     verb: str
@@ -52,11 +52,11 @@ class Ledger:
     operator: str = field(default_factory=lambda: f"{getpass.getuser()}@{socket.gethostname()}")
     clock: Callable[[], dt.datetime] = lambda: dt.datetime.now(dt.UTC)
     _is_marked: bool = field(default=False, init=False)
-    """This run has seen to it that the file says the format of its lines."""
+    """Whether this run has ensured that the file has a format marker."""
 
     @contextlib.contextmanager
     def running(self, what: str) -> Iterator[None]:
-        """The run as a whole lasts as long as the block. A run without an end was killed."""
+        """Record the start and end of a run around the block. A run without an end entry was killed."""
         self._make_room()
         self.write("run-begun", what=what, why=self.operator, command=typed_command())
         try:
@@ -69,7 +69,7 @@ class Ledger:
     def write(
         self, event: Event, *, action: str = "", host: str = "", what: str = "", why: str = "", command: str = ""
     ) -> Entry:
-        """On disk when this returns."""
+        """Append an entry, which is on disk when this returns."""
         at = self.clock().isoformat(timespec="milliseconds")
         entry = Entry(at, self.run, self.verb, event, action, host, what, why, command)
         mark = "" if self._is_marked else missing_mark(LEDGER, self.path)
@@ -87,7 +87,7 @@ def line_of(entry: Entry) -> str:
 
 
 def read_entries(path: Path) -> Iterator[Entry]:
-    """In the order of writing, the older file first, without lines cut short by a crash. Raises NewerVersionError."""
+    """Yield entries in order, the rotated file first, skipping lines truncated by a crash. Raises NewerVersionError."""
     for file in (path.with_name(f"{path.name}.1"), path):
         if file.exists():
             with known_format():

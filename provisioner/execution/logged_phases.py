@@ -1,4 +1,4 @@
-"""Phases that go into the ledger, too, for what is no plan of actions."""
+"""Record phases in the ledger, for commands that have no action plan."""
 
 import contextlib
 from collections.abc import Iterator
@@ -8,7 +8,7 @@ from provisioner.progress import Progress
 
 
 class LoggedPhases:
-    """A Progress that shows what another one shows, and writes down when each phase began and ended."""
+    """A Progress that forwards to another one and records the start and end of each phase in the ledger."""
 
     def __init__(self, shown: Progress, ledger: Ledger) -> None:
         self._shown = shown

@@ -1,9 +1,4 @@
-"""
-MachineProvider: who makes the machines that hosts are.
-
-Implemented by   nspawn.py (local machines), existing.py (nothing to make).
-Called by        actions.cluster.apply, actions.cluster.destroy.
-"""
+"""The MachineProvider interface, which creates and deletes the machines of a cluster's hosts."""
 
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
@@ -13,7 +8,7 @@ from typing import Protocol
 from inventory.model import HostSpec
 
 Report = Callable[[str], None]
-"""Takes one sentence about what is going on."""
+"""A callback that receives progress messages."""
 
 
 class MachineState(StrEnum):
@@ -23,24 +18,26 @@ class MachineState(StrEnum):
 
 
 class MachineProvider(Protocol):
-    """Makes, starts and removes machines. Every method may be repeated."""
+    """Creates, starts and removes machines. Every method is idempotent."""
 
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
-        """Host name -> state. Changes nothing; may block for milliseconds."""
+        """Return each host's machine state by name. Read-only; may block briefly."""
 
     @property
     def shared_releases(self) -> Path | None:
-        """A folder here that its machines see as their releases, read-only; None when releases have to be sent."""
+        """
+        A local directory that the machines mount read-only as their releases, or None if releases must be uploaded.
+        """
 
     @property
     def provider_ids(self) -> Mapping[str, str]:
-        """Host name -> what its Node says in `spec.providerID`, of machines that were seen; none outside of clouds."""
+        """Host name -> `spec.providerID` of its Node, for observed machines. Empty outside a cloud."""
 
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
-        """Make what is absent and start what is stopped. Raises ProvisionError or HostUnfitError."""
+        """Create absent machines and start stopped ones. Raises ProvisionError or HostUnfitError."""
 
     async def remove(self, hosts: Sequence[HostSpec], report: Report) -> None:
-        """Remove these machines and keep the others. Those that are gone already are no error."""
+        """Remove these machines, if they exist, and keep the others."""
 
     async def destroy(self, report: Report) -> None:
-        """Remove all that this provider made for the cluster, also what a killed run left."""
+        """Remove everything this provider created for the cluster, including what a killed run left behind."""

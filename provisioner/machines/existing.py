@@ -1,4 +1,4 @@
-"""Machines that exist already (`--provider static`): nothing to make, nothing to remove."""
+"""The provider for existing machines (`--provider static`), which creates and removes nothing."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -9,7 +9,7 @@ from provisioner.machines.programs import require_ssh
 
 
 class ExistingMachines:
-    """The hosts of an inventory file. Whether they answer is the phase Connect's business."""
+    """The hosts of an inventory file. The Connect phase checks whether they are reachable."""
 
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
         return {host.name: MachineState.RUNNING for host in hosts}
@@ -23,11 +23,11 @@ class ExistingMachines:
         return {}
 
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
-        """They are there. What reaches them has to be here."""
+        """Create nothing; only check that an SSH client is installed."""
         require_ssh()
 
     async def remove(self, hosts: Sequence[HostSpec], report: Report) -> None:
-        """They stay; phases.clean_hosts has taken our files off them."""
+        """Keep the machines. phases.clean_hosts has already removed Hanse's files."""
 
     async def destroy(self, report: Report) -> None:
-        """They stay; phases.clean_hosts has taken our files off them."""
+        """Keep the machines. phases.clean_hosts has already removed Hanse's files."""

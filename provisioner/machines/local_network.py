@@ -1,7 +1,7 @@
 """
-The network of local machines: a bridge with a subnet of its own, and a way out through the operator's machine.
+The network of local machines: a bridge with its own subnet, and NAT through the operator's machine.
 
-Owned things: one bridge, one nftables table, the switch that lets this machine forward packets.
+It owns one bridge, one nftables table and the IP forwarding sysctl.
 """
 
 import ipaddress
@@ -17,7 +17,7 @@ BRIDGE_PREFIX = "hanse-"
 
 
 class LocalNetwork:
-    """Bridge and table of one cluster."""
+    """The bridge and nftables table of one cluster."""
 
     def __init__(self, bridge: str, table: str, subnet: str, ipv6_subnet: str = "") -> None:
         self.bridge = bridge
@@ -33,7 +33,7 @@ class LocalNetwork:
         return Path("/sys/class/net", self.bridge).exists()
 
     def ensure(self, journal: Journal) -> None:
-        """Make or complete it. Raises ProvisionError when somebody else has its subnet."""
+        """Create or complete the network. Raises ProvisionError if its subnet is already in use."""
         if not self.exists():
             require_unused(self._subnet)
         journal.will_make("bridge", self.bridge)
@@ -41,14 +41,14 @@ class LocalNetwork:
             run_program(["ip", "link", "add", "name", self.bridge, "type", "bridge", "forward_delay", "0"])
         run_program(["ip", "addr", "replace", f"{self.gateway}/{self._subnet.prefixlen}", "dev", self.bridge])
         if self._ipv6_subnet:
-            # Machines are reached by it; it is no way out, for that would need a router's address and IPv6 there.
+            # Only for reaching the machines. Outbound IPv6 would need a router address and IPv6 upstream.
             run_program(["ip", "addr", "replace", f"{self._ipv6_subnet[1]}/64", "dev", self.bridge, "nodad"])
         run_program(["ip", "link", "set", self.bridge, "up"])
         if _FORWARDING.read_text().strip() != "1":
             journal.will_make("sysctl", str(_FORWARDING), before=_FORWARDING.read_text().strip())
             _FORWARDING.write_text("1")
         journal.will_make("nft_table", self._table)
-        # Making the table before deleting it lets one transaction replace it, whether it was there or not.
+        # Adding the table before deleting it lets one transaction replace it, whether or not it existed.
         run_program(["nft", "-f", "-"], stdin=self._ruleset())
 
     def _ruleset(self) -> str:
@@ -76,6 +76,6 @@ def remove_table(name: str) -> None:
 
 
 def restore_sysctl(path: str, before: str) -> None:
-    """Back to the earlier value, unless a bridge remains: whoever made it may count on forwarding by now."""
+    """Restore the previous value, unless a bridge remains, whose owner may now depend on forwarding."""
     if not any((link / "bridge").exists() for link in Path("/sys/class/net").iterdir()):
         Path(path).write_text(before)

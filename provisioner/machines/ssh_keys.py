@@ -1,4 +1,4 @@
-"""Keys of machines that are made here: the one that they accept, and their own identities."""
+"""SSH keys of the machines that Hanse creates: the operator's login key and the host keys."""
 
 from pathlib import Path
 
@@ -9,14 +9,14 @@ from cluster.process.atomic_file import write_atomically
 
 
 def ensure_operator_key(path: Path) -> str:
-    """The key the machines accept; returns its public half."""
+    """Create the login key if needed, and return its public key."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.parent.chmod(0o700)
     return ensure_key(path)
 
 
 def ensure_key(path: Path) -> str:
-    """An Ed25519 key pair in OpenSSH's form, made when there is none."""
+    """Create an Ed25519 key pair in OpenSSH format if needed, and return the public key."""
     public = path.with_name(f"{path.name}.pub")
     if not path.exists() or not public.exists():
         key = ed25519.Ed25519PrivateKey.generate()

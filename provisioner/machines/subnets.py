@@ -1,8 +1,8 @@
 """
-Which subnet a cluster of local machines gets: one that no route, no other cluster and no other run has.
+Choose a subnet for local machines that no route, cluster or concurrent run uses.
 
-A subnet is known to this machine by its route once its bridge exists. Between the choice and the bridge it is kept by
-the run that chose it, and before the bridge is made again (this machine was restarted) by the cluster's record.
+Once its bridge exists, a subnet is visible as a route. Until then it is reserved by the run that chose it, and after a
+reboot by the cluster's record.
 """
 
 import contextlib
@@ -19,15 +19,16 @@ from provisioner.errors import ProvisionError
 from provisioner.machines.programs import run_program
 
 POOL = ipaddress.ip_network("10.89.0.0/16")
-"""Subnets are taken from here, a /24 a cluster."""
+"""The pool from which each cluster gets a /24."""
 CHOSEN = Path("/run/hanse-subnets.json")
-"""Subnet -> process that chose it, and when that process began."""
+"""Reservations: subnet -> the PID and start time of the process that chose it."""
 
 
 def choose_subnet(avoid: Iterable[str], chosen: Path = CHOSEN) -> str:
     """
-    The first /24 of the pool that overlaps neither a route of this machine, nor `avoid`, nor what other runs have
-    chosen; kept for this process until it ends. Raises ProvisionError when there is none.
+    Reserve the first /24 of the pool that overlaps no local route, no subnet in `avoid` and no other reservation.
+
+    The reservation lasts until this process exits. Raises ProvisionError if no subnet is free.
     """
     with _kept(chosen) as others:
         taken = [ipaddress.ip_network(text) for text in (*avoid, *_routed(), *others)]
@@ -44,25 +45,26 @@ def choose_subnet(avoid: Iterable[str], chosen: Path = CHOSEN) -> str:
 
 def require_unused(subnet: ipaddress.IPv4Network | ipaddress.IPv6Network) -> None:
     """
-    Before a bridge gets a subnet that was chosen some time ago: raises ProvisionError when another one has it now, as
-    that of a cluster that somebody else made while this one did not run. Each would translate the other's packets.
+    Raise ProvisionError if a previously chosen subnet is now in use, e.g. by a cluster created while this one was down.
+
+    The two clusters would otherwise NAT each other's packets.
     """
     for text in _routed():
         other = ipaddress.ip_network(text)
         if subnet.version == other.version and other.overlaps(subnet) and other.prefixlen >= subnet.prefixlen:
             raise ProvisionError(
                 f"the subnet {subnet} of this cluster's machines is in use",
-                why=f"this machine has a route to {other}, and the cluster's own bridge is not there",
-                next_step=f"`ip route show {other}` says whose it is. Take that away, or this cluster: "
-                "`provision destroy NAME` keeps its snapshots.",
+                why=f"this machine has a route to {other}, and the cluster's own bridge does not exist",
+                next_step=f"`ip route show {other}` shows what uses it. Remove that, or destroy this cluster: "
+                f"`provision destroy NAME` keeps its snapshots.",
             )
 
 
 @contextlib.contextmanager
 def _kept(path: Path) -> Iterator[dict[str, tuple[int, float]]]:
-    """What living runs have chosen; what the block adds is written down. One run at a time."""
+    """Lock the file and yield the reservations of running processes. Additions are written back."""
     if not os.access(path.parent, os.W_OK):
-        yield {}  # whoever may not write there cannot make machines either, and only wants a plan
+        yield {}  # a user without write access cannot create machines and is only planning
         return
     with path.open("a+") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
@@ -71,7 +73,7 @@ def _kept(path: Path) -> Iterator[dict[str, tuple[int, float]]]:
             told = json.loads(file.read() or "{}")
             known = {str(subnet): (int(pid), float(began)) for subnet, (pid, began) in told.items()}
         except (ValueError, TypeError, AttributeError):
-            known = {}  # cut short by a crash; whoever it spoke of is gone
+            known = {}  # truncated by a crash, so its processes have exited
         alive = {subnet: process for subnet, process in known.items() if _lives(*process)}
         yield alive
         file.truncate(0)

@@ -1,4 +1,4 @@
-"""Ask one apiserver whether it is ready, with the operator's own certificate. Reads only."""
+"""Check the readiness of one apiserver, using the operator's certificate. Read-only."""
 
 import ssl
 from pathlib import Path
@@ -10,19 +10,19 @@ from cluster.net.server_verification import verifying_context
 from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
 
-READY_PATIENCE = 120.0  # seconds; a start takes a few, also with all services starting on shared cores
+READY_PATIENCE = 120.0  # seconds; startup takes a few, even when all services start on shared CPUs
 _ONE_TRY = aiohttp.ClientTimeout(total=3)
 
 
 def operator_tls(pki: Path) -> ssl.SSLContext:
-    """The cluster's CA and the operator's certificate."""
+    """Return a TLS context with the cluster CA and the operator's certificate."""
     context = verifying_context(cafile=pki / "ca.crt")
     context.load_cert_chain(pki / "admin.crt", pki / "admin.key")
     return context
 
 
 async def readiness(url: str, tls: ssl.SSLContext) -> str:
-    """Empty when `url`/readyz says ok, else what is wrong."""
+    """Return "" if `url`/readyz succeeds, otherwise the error."""
     try:
         async with (
             aiohttp.ClientSession(timeout=_ONE_TRY) as session,
@@ -37,11 +37,11 @@ async def readiness(url: str, tls: ssl.SSLContext) -> str:
 
 
 async def wait_ready(url: str, tls: ssl.SSLContext, host: str) -> None:
-    """Raises ProvisionError after READY_PATIENCE, with the last answer."""
+    """Wait until the apiserver is ready. On timeout, raises ProvisionError with the last response."""
     if said := await still_pending(lambda: readiness(url, tls), READY_PATIENCE):
         raise ProvisionError(
             f"the apiserver is not ready after {READY_PATIENCE:g} s",
             why=said,
-            next_step=f"Read `journalctl -u kube-apiserver` on the host; {url} must be open from here.",
+            next_step=f"Read `journalctl -u kube-apiserver` on the host; {url} must be reachable from this machine.",
             host=host,
         )

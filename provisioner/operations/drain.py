@@ -1,8 +1,8 @@
 """
-Empty a Node through the API: no new Pods, then each Pod evicted, as far as disruption budgets allow.
+Cordon and drain a Node through the API.
 
-Evictions go through the eviction subresource, so budgets hold; what they refuse is asked for again until the patience
-is over. Pods of DaemonSets and mirror Pods stay: they end with the node.
+Evictions use the eviction subresource, so disruption budgets apply; rejected evictions are retried until the timeout.
+DaemonSet Pods and mirror Pods are not evicted.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ _MIRROR = "kubernetes.io/config.mirror"
 
 
 async def is_cordoned(client: ApiClient, node: str) -> bool:
-    """Whether nothing new is placed there; a Node that does not exist takes nothing either."""
+    """Return whether the Node is unschedulable or does not exist."""
     try:
         return bool((await client.get(resources.NODES, node))["spec"].get("unschedulable"))
     except NotFound:
@@ -33,13 +33,13 @@ async def cordon(client: ApiClient, node: str, *, unschedulable: bool = True) ->
 
 
 async def pods_to_evict(client: ApiClient, node: str) -> list[Object]:
-    """Pods on the Node that have to go before it may."""
+    """Return the Pods that must be evicted before the Node is removed."""
     pods = (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]
     return [pod for pod in pods if not stays(pod)]
 
 
 def stays(pod: Object) -> bool:
-    """Pure. Whether a Pod is left alone: of a DaemonSet, a mirror, or over already."""
+    """Return whether draining skips the Pod: a DaemonSet Pod, a mirror Pod or a finished Pod. Pure."""
     metadata = pod["metadata"]
     if _MIRROR in (metadata.get("annotations") or {}):
         return True
@@ -50,18 +50,18 @@ def stays(pod: Object) -> bool:
 
 
 async def give_up_pods(client: ApiClient, node: str) -> None:
-    """Delete the Pods of a Node whose host is dead, at once: nobody there could end them, and Services name them."""
+    """Force-delete the Pods of a dead host, because no kubelet can terminate them and Services still route to them."""
     for pod in (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]:
         namespace, name = key_of(pod)
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
-        with contextlib.suppress(NotFound, Conflict):  # gone, or another one of that name
+        with contextlib.suppress(NotFound, Conflict):  # already deleted, or replaced by a Pod with the same name
             await client.delete(resources.PODS, name, namespace=namespace, options=options)
 
 
 async def counts_on(client: ApiClient, node: str) -> bool:
-    """Whether a Pod there serves, or keeps another one from taking its place."""
+    """Return whether a Pod on the Node is still serving or blocks its replacement."""
     pods = (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]
-    # A DaemonSet makes its Pod anew, and on a dead host that never gets ready.
+    # A DaemonSet re-creates its Pod, which never becomes ready on a dead host.
     return any(not pod["metadata"].get("deletionTimestamp") and (not stays(pod) or _is_ready(pod)) for pod in pods)
 
 
@@ -72,10 +72,10 @@ def _is_ready(pod: Object) -> bool:
 
 async def drain(client: ApiClient, node: str, patience: float) -> None:
     """
-    Returns when no Pod is left that has to go.
+    Evict Pods until none is left.
 
     Raises:
-        ProvisionError: some are there after `patience` seconds; it names them and what holds them.
+        ProvisionError: Pods remain after the timeout. The error lists them and what blocks them.
     """
     end = time.monotonic() + patience
     refused: dict[str, str] = {}
@@ -90,7 +90,7 @@ async def drain(client: ApiClient, node: str, patience: float) -> None:
 
 
 async def _evict(client: ApiClient, pod: Object) -> str:
-    """Why not; empty when it goes."""
+    """Evict a Pod. Return the reason if the eviction is rejected, otherwise ""."""
     namespace, name = key_of(pod)
     body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"namespace": namespace, "name": name}}
     try:
@@ -104,11 +104,11 @@ async def _evict(client: ApiClient, pod: Object) -> str:
 
 def _not_empty(node: str, left: Sequence[Object], refused: dict[str, str], patience: float) -> ProvisionError:
     names = [str(key_of(pod)) for pod in left]
-    told = "; ".join(f"{name}: {refused.get(name, 'it is still ending')}" for name in names[:5])
+    told = "; ".join(f"{name}: {refused.get(name, 'still terminating')}" for name in names[:5])
     more = f" and {len(names) - 5} more" if len(names) > 5 else ""
     return ProvisionError(
         f"node {node} still has {len(names)} Pods after {patience:g} s",
         why=told + more,
-        next_step="Give them room elsewhere or change their disruption budgets, then run again; "
-        "--drain-timeout gives them longer.",
+        next_step="Add capacity on other nodes or change their disruption budgets, then run again. Use "
+        "--drain-timeout to wait longer.",
     )

@@ -1,7 +1,7 @@
 """
-Members of etcd come, vote and go; asked of any member that answers. What may be done, and when: `membership`.
+Add, promote and remove etcd members through any responding member. `membership` decides which steps are safe.
 
-Each call may be repeated: what holds already is not done again.
+Every call is idempotent.
 """
 
 import asyncio
@@ -17,11 +17,11 @@ from provisioner.operations import etcd
 from provisioner.operations.membership import Member
 from provisioner.transports.base import CommandResult, Transport
 
-CATCH_UP_PATIENCE = 300.0  # seconds for a learner to have everything; a database of some gigabytes takes minutes
-SETTLE_PATIENCE = 30.0  # seconds; etcd wants its members to have been connected for 5 before the next one comes
+CATCH_UP_PATIENCE = 300.0  # seconds for a learner to catch up; several gigabytes take minutes
+SETTLE_PATIENCE = 30.0  # seconds; etcd requires members to be connected for 5 s before adding another
 _ASK_AGAIN = 0.2  # seconds
 
-# What etcd says when the time has not come yet. Source: api/v3rpc/rpctypes/error.go.
+# Retryable etcd errors. Source: api/v3rpc/rpctypes/error.go.
 _NOT_YET = (
     "unhealthy cluster",
     "can only promote a learner member which is in sync with leader",
@@ -41,19 +41,19 @@ tls = ssl.create_default_context(cafile=pki + "/ca.crt")
 tls.load_cert_chain(pki + "/healthcheck-client.crt", pki + "/healthcheck-client.key")
 print(json.load(urllib.request.urlopen(url + "/version", context=tls, timeout=3))["etcdcluster"])
 """
-"""etcdctl 3.4 and 3.5 tell the version of a member alone."""
+"""Reads the cluster version; etcdctl 3.4 and 3.5 report only a member's version."""
 
 
 class Quorum(NamedTuple):
-    """The members, by host: who has come and not started yet has no name of its own, but its address."""
+    """The members by host name. A member that has not started yet has no name and is identified by its address."""
 
     members: tuple[Member, ...]
     ids: dict[str, str]
     """Name -> id in hexadecimal."""
     urls: dict[str, str]
-    """Name -> where clients reach it."""
+    """Name -> client URL."""
     leader: str
-    """Name; empty when nobody leads."""
+    """The leader's name; empty if there is no leader."""
 
 
 def peer_url(host: HostSpec) -> str:
@@ -68,24 +68,24 @@ async def find_quorum(
     asked: Sequence[Transport], hosts: Sequence[HostSpec], *, health: bool = True
 ) -> tuple[Quorum, Transport]:
     """
-    The members and their health, and who was asked.
+    Return the members with their health, and the connection that reported them.
 
     Args:
-        asked: Hosts with members that may be alive, in the order in which they are asked.
-        hosts: All that are, or will be, members: their addresses say who is who.
-        health: Whether to ask each for it, which takes seconds when one is dead; else all are taken for healthy.
+        asked: The hosts to query, in order.
+        hosts: All current and future members, to identify members by address.
+        health: Whether to check each member, which takes seconds if one is down. Otherwise all count as healthy.
 
     Raises:
-        ProvisionError: nobody has a quorum.
+        ProvisionError: There is no quorum.
     """
     for transport in asked:
         if listed := await etcd.members(transport):
             return await _quorum(transport, listed, hosts, health=health), transport
     raise ProvisionError(
         "etcd has no quorum",
-        why=f"{', '.join(one.host for one in asked) or 'nobody'} was asked for its members",
-        next_step="Start what is stopped (`provision cluster`); when most members are lost for good, "
-        "`provision etcd restore` goes on from a snapshot.",
+        why=f"no member list was returned by {', '.join(one.host for one in asked) or 'any host'}",
+        next_step="Start the stopped members with `provision cluster`. If most members are permanently lost, use "
+        "`provision etcd restore` to recover from a snapshot.",
     )
 
 
@@ -114,17 +114,17 @@ async def _quorum(
 
 
 async def _healthy(transport: Transport, urls: Collection[str]) -> set[str]:
-    """Those that answer a read that needs the quorum; asked all at once."""
+    """Return the URLs that serve a quorum read. All are checked concurrently."""
     result = await etcd.etcdctl(transport, f"--endpoints={','.join(urls)}", "endpoint", "health", "-w", "json")
     try:
         told = json.loads(result.stdout)
     except ValueError:
-        return set()  # it says nothing when all are silent
+        return set()  # etcdctl prints nothing if no member responds
     return {one["endpoint"] for one in told if one.get("health")}
 
 
 async def _leader(transport: Transport) -> str:
-    """Its id in hexadecimal; empty when nobody leads, as far as this member knows."""
+    """Return the leader's ID in hexadecimal, or "" if this member reports none."""
     result = await etcd.etcdctl(transport, "endpoint", "status", "-w", "json")
     if result.exit_code != 0:
         return ""
@@ -133,40 +133,40 @@ async def _leader(transport: Transport) -> str:
 
 
 async def spoken_version(transport: Transport) -> str:
-    """What members speak as a whole, as in 3.5.0: the lowest version of them. Empty when this one does not answer."""
+    """Return the cluster version (the lowest member version), e.g. 3.5.0, or "" if this member does not respond."""
     result = await transport.run(["python3", "-I", "-", str(settings.ETCD_PKI_DIR), OWN_MEMBER], stdin=_VERSION)
     return result.stdout.strip() if result.exit_code == 0 else ""
 
 
 async def add_learner(transport: Transport, host: HostSpec) -> None:
-    """It has no vote, and whether it ever starts does not matter to the others. Raises ProvisionError."""
+    """Add a non-voting member, which does not affect quorum even if it never starts. Raises ProvisionError."""
     argv = ["member", "add", host.name, "--learner", f"--peer-urls={peer_url(host)}"]
-    await _when_it_may(transport, argv, f"take {host.name} in", SETTLE_PATIENCE, done="Peer URLs already exists")
+    await _when_it_may(transport, argv, f"add {host.name}", SETTLE_PATIENCE, done="Peer URLs already exists")
 
 
 async def promote(transport: Transport, member_id: str, name: str) -> None:
-    """Returns when it votes, which is when it has caught up. Raises ProvisionError."""
+    """Promote a learner, waiting until it has caught up. Raises ProvisionError."""
     done = "can only promote a learner member"
     await _when_it_may(transport, ["member", "promote", member_id], f"promote {name}", CATCH_UP_PATIENCE, done=done)
 
 
 async def remove(transport: Transport, member_id: str, name: str) -> None:
-    """Its process, if it runs, ends by itself. Raises ProvisionError."""
+    """Remove a member. Its process, if running, exits by itself. Raises ProvisionError."""
     await _when_it_may(
         transport, ["member", "remove", member_id], f"remove {name}", SETTLE_PATIENCE, done="member not found"
     )
 
 
 async def move_leader(transport: Transport, quorum: Quorum, to: str) -> None:
-    """From whoever leads. Raises ProvisionError."""
+    """Transfer leadership from the current leader. Raises ProvisionError."""
     argv = [f"--endpoints={quorum.urls[quorum.leader]}", "move-leader", quorum.ids[to]]
     result = await etcd.etcdctl(transport, *argv)
     if result.exit_code != 0:
-        raise _failed(transport, f"make {to} its leader", result)
+        raise _failed(transport, f"transfer leadership to {to}", result)
 
 
 async def _when_it_may(transport: Transport, argv: Sequence[str], what: str, patience: float, *, done: str) -> None:
-    """`done` is what etcd says when it is so already."""
+    """Run etcdctl, retrying transient errors. `done` is the error message that means the change is already applied."""
     deadline = asyncio.get_running_loop().time() + patience
     while True:
         result = await etcd.etcdctl(transport, "--command-timeout=10s", *argv)
@@ -182,8 +182,8 @@ async def _when_it_may(transport: Transport, argv: Sequence[str], what: str, pat
 def _failed(transport: Transport, what: str, result: CommandResult) -> ProvisionError:
     said = [line for line in (result.stderr + result.stdout).splitlines() if line.strip() and not line.startswith("{")]
     return ProvisionError(
-        f"etcd does not {what}",
+        f"etcd failed to {what}",
         why=" ".join(said)[-300:] or f"exit code {result.exit_code}",
-        next_step="Look at `provision etcd status`, correct the cause, then run the same command again.",
+        next_step="Check `provision etcd status`, correct the cause, then run the same command again.",
         host=transport.host,
     )

@@ -1,4 +1,4 @@
-"""Whether what serves a federation besides its API is well on one host. Reads only; sentences are empty when it is."""
+"""Health checks of a federation's controller manager and name server on one host. Each returns "" if healthy."""
 
 import dns.asyncquery
 import dns.exception
@@ -18,21 +18,21 @@ try:
 except OSError as error:
     sys.exit(str(error))
 """
-"""It listens for the host itself alone."""
+"""Runs on the host, because the controller manager listens only on loopback."""
 
 
 async def controller_manager_fault(transport: Transport) -> str:
-    """What is wrong with the controller manager."""
+    """Return the controller manager's health error, if any."""
     result = await transport.run(["python3", "-I", "-"], stdin=_HEALTH.encode())
-    return "" if result.exit_code == 0 else f"its controller manager does not answer: {result.stderr.strip()[-200:]}"
+    return "" if result.exit_code == 0 else f"its controller manager does not respond: {result.stderr.strip()[-200:]}"
 
 
 async def name_server_fault(address: str, zone: str) -> str:
-    """What is wrong with the zone's name server at this address, as the operator's machine sees it."""
+    """Query the zone's name server from the operator's machine, and return the error, if any."""
     try:
         answer = await dns.asyncquery.udp(dns.message.make_query(zone, "SOA"), address, timeout=_ONE_TRY)
     except (dns.exception.DNSException, OSError) as error:
-        return f"its name server does not answer: {str(error) or type(error).__name__}"
+        return f"its name server does not respond: {str(error) or type(error).__name__}"
     if answer.rcode() != dns.rcode.NOERROR or not answer.answer:
-        return f"its name server does not know {zone}: {dns.rcode.to_text(answer.rcode())}"
+        return f"its name server does not serve {zone}: {dns.rcode.to_text(answer.rcode())}"
     return ""

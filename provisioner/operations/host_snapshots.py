@@ -1,4 +1,4 @@
-"""The snapshots that hosts with etcd take by themselves: which a host has, and whether its last one failed."""
+"""The automatic snapshots of etcd hosts: which ones a host has, and whether its last attempt failed."""
 
 import datetime as dt
 from collections.abc import Mapping
@@ -12,7 +12,7 @@ from provisioner.transports.base import Transport
 
 UNIT = "etcd-snapshot"
 MISSED = 3
-"""Turns without a snapshot, by whomever, until there is a warning: one lost member of three costs two."""
+"""Intervals without any snapshot before a warning. Losing one of three members causes a gap of two."""
 
 _ASK = r"""
 systemctl is-failed "$2.service" || true
@@ -22,77 +22,85 @@ cd "$1" 2>/dev/null && find . -maxdepth 1 -type f -name '*.snapshot' -printf '%s
 
 
 class HostSnapshots(NamedTuple):
-    """What one host has."""
+    """The automatic snapshots of one host."""
 
     sizes: Mapping[Snapshot, int]
-    """Oldest first; a path is the host's. Bytes."""
+    """Snapshot -> size in bytes, oldest first. Paths are on the host."""
     failed: bool = False
-    """Its last turn brought none."""
+    """Whether the last attempt failed."""
     since: dt.datetime | None = None
-    """When its turns were last laid down; None without any."""
+    """When the snapshot timer was last installed; None if there is no timer."""
 
     @property
     def newest(self) -> str:
-        """Its name; empty when there is none."""
+        """The newest snapshot's name; empty if there is none."""
         return next((one.name for one in reversed(list(self.sizes))), "")
 
 
 async def read_host_snapshots(transport: Transport, cluster: str) -> HostSnapshots:
-    """One command. Raises HostUnreachableError."""
+    """Read a host's snapshots with one command. Raises HostUnreachableError."""
     result = await transport.run(["sh", "-c", _ASK, "sh", str(settings.SNAPSHOT_DIR), UNIT])
     return parse_host_snapshots(result.stdout, cluster)
 
 
 def parse_host_snapshots(said: str, cluster: str) -> HostSnapshots:
-    """Pure."""
-    state, laid, *files = said.splitlines() or ["", "0"]
+    """Parse the script's output. Pure."""
+    state, installed, *files = said.splitlines() or ["", "0"]
     sizes = {}
     for line in files:
         size, _, name = line.partition(" ")
         one = parsed(Path(settings.SNAPSHOT_DIR, name))
         if one is not None and one.cluster == cluster:
             sizes[one] = int(size)
-    since = dt.datetime.fromtimestamp(int(laid), dt.UTC) if int(laid) else None
+    since = dt.datetime.fromtimestamp(int(installed), dt.UTC) if int(installed) else None
     return HostSnapshots({one: sizes[one] for one in in_order(list(sizes))}, state == "failed", since)
 
 
 @dataclass(frozen=True, slots=True)
 class Freshness:
-    """How old the newest snapshot is that any host took."""
+    """The age of the newest automatic snapshot on any host."""
 
     said: str
-    """In a sentence."""
+    """A summary for the user."""
     warnings: tuple[str, ...]
     taken: str = ""
     """RFC 3339; empty when there is none."""
     host: str = ""
-    """Who has it."""
+    """The host that has the snapshot."""
 
 
 def freshness(found: Mapping[str, HostSnapshots], interval: int, now: dt.datetime) -> Freshness:
     """
-    Pure.
+    Summarize the age of the newest snapshot. Pure.
 
     Args:
-        found: Host name -> what it has, of those that answer.
-        interval: Minutes between two; 0 where hosts take none.
-        now: With a time zone.
+        found: The snapshots of each reachable host, by name.
+        interval: Minutes between snapshots; 0 if they are disabled.
+        now: The current time, timezone-aware.
     """
     if not interval:
-        return Freshness("Hosts take no snapshots of etcd: `etcd.snapshot_interval` is 0.", ())
+        return Freshness("Automatic etcd snapshots are disabled: `etcd.snapshot_interval` is 0.", ())
     everywhere = [(one, host) for host, has in found.items() for one in has.sizes]
     newest, host = max(everywhere, key=lambda pair: pair[0].taken, default=(None, ""))
     warnings = [
-        f"{name} could not take its last snapshot; `journalctl -u {UNIT}` there says why"
+        f"{name} could not take its last snapshot; see `journalctl -u {UNIT}` on that host"
         for name, has in found.items()
         if has.failed
     ]
     begun = max((has.since for has in found.values() if has.since), default=now)
-    silence = int((now - (newest.taken if newest else begun)).total_seconds() // 60)
-    if silence > MISSED * interval:
-        warnings.append(f"no host has taken a snapshot for {silence} minutes, and one is due each {interval}")
+    age_minutes = int((now - (newest.taken if newest else begun)).total_seconds() // 60)
+    if age_minutes > MISSED * interval:
+        warnings.append(
+            f"no host has taken a snapshot for {age_minutes} minutes, although the interval is {interval} minutes"
+        )
     if newest is None:
         return Freshness("No host has taken a snapshot of etcd yet.", tuple(warnings))
-    age = f"{silence // 60} hours" if silence >= 120 else "1 minute" if silence == 1 else f"{silence} minutes"
-    said = f"The newest snapshot that a host took is {age} old: revision {newest.revision}, on {host}."
+    age = (
+        f"{age_minutes // 60} hours"
+        if age_minutes >= 120
+        else "1 minute"
+        if age_minutes == 1
+        else f"{age_minutes} minutes"
+    )
+    said = f"The newest automatic snapshot is {age} old: revision {newest.revision}, on {host}."
     return Freshness(said, tuple(warnings), newest.taken.isoformat(), host)

@@ -1,4 +1,4 @@
-"""What an operator left open: zones that have the type of machine, and the newest image of Debian. Reads only."""
+"""Choose defaults on AWS: zones that offer the instance type, and the newest Debian image. Read-only."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -9,7 +9,7 @@ from provisioner.machines.aws.session import Session, explained
 from provisioner.machines.cloud.options import Choices, CloudOptions
 
 DEBIAN = {"aws": "136693071363"}
-"""Partition -> the account that publishes Debian's images. Elsewhere an image has to be named."""
+"""Partition -> the account that publishes Debian images. Other partitions require --image."""
 
 _IMAGE = "debian-12-{architecture}-*"
 _ARCHITECTURES = {"x86_64": "amd64", "arm64": "arm64"}
@@ -18,7 +18,7 @@ DEFAULT_TYPES = ("t3.medium", "t3a.medium")
 
 
 def choose(options: CloudOptions) -> Choices:
-    """Raises InventoryError, CloudError."""
+    """Fill in the options that were not given. Raises InventoryError, CloudError."""
     session, types = Session(options.region, options.profile), options.instance_types or DEFAULT_TYPES
     given = read_given(session, options.subnets) if options.subnets else None
     return Choices(
@@ -32,8 +32,8 @@ def choose(options: CloudOptions) -> Choices:
 
 
 def zones_with(session: Session, instance_type: str) -> tuple[str, ...]:
-    """The first three of the region, by name. Raises InventoryError when none has it."""
-    with explained("say which zones there are"):
+    """Return the first three zones, by name, that offer the type. Raises InventoryError if there is none."""
+    with explained("list availability zones"):
         wanted = [{"Name": "instance-type", "Values": [instance_type]}]
         pages = session.ec2.get_paginator("describe_instance_type_offerings")
         offers = pages.paginate(LocationType="availability-zone", Filters=wanted)
@@ -43,16 +43,18 @@ def zones_with(session: Session, instance_type: str) -> tuple[str, ...]:
         open_ = {zone["ZoneName"] for zone in zones}
     if not offered & open_:
         raise InventoryError(
-            f"no zone of {session.region} has {instance_type}",
-            why="AWS offers that type elsewhere, or not at all",
-            next_step="Name another --instance-type, or another --region.",
+            f"no zone of {session.region} offers {instance_type}",
+            why="the type is offered only in other regions, or does not exist",
+            next_step="Specify another --instance-type or --region.",
         )
     return tuple(sorted(offered & open_)[:MOST_ZONES])
 
 
 def newest_debian(session: Session, instance_type: str) -> str:
-    """The id of the image: it is recorded, so that a later run does not replace hosts. Raises InventoryError."""
-    with explained("say which images there are"):
+    """
+    Return the newest Debian image's ID. It is recorded, so later runs do not replace hosts. Raises InventoryError.
+    """
+    with explained("list images"):
         known = session.ec2.describe_instance_types(InstanceTypes=[instance_type])["InstanceTypes"]
         supported: Sequence[str] = known[0]["ProcessorInfo"]["SupportedArchitectures"] if known else ()
         architecture = next((_ARCHITECTURES[one] for one in supported if one in _ARCHITECTURES), "amd64")
@@ -66,8 +68,8 @@ def newest_debian(session: Session, instance_type: str) -> str:
         )
     if not found:
         raise InventoryError(
-            "which image?",
-            why=f"Debian's own are not found in {session.region}",
-            next_step="Name one of Debian 12 with --image.",
+            "no default image is available",
+            why=f"no official Debian image was found in {session.region}",
+            next_step="Specify a Debian 12 image with --image.",
         )
     return str(max(found, key=lambda image: str(image["CreationDate"]))["ImageId"])

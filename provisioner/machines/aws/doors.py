@@ -1,4 +1,4 @@
-"""Who reaches SSH and the API of a cluster from outside, once its security groups are there."""
+"""Manage which networks may reach SSH and the API, once the cluster's security groups exist."""
 
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
@@ -9,25 +9,27 @@ from provisioner.machines.cloud.driver import Found
 
 SSH_PORT = 22
 _DOORS = (("control", SSH_PORT), ("control", API_PORT), ("workers", SSH_PORT), ("entry", API_PORT))
-"""Groups, and the ports that they open to networks; what others opened there stays as it is."""
+"""The security groups and ports that are open to admin networks. Rules for other ports are not changed."""
 
 
 class Door(NamedTuple):
     group: str
-    """Its id."""
+    """The security group ID."""
     port: int
     missing: set[str]
-    """Networks that are to come in and cannot."""
+    """Networks that should be allowed but are not."""
     strange: set[str]
-    """Those that can, and are not to."""
+    """Networks that are allowed but should not be."""
 
 
 def doors(session: Session, there: Mapping[str, Found], admins: Collection[str], inside: str) -> Iterator[Door]:
-    """`inside`: the cluster's own network, from which the API is always reached. Raises CloudError."""
+    """
+    Yield the rule changes per group and port. `inside`, the cluster network, always reaches the API. Raises CloudError.
+    """
     groups = {which: there[f"group/{which}"].id for which, _ in _DOORS if f"rules/{which}" in there}
     if not groups:
         return
-    with explained("say who may come in"):
+    with explained("read security group rules"):
         told = session.ec2.describe_security_groups(GroupIds=[*groups.values()])["SecurityGroups"]
     rules = {group["GroupId"]: group["IpPermissions"] for group in told}
     for which, port in _DOORS:
@@ -43,15 +45,15 @@ def doors(session: Session, there: Mapping[str, Found], admins: Collection[str],
         yield Door(group, port, wanted - have, have - wanted)
 
 
-def set_right(session: Session, door: Door) -> None:
-    """Who comes first and who goes afterwards: nobody who may enter is kept out meanwhile. Raises CloudError."""
-    with explained("change who may come in"):
-        if door.missing:
-            rules = [_rule(door.port, door.missing)]
-            session.ec2.authorize_security_group_ingress(GroupId=door.group, IpPermissions=rules)
-        if door.strange:
-            rules = [_rule(door.port, door.strange)]
-            session.ec2.revoke_security_group_ingress(GroupId=door.group, IpPermissions=rules)
+def set_right(session: Session, diff: Door) -> None:
+    """Add the missing rules before revoking others, so that no allowed network is locked out. Raises CloudError."""
+    with explained("update security group rules"):
+        if diff.missing:
+            rules = [_rule(diff.port, diff.missing)]
+            session.ec2.authorize_security_group_ingress(GroupId=diff.group, IpPermissions=rules)
+        if diff.strange:
+            rules = [_rule(diff.port, diff.strange)]
+            session.ec2.revoke_security_group_ingress(GroupId=diff.group, IpPermissions=rules)
 
 
 def _rule(port: int, networks: Collection[str]) -> dict[str, Any]:

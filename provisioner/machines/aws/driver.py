@@ -1,4 +1,4 @@
-"""AWS as `CloudDriver`: one call for each thing, and one for its end."""
+"""The `CloudDriver` for AWS. Each resource is created with one call and deleted with one call."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
@@ -31,16 +31,16 @@ _RESOURCES = {
     "machine": "instance",
     **nat.RESOURCES,
 }
-"""What AWS calls them where they are tagged."""
+"""The AWS resource type of each kind, for tagging."""
 
 
 class AwsDriver:
-    """One cluster's things in one account and region."""
+    """Manages one cluster's resources in one account and region."""
 
     kinds: Sequence[str] = KINDS
 
     def __init__(self, session: Session, cluster: str, settings: CloudSettings, key: Path) -> None:
-        """`key`: the private key that machines accept; its public half lies beside it."""
+        """`key` is the private key that machines accept; the public key is next to it."""
         self._session, self._ec2, self._elb = session, session.ec2, session.elb
         self._cluster, self._cluster_id, self._key = cluster, settings.cluster_id, key
         self._control_role, self._identities = settings.control_role, Identities(session, settings.cluster_id)
@@ -53,9 +53,9 @@ class AwsDriver:
     def observe(self) -> dict[str, Found]:
         found = observe(self._session, self._cluster_id) | self._given
         if self._dns_name:
-            with explained("say which names there are"):
+            with explained("list DNS records"):
                 found |= observe_name(self._session, self._dns_name, found)
-        with explained("say which roles there are"):
+        with explained("list IAM roles"):
             if self._control_role == MADE:
                 found |= observe_identity(self._session, self._cluster_id)
             if self._control_role:
@@ -63,7 +63,7 @@ class AwsDriver:
                 found |= observe_given(self._session, machines)
         return found
 
-    def make(self, thing: Thing, there: There, token: str) -> Found:
+    def make(self, thing: Thing, existing: There, token: str) -> Found:
         calls: dict[str, Call] = {
             "vpc": self._vpc,
             "gateway": self._gateway,
@@ -80,18 +80,18 @@ class AwsDriver:
             "listener": self._listener,
             "machine": self._machine,
             "address-of": self._associate,
-            "name": lambda _, there, __: make_name(self._session, self._dns_name, there),
+            "name": lambda _, existing, __: make_name(self._session, self._dns_name, existing),
             "role": lambda thing, _, __: self._identities.role(self._tags(thing)),
             "role-policy": lambda _, __, ___: self._identities.policy(),
             "profile": lambda thing, _, __: self._identities.profile(self._tags(thing)),
             "role-in-profile": lambda _, __, ___: self._identities.join(),
-            "role-of": lambda thing, there, _: self._identities.give(thing, there),
+            "role-of": lambda thing, existing, _: self._identities.give(thing, existing),
         }
-        with explained(f"make {thing.name}"):
+        with explained(f"create {thing.name}"):
             if thing.kind in nat.KINDS:
                 tags = self._tagged(thing) if thing.kind in nat.RESOURCES else []
-                return nat.make_nat(self._session, thing, there, token, tags)
-            return calls[thing.kind](thing, there, token)
+                return nat.make_nat(self._session, thing, existing, token, tags)
+            return calls[thing.kind](thing, existing, token)
 
     def _tags(self, thing: Thing) -> list[dict[str, str]]:
         tags = {
@@ -99,7 +99,7 @@ class AwsDriver:
             CLUSTER_TAG: self._cluster_id,
             THING_TAG: thing.name,
         }
-        if thing.name == "group/members":  # the one group that controllers may open ports in
+        if thing.name == "group/members":  # the only group in which controllers may open ports
             tags[f"kubernetes.io/cluster/{self._cluster}"] = "owned"
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 
@@ -107,7 +107,7 @@ class AwsDriver:
         kinds = (_RESOURCES[thing.kind], *more)
         return [{"ResourceType": kind, "Tags": self._tags(thing)} for kind in kinds]
 
-    # --- making --------------------------------------------------------------------------------------------
+    # --- creation ---
 
     def _vpc(self, thing: Thing, _there: There, _token: str) -> Found:
         made = self._ec2.create_vpc(CidrBlock=thing.settings["network"], TagSpecifications=self._tagged(thing))
@@ -117,40 +117,40 @@ class AwsDriver:
         made = self._ec2.create_internet_gateway(TagSpecifications=self._tagged(thing))
         return Found(made["InternetGateway"]["InternetGatewayId"])
 
-    def _attach_gateway(self, _thing: Thing, there: There, _token: str) -> Found:
-        self._ec2.attach_internet_gateway(InternetGatewayId=there["gateway"].id, VpcId=there["vpc"].id)
-        return Found(there["vpc"].id)
+    def _attach_gateway(self, _thing: Thing, existing: There, _token: str) -> Found:
+        self._ec2.attach_internet_gateway(InternetGatewayId=existing["gateway"].id, VpcId=existing["vpc"].id)
+        return Found(existing["vpc"].id)
 
-    def _open_way_out(self, _thing: Thing, there: There, _token: str) -> Found:
-        table = main_table(self._session, there["vpc"].id)["RouteTableId"]
-        through = {"GatewayId": there["gateway"].id}
-        if "nat" in there:
-            nat.wait_available(self._session, there["nat"].id)
-            through = {"NatGatewayId": there["nat"].id}
+    def _open_way_out(self, _thing: Thing, existing: There, _token: str) -> Found:
+        table = main_table(self._session, existing["vpc"].id)["RouteTableId"]
+        through = {"GatewayId": existing["gateway"].id}
+        if "nat" in existing:
+            nat.wait_available(self._session, existing["nat"].id)
+            through = {"NatGatewayId": existing["nat"].id}
         self._ec2.create_route(RouteTableId=table, DestinationCidrBlock="0.0.0.0/0", **through)
         return Found(table)
 
-    def _subnet(self, thing: Thing, there: There, _token: str) -> Found:
+    def _subnet(self, thing: Thing, existing: There, _token: str) -> Found:
         made = self._ec2.create_subnet(
-            VpcId=there["vpc"].id,
+            VpcId=existing["vpc"].id,
             AvailabilityZone=thing.settings["zone"],
             CidrBlock=thing.settings["network"],
             TagSpecifications=self._tagged(thing),
         )
         return Found(made["Subnet"]["SubnetId"])
 
-    def _group(self, thing: Thing, there: There, _token: str) -> Found:
+    def _group(self, thing: Thing, existing: There, _token: str) -> Found:
         which = thing.name.partition("/")[2]
         made = self._ec2.create_security_group(
             GroupName=f"hanse-{self._cluster}-{which}",
             Description=f"Hanse cluster {self._cluster}: {which}",
-            VpcId=there["vpc"].id,
+            VpcId=existing["vpc"].id,
             TagSpecifications=self._tagged(thing),
         )
         return Found(made["GroupId"])
 
-    def _rules(self, thing: Thing, there: There, _token: str) -> Found:
-        group = there[f"group/{thing.name.partition('/')[2]}"].id
+    def _rules(self, thing: Thing, existing: There, _token: str) -> Found:
+        group = existing[f"group/{thing.name.partition('/')[2]}"].id
         permissions = []
         for rule in thing.settings["rules"]:
             one: dict[str, Any] = {"IpProtocol": rule["protocol"]}
@@ -159,7 +159,7 @@ class AwsDriver:
             if rule.get("from_networks"):
                 one["IpRanges"] = [{"CidrIp": network} for network in sorted(rule["from_networks"])]
             if rule.get("from_groups"):
-                one["UserIdGroupPairs"] = [{"GroupId": there[f"group/{name}"].id} for name in rule["from_groups"]]
+                one["UserIdGroupPairs"] = [{"GroupId": existing[f"group/{name}"].id} for name in rule["from_groups"]]
             permissions.append(one)
         self._ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=permissions)
         return Found(group)
@@ -174,24 +174,24 @@ class AwsDriver:
         made = self._ec2.allocate_address(Domain="vpc", TagSpecifications=self._tagged(thing))
         return Found(made["AllocationId"], address=made["PublicIp"])
 
-    def _load_balancer(self, thing: Thing, there: There, _token: str) -> Found:
+    def _load_balancer(self, thing: Thing, existing: There, _token: str) -> Found:
         made = self._elb.create_load_balancer(
             Name=own_name(self._cluster_id),
             Type="network",
             Scheme="internet-facing" if thing.settings["public"] else "internal",
-            Subnets=[there[f"subnet/{zone}"].id for zone in thing.settings["zones"]],
-            SecurityGroups=[there["group/entry"].id],
+            Subnets=[existing[f"subnet/{zone}"].id for zone in thing.settings["zones"]],
+            SecurityGroups=[existing["group/entry"].id],
             Tags=self._tags(thing),
         )["LoadBalancers"][0]
         return Found(made["LoadBalancerArn"], address=made["DNSName"])
 
-    def _targets(self, thing: Thing, there: There, _token: str) -> Found:
-        """By address: they are known before the instances are."""
+    def _targets(self, thing: Thing, existing: There, _token: str) -> Found:
+        """Create a target group of IP addresses, which are known before the instances exist."""
         made = self._elb.create_target_group(
             Name=own_name(self._cluster_id),
             Protocol="TCP",
             Port=thing.settings["port"],
-            VpcId=there["vpc"].id,
+            VpcId=existing["vpc"].id,
             TargetType="ip",
             HealthCheckProtocol="HTTPS",
             HealthCheckPath="/readyz",
@@ -200,28 +200,28 @@ class AwsDriver:
         )
         return Found(made["TargetGroups"][0]["TargetGroupArn"])
 
-    def _register(self, thing: Thing, there: There, _token: str) -> Found:
+    def _register(self, thing: Thing, existing: There, _token: str) -> Found:
         target = {"Id": thing.name.partition("/")[2], "Port": thing.settings["port"]}
-        self._elb.register_targets(TargetGroupArn=there["targets"].id, Targets=[target])
-        return there["targets"]
+        self._elb.register_targets(TargetGroupArn=existing["targets"].id, Targets=[target])
+        return existing["targets"]
 
-    def _listener(self, thing: Thing, there: There, _token: str) -> Found:
+    def _listener(self, thing: Thing, existing: There, _token: str) -> Found:
         made = self._elb.create_listener(
-            LoadBalancerArn=there["load-balancer"].id,
+            LoadBalancerArn=existing["load-balancer"].id,
             Protocol="TCP",
             Port=thing.settings["port"],
-            DefaultActions=[{"Type": "forward", "TargetGroupArn": there["targets"].id}],
+            DefaultActions=[{"Type": "forward", "TargetGroupArn": existing["targets"].id}],
             Tags=self._tags(thing),
         )
         return Found(made["Listeners"][0]["ListenerArn"])
 
-    def _machine(self, thing: Thing, there: There, token: str) -> Found:
+    def _machine(self, thing: Thing, existing: There, token: str) -> Found:
         wanted = thing.settings
         interface = {
             "DeviceIndex": 0,
-            "SubnetId": there[f"subnet/{wanted['zone']}"].id,
+            "SubnetId": existing[f"subnet/{wanted['zone']}"].id,
             "PrivateIpAddress": wanted["address"],
-            "Groups": [there[f"group/{name}"].id for name in wanted["groups"]],
+            "Groups": [existing[f"group/{name}"].id for name in wanted["groups"]],
             "DeleteOnTermination": True,
             "AssociatePublicIpAddress": wanted["has_public_address"],
         }
@@ -229,13 +229,13 @@ class AwsDriver:
             ClientToken=token,
             ImageId=wanted["image"],
             InstanceType=wanted["type"],
-            KeyName=there["key"].id,
+            KeyName=existing["key"].id,
             MinCount=1,
             MaxCount=1,
             NetworkInterfaces=[interface],
             UserData=wanted["user_data"],
             **({"InstanceMarketOptions": {"MarketType": "spot"}} if wanted["spot"] else {}),
-            # Pods are one hop farther away, and get no answer.
+            # Pods are one hop farther away, so they cannot reach the metadata service.
             MetadataOptions={"HttpTokens": "required", "HttpPutResponseHopLimit": 1},
             BlockDeviceMappings=self._disks(wanted["image"], wanted["gib"], wanted["etcd_gib"]),
             TagSpecifications=self._tagged(thing, "volume"),
@@ -243,7 +243,10 @@ class AwsDriver:
         return Found(made["InstanceId"], "pending")
 
     def _disks(self, image: str, gib: int, etcd_gib: int) -> list[dict[str, Any]]:
-        """The root's ends with the instance, etcd's own stays until the cluster goes."""
+        """
+        Return the disks. The root disk is deleted with the instance; the etcd disk is kept until the cluster is
+        destroyed.
+        """
         root = self._ec2.describe_images(ImageIds=[image])["Images"][0]["RootDeviceName"]
         sizes = {root: gib} | ({ETCD_DEVICE: etcd_gib} if etcd_gib else {})
         disk = {"VolumeType": "gp3", "Encrypted": True}
@@ -252,27 +255,27 @@ class AwsDriver:
             for device, size in sizes.items()
         ]
 
-    def _associate(self, thing: Thing, there: There, _token: str) -> Found:
+    def _associate(self, thing: Thing, existing: There, _token: str) -> Found:
         host = thing.name.partition("/")[2]
-        address = there[f"address/{host}"]
-        made = self._ec2.associate_address(AllocationId=address.id, InstanceId=there[f"machine/{host}"].id)
+        address = existing[f"address/{host}"]
+        made = self._ec2.associate_address(AllocationId=address.id, InstanceId=existing[f"machine/{host}"].id)
         return Found(made["AssociationId"], address=address.address)
 
     def start(self, machine: str) -> None:
         with explained(f"start {machine}"):
             self._ec2.start_instances(InstanceIds=[machine])
 
-    def admits(self, networks: Collection[str], there: There) -> bool:
-        return not any(one.missing or one.strange for one in doors(self._session, there, networks, self._network))
+    def admits(self, networks: Collection[str], existing: There) -> bool:
+        return not any(one.missing or one.strange for one in doors(self._session, existing, networks, self._network))
 
-    def admit(self, networks: Collection[str], there: There) -> None:
-        for door in doors(self._session, there, networks, self._network):
-            set_right(self._session, door)
+    def admit(self, networks: Collection[str], existing: There) -> None:
+        for diff in doors(self._session, existing, networks, self._network):
+            set_right(self._session, diff)
 
     def monthly_cost(self, things: Sequence[Thing]) -> str:
         return monthly_cost(things)
 
-    # --- taking away ---------------------------------------------------------------------------------------
+    # --- deletion ---
 
     def remove(self, name: str, there: There) -> None:
         ec2, elb, kind, found = self._ec2, self._elb, name.partition("/")[0], there[name]
@@ -295,7 +298,7 @@ class AwsDriver:
             "machine": lambda: ec2.terminate_instances(InstanceIds=[found.id]),
             "address-of": lambda: ec2.disassociate_address(AssociationId=found.id),
             **{one: lambda: nat.remove_nat(self._session, kind, found.id) for one in nat.KINDS},
-            "role-of": lambda: None,  # it ends with the instance
+            "role-of": lambda: None,  # deleted with the instance
             "name": lambda: remove_name(self._session, self._dns_name, there),
         }
         with explained(f"remove {name}"):
@@ -306,11 +309,14 @@ class AwsDriver:
                     raise
 
     def _deregister(self, targets: str, address: str) -> None:
-        if address:  # older releases wrote down all of them as one; they go with their group
+        if address:  # older releases journaled all targets as one entry; they are deleted with their group
             self._elb.deregister_targets(TargetGroupArn=targets, Targets=[{"Id": address}])
 
     def _revoke(self, group: str) -> None:
-        """All of them, also what controllers of the cluster added: groups that name each other cannot go."""
+        """
+        Revoke all rules, including those added by controllers, because groups that reference each other cannot be
+        deleted.
+        """
         known = self._ec2.describe_security_groups(GroupIds=[group])["SecurityGroups"][0]["IpPermissions"]
         if known:
             self._ec2.revoke_security_group_ingress(GroupId=group, IpPermissions=known)
@@ -318,16 +324,16 @@ class AwsDriver:
     def shortages(self, things: Sequence[Thing]) -> Sequence[str]:
         return find_shortages(self._session, things)
 
-    # --- what controllers inside the cluster made -------------------------------------------------------------
+    # --- resources created by controllers in the cluster ---
 
-    def leftovers(self, there: There) -> Sequence[Leftover]:
-        # Those of instances that ended a moment ago may still be held by them.
+    def leftovers(self, existing: There) -> Sequence[Leftover]:
+        # Disks of recently terminated instances may still be attached.
         every = left_behind.own_disks(self._session, self._cluster_id, ("available", "in-use"))
         disks = [Leftover("volume", one.id) for one in every]
-        if "vpc" not in there:
+        if "vpc" not in existing:
             return disks
-        vpc = there["vpc"]
-        # Whose network is another's may have a neighbour there that is called the same.
+        vpc = existing["vpc"]
+        # A shared network may contain another cluster with the same name.
         name = "" if vpc.is_given else self._cluster
         return [*disks, *left_behind.leftovers(self._session, vpc.id, name, self._cluster_id)]
 

@@ -1,4 +1,4 @@
-"""Subnets that an operator has already: where they are, and which addresses in them are free. Reads only."""
+"""Inspect existing subnets: their location and free addresses. Read-only."""
 
 import ipaddress
 from collections.abc import Collection, Mapping, Sequence
@@ -8,20 +8,20 @@ from provisioner.errors import InventoryError
 from provisioner.machines.aws.session import Session, explained
 
 ROOM = 32
-"""Addresses in a row that a cluster wants, so that hosts may come."""
+"""Consecutive free addresses that a cluster needs, so that it can grow."""
 
 
 def read_given(session: Session, subnets: Sequence[str]) -> GivenNetwork:
-    """Raises InventoryError, CloudError."""
-    with explained("say where these subnets are"):
+    """Read the given subnets. Raises InventoryError, CloudError."""
+    with explained("describe the subnets"):
         known = session.ec2.describe_subnets(SubnetIds=list(subnets))["Subnets"]
         vpcs = sorted({one["VpcId"] for one in known})
         zones = [one["AvailabilityZone"] for one in known]
         if len(vpcs) != 1 or len(set(zones)) != len(zones):
             raise InventoryError(
-                "these subnets make no network for a cluster",
+                "these subnets cannot be used for a cluster",
                 why=f"they are in {', '.join(vpcs)} and in the zones {', '.join(zones)}",
-                next_step="Name subnets of one VPC, one in each zone.",
+                next_step="Specify subnets of one VPC, one per zone.",
             )
         network = session.ec2.describe_vpcs(VpcIds=vpcs)["Vpcs"][0]["CidrBlock"]
         asked = [{"Name": "subnet-id", "Values": list(subnets)}]
@@ -44,9 +44,9 @@ def read_given(session: Session, subnets: Sequence[str]) -> GivenNetwork:
 
 def free_begin(networks: Mapping[str, str], taken: Collection[str]) -> int:
     """
-    The first number from which on ROOM addresses are free in every subnet. Pure.
+    Return the first host number from which enough consecutive addresses are free in every subnet. Pure.
 
-    Raises InventoryError when there is none.
+    Raises InventoryError if there is none.
     """
     parts = [ipaddress.ip_network(text) for text in networks.values()]
     used = {
@@ -60,7 +60,7 @@ def free_begin(networks: Mapping[str, str], taken: Collection[str]) -> int:
         if used.isdisjoint(range(begin, begin + ROOM)):
             return begin
     raise InventoryError(
-        "these subnets have no room for a cluster",
-        why=f"{ROOM} free addresses in a row, the same in each of them, are not there",
-        next_step="Name other subnets.",
+        "these subnets do not have enough free addresses",
+        why=f"a cluster needs {ROOM} consecutive free addresses at the same offset in each subnet",
+        next_step="Specify other subnets.",
     )

@@ -1,6 +1,7 @@
 """
-The role of masters at AWS: what the cluster's own controllers may do there, which is to look at its instances and to
-keep load balancers of its Services. Each entry is one call, as in `things`.
+The masters' IAM role, which lets the cluster's controllers describe its instances and manage Service load balancers.
+
+Each resource is created with one call.
 """
 
 import json
@@ -13,7 +14,7 @@ from provisioner.machines.aws.observe import CLUSTER_TAG, own_name
 from provisioner.machines.aws.session import Session, code_of
 from provisioner.machines.cloud.driver import GOING, Found, Thing
 
-PATIENCE = 120.0  # seconds until instances may have a profile that was made a moment ago
+PATIENCE = 120.0  # seconds until a new instance profile can be attached
 _NOT_YET = ("InvalidParameterValue", "IncorrectState", "IncorrectInstanceState")
 _TRUST = {
     "Version": "2012-10-17",
@@ -23,7 +24,7 @@ _POLICY = "hanse"
 
 
 class Identities:
-    """Of one cluster."""
+    """Manages one cluster's IAM role and instance profile."""
 
     def __init__(self, session: Session, cluster_id: str) -> None:
         self._iam, self._ec2, self._cluster_id, self._name = (
@@ -51,7 +52,7 @@ class Identities:
         return Found(self._name)
 
     def give(self, thing: Thing, there: Mapping[str, Found]) -> Found:
-        """To a master. An instance has to run for that, and AWS learns of profiles late."""
+        """Attach the profile to a master, retrying until the instance runs and IAM has propagated the profile."""
         machine = there[f"machine/{thing.name.partition('/')[2]}"].id
         profile = {"Name": thing.settings["profile"] or self._name}
         deadline = time.monotonic() + PATIENCE
@@ -77,14 +78,14 @@ class Identities:
 
 
 def control_policy(cluster_id: str) -> dict[str, Any]:
-    """What is written is limited to things that carry the cluster's tag, wherever AWS can tell."""
+    """Return the role's policy. Where AWS supports it, writes are limited to resources with the cluster's tag."""
     text = Path(__file__).with_name("control_policy.json").read_text()
     policy: dict[str, Any] = json.loads(text.replace("CLUSTER_TAG", CLUSTER_TAG).replace("CLUSTER_ID", cluster_id))
     return policy
 
 
 def observe_identity(session: Session, cluster_id: str) -> dict[str, Found]:
-    """By their names: IAM knows no filters."""
+    """Look up the role and profile by name, because IAM has no filters."""
     name, found = own_name(cluster_id), {}
     if _there(lambda: session.iam.get_role(RoleName=name)):
         found["role"] = Found(name)
@@ -98,7 +99,7 @@ def observe_identity(session: Session, cluster_id: str) -> dict[str, Found]:
 
 
 def observe_given(session: Session, machines: Mapping[str, Found]) -> dict[str, Found]:
-    """Which of these have a role. `machines`: name of a thing -> what is there."""
+    """Return the profile associations of `machines`, which maps resource names to existing instances."""
     names = {found.id: name.partition("/")[2] for name, found in machines.items() if found.state not in GOING}
     if not names:
         return {}

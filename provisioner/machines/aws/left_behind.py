@@ -1,6 +1,7 @@
 """
-What controllers inside a cluster made in its account: volumes of claims, and load balancers of Services. Nothing of it
-is in a journal here; it is known by the tags that such controllers give.
+Resources that controllers in a cluster created in its AWS account: volumes of claims and Service load balancers.
+
+They are not in the journal, and are found by the tags that those controllers set.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -12,11 +13,11 @@ from provisioner.machines.cloud.costs import volume_cost
 from provisioner.machines.cloud.driver import Leftover, Volume
 
 _OF_CLAIM = "kubernetes.io/created-for/pvc/"
-_MANY = 20  # things whose tags one call tells
+_MANY = 20  # resources per DescribeTags call
 
 
 def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[str]) -> list[Volume]:
-    """Those of claims: tagged as this cluster's, or named by it (`known`). Raises CloudError."""
+    """Return the claim volumes that have this cluster's tag or whose IDs are in `known`. Raises CloudError."""
     ways: list[dict[str, Any]] = [
         {"Name": f"tag:{_of_cluster(cluster)}", "Values": ["owned"]},
         {"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]},
@@ -24,7 +25,7 @@ def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[s
     if known:
         ways.append({"Name": "volume-id", "Values": sorted(known)})
     found: dict[str, Volume] = {}
-    with explained("say which volumes there are"):
+    with explained("list volumes"):
         for way in ways:
             for page in session.ec2.get_paginator("describe_volumes").paginate(Filters=[way]):
                 for one in page["Volumes"]:
@@ -39,10 +40,10 @@ def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[s
 
 
 def own_disks(session: Session, cluster_id: str, states: Collection[str]) -> list[Volume]:
-    """Those that were made with instances of the cluster. Raises CloudError."""
-    ours = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]}, {"Name": "tag-key", "Values": [THING_TAG]}]
-    with explained("say which volumes there are"):
-        pages = session.ec2.get_paginator("describe_volumes").paginate(Filters=ours)
+    """Return the disks created with the cluster's instances. Raises CloudError."""
+    owned = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]}, {"Name": "tag-key", "Values": [THING_TAG]}]
+    with explained("list volumes"):
+        pages = session.ec2.get_paginator("describe_volumes").paginate(Filters=owned)
         return [
             Volume(one["VolumeId"], one["Size"], is_ours=True, cost=volume_cost(one["Size"]))
             for page in pages
@@ -52,16 +53,14 @@ def own_disks(session: Session, cluster_id: str, states: Collection[str]) -> lis
 
 
 def delete_volume(session: Session, volume: str) -> None:
-    """One that is gone is no error. Raises InUseError, CloudError."""
+    """Delete a volume if it exists. Raises InUseError, CloudError."""
     _unless_gone(f"delete {volume}", lambda: session.ec2.delete_volume(VolumeId=volume))
 
 
 def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list[Leftover]:
-    """
-    In the order in which they can go. Without the cluster's name only what carries its own tag. Raises CloudError.
-    """
+    """Return leftover resources in deletion order. If `cluster` is empty, match only the ID tag. Raises CloudError."""
     elb, own = session.elb, own_name(cluster_id)
-    with explained("say which load balancers there are"):
+    with explained("list load balancers"):
         balancers = _in_network(elb, "describe_load_balancers", "LoadBalancers", vpc)
         targets = _in_network(elb, "describe_target_groups", "TargetGroups", vpc)
         arns = [one["LoadBalancerArn"] for one in balancers if one["LoadBalancerName"] != own]
@@ -69,13 +68,13 @@ def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list
         tags = _tags(elb, arns)
         theirs = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": "tag:elbv2.k8s.aws/cluster", "Values": [cluster]}]
         groups = session.ec2.describe_security_groups(Filters=theirs)["SecurityGroups"] if cluster else []
-    ours = [arn for arn in arns if _is_of(tags.get(arn, {}), cluster, cluster_id)]
-    found = [Leftover("targets" if ":targetgroup/" in arn else "load-balancer", arn) for arn in ours]
+    owned = [arn for arn in arns if _is_of(tags.get(arn, {}), cluster, cluster_id)]
+    found = [Leftover("targets" if ":targetgroup/" in arn else "load-balancer", arn) for arn in owned]
     return [*found, *(Leftover("group", one["GroupId"]) for one in groups)]
 
 
 def remove_leftover(session: Session, one: Leftover) -> None:
-    """One that is gone is no error. Raises InUseError, CloudError."""
+    """Delete a leftover resource if it exists. Raises InUseError, CloudError."""
     calls: Mapping[str, Callable[[], object]] = {
         "volume": lambda: session.ec2.delete_volume(VolumeId=one.id),
         "load-balancer": lambda: session.elb.delete_load_balancer(LoadBalancerArn=one.id),
@@ -86,7 +85,7 @@ def remove_leftover(session: Session, one: Leftover) -> None:
 
 
 def is_gone(code: str) -> bool:
-    """Whether AWS says that the thing to be removed is not there, or not there any more."""
+    """Return whether the AWS error code means that the resource does not exist."""
     return code.endswith((".NotFound", "NotFoundException")) or code in _GONE
 
 

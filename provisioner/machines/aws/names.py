@@ -1,4 +1,4 @@
-"""A name for the API in a zone that Route53 serves. It leads to the load balancer, so it never changes."""
+"""The API's DNS record in Route53. It points to the load balancer, so it never changes."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -6,31 +6,31 @@ from typing import Any
 from provisioner.machines.aws.session import Session
 from provisioner.machines.cloud.driver import CloudError, Found
 
-_SECONDS = 60  # for which the answer may be kept
+_SECONDS = 60  # TTL of the record
 
 
-def observe_name(session: Session, name: str, there: Mapping[str, Found]) -> dict[str, Found]:
-    """Found is a record that leads to this cluster's load balancer; one that leads elsewhere is another's."""
-    if "load-balancer" not in there:
+def observe_name(session: Session, name: str, existing: Mapping[str, Found]) -> dict[str, Found]:
+    """Return the record if it points to this cluster's load balancer. Any other record is not managed by Hanse."""
+    if "load-balancer" not in existing:
         return {}
     zone = _zone_of(session, name)
-    if _record(session, zone, name) == _wanted(name, there):
+    if _record(session, zone, name) == _wanted(name, existing):
         return {"name": Found(zone)}
     return {}
 
 
-def make_name(session: Session, name: str, there: Mapping[str, Found]) -> Found:
+def make_name(session: Session, name: str, existing: Mapping[str, Found]) -> Found:
     zone = _zone_of(session, name)
-    _change(session, zone, "CREATE", _wanted(name, there))
+    _change(session, zone, "CREATE", _wanted(name, existing))
     return Found(zone)
 
 
-def remove_name(session: Session, name: str, there: Mapping[str, Found]) -> None:
-    _change(session, there["name"].id, "DELETE", _wanted(name, there))
+def remove_name(session: Session, name: str, existing: Mapping[str, Found]) -> None:
+    _change(session, existing["name"].id, "DELETE", _wanted(name, existing))
 
 
-def _wanted(name: str, there: Mapping[str, Found]) -> dict[str, Any]:
-    target = {"Value": there["load-balancer"].address}
+def _wanted(name: str, existing: Mapping[str, Found]) -> dict[str, Any]:
+    target = {"Value": existing["load-balancer"].address}
     return {"Name": f"{name}.", "Type": "CNAME", "TTL": _SECONDS, "ResourceRecords": [target]}
 
 
@@ -47,7 +47,7 @@ def _record(session: Session, zone: str, name: str) -> Mapping[str, Any] | None:
 
 
 def _zone_of(session: Session, name: str) -> str:
-    """The zone that is nearest to the name. Raises CloudError when the account has none."""
+    """Return the most specific hosted zone that contains the name. Raises CloudError if there is none."""
     labels = name.split(".")
     for begin in range(1, len(labels)):
         zone = f"{'.'.join(labels[begin:])}."
@@ -55,7 +55,7 @@ def _zone_of(session: Session, name: str) -> str:
             if one["Name"] == zone:
                 return str(one["Id"])
     raise CloudError(
-        f"{name} is in no zone of this account",
-        why="Route53 serves none of its parents",
-        next_step="Make the zone there, or name another with --dns-name.",
+        f"{name} is not in any hosted zone of this account",
+        why="Route53 hosts none of its parent domains",
+        next_step="Create the hosted zone, or specify another name with --dns-name.",
     )

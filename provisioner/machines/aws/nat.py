@@ -1,7 +1,7 @@
 """
-The way out of instances without public addresses: one NAT gateway, in a small subnet that alone leads to the Internet.
+Internet access for instances without public addresses: one NAT gateway in a small public subnet.
 
-Each entry is one call, as in `things`.
+Each resource is created with one call.
 """
 
 import time
@@ -13,19 +13,19 @@ from provisioner.machines.cloud.driver import CloudError, Found, Thing
 
 KINDS = ("nat-subnet", "nat-table", "nat-table-way", "nat-table-of", "nat-address", "nat")
 RESOURCES = {"nat-subnet": "subnet", "nat-table": "route-table", "nat-address": "elastic-ip", "nat": "natgateway"}
-"""What AWS calls them where they are tagged."""
-PATIENCE = 600.0  # seconds until a gateway has come, or gone
+"""The AWS resource type of each kind, for tagging."""
+PATIENCE = 600.0  # seconds for a gateway to be created or deleted
 _ANYWHERE = "0.0.0.0/0"
 Tags = list[dict[str, Any]]
 
 
 def nat_things(zone: str, network: str) -> list[Thing]:
-    """`network`: some addresses that no other subnet has."""
+    """Return the NAT resources. `network` is a CIDR that no other subnet uses."""
     return [Thing(kind, {"zone": zone, "network": network} if kind == "nat-subnet" else {}) for kind in KINDS]
 
 
 def observe_nat(session: Session, filters: list[dict[str, Any]]) -> dict[str, Found]:
-    """What has no subnet's or address's place among the others."""
+    """Return the NAT route table and gateway. The subnet and address are observed with the other resources."""
     found: dict[str, Found] = {}
     for table in session.ec2.describe_route_tables(Filters=filters)["RouteTables"]:
         found["nat-table"] = Found(table["RouteTableId"])
@@ -39,33 +39,36 @@ def observe_nat(session: Session, filters: list[dict[str, Any]]) -> dict[str, Fo
     return found
 
 
-def make_nat(session: Session, thing: Thing, there: Mapping[str, Found], token: str, tags: Tags) -> Found:
+def make_nat(session: Session, thing: Thing, existing: Mapping[str, Found], token: str, tags: Tags) -> Found:
     ec2 = session.ec2
     if thing.kind == "nat-subnet":
         placed = {"AvailabilityZone": thing.settings["zone"], "CidrBlock": thing.settings["network"]}
-        made = ec2.create_subnet(VpcId=there["vpc"].id, TagSpecifications=tags, **placed)
+        made = ec2.create_subnet(VpcId=existing["vpc"].id, TagSpecifications=tags, **placed)
         return Found(made["Subnet"]["SubnetId"])
     if thing.kind == "nat-table":
         return Found(
-            ec2.create_route_table(VpcId=there["vpc"].id, TagSpecifications=tags)["RouteTable"]["RouteTableId"]
+            ec2.create_route_table(VpcId=existing["vpc"].id, TagSpecifications=tags)["RouteTable"]["RouteTableId"]
         )
     if thing.kind == "nat-table-way":
-        table = there["nat-table"].id
-        ec2.create_route(RouteTableId=table, DestinationCidrBlock=_ANYWHERE, GatewayId=there["gateway"].id)
+        table = existing["nat-table"].id
+        ec2.create_route(RouteTableId=table, DestinationCidrBlock=_ANYWHERE, GatewayId=existing["gateway"].id)
         return Found(table)
     if thing.kind == "nat-table-of":
-        made = ec2.associate_route_table(RouteTableId=there["nat-table"].id, SubnetId=there["nat-subnet"].id)
+        made = ec2.associate_route_table(RouteTableId=existing["nat-table"].id, SubnetId=existing["nat-subnet"].id)
         return Found(made["AssociationId"])
     if thing.kind == "nat-address":
         return Found(ec2.allocate_address(Domain="vpc", TagSpecifications=tags)["AllocationId"])
     made = ec2.create_nat_gateway(
-        ClientToken=token, SubnetId=there["nat-subnet"].id, AllocationId=there["nat-address"].id, TagSpecifications=tags
+        ClientToken=token,
+        SubnetId=existing["nat-subnet"].id,
+        AllocationId=existing["nat-address"].id,
+        TagSpecifications=tags,
     )
     return Found(made["NatGateway"]["NatGatewayId"])
 
 
 def wait_available(session: Session, nat: str) -> None:
-    """Routes may lead to it from then on. Raises CloudError."""
+    """Wait until routes can point to the gateway. Raises CloudError."""
     _wait(session, nat, "available")
 
 
@@ -80,7 +83,7 @@ def remove_nat(session: Session, kind: str, id_: str) -> None:
         "nat": lambda: ec2.delete_nat_gateway(NatGatewayId=id_),
     }
     calls[kind]()
-    if kind == "nat":  # it holds its address until it has gone
+    if kind == "nat":  # the gateway holds its address until it is deleted
         _wait(session, id_, "deleted")
 
 
@@ -95,7 +98,7 @@ def _wait(session: Session, nat: str, wanted: str) -> None:
             why = known[0].get("FailureMessage") if known else ""
             raise CloudError(
                 f"the NAT gateway {nat} is {state}, not {wanted}",
-                why=why or "AWS does not say why",
-                next_step="Look there at what it says, then run again.",
+                why=why or "AWS gave no reason",
+                next_step="Check the gateway in the AWS console, then run again.",
             )
         time.sleep(2)

@@ -1,4 +1,4 @@
-"""What carries a cluster's tag at AWS. Reads only."""
+"""Find the AWS resources that have a cluster's tag. Read-only."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -15,13 +15,13 @@ _TAGGED = {
     "describe_security_groups": ("SecurityGroups", "GroupId"),
     "describe_key_pairs": ("KeyPairs", "KeyName"),
 }
-"""Calls -> where their answers have things, and those their names."""
+"""API call -> the response key that lists the resources, and the key of their ID."""
 _STATES = {"shutting-down": "leaving", "terminated": "gone", "stopping": "stopped"}
 
 
 def observe(session: Session, cluster_id: str) -> dict[str, Found]:
-    """Name of a thing -> what is there. Raises CloudError."""
-    with explained("say what is there"):
+    """Return the existing resources by name. Raises CloudError."""
+    with explained("list the cluster's resources"):
         found: dict[str, Found] = {}
         for call, (where, key) in _TAGGED.items():
             for one in _all(session, call, where, cluster_id):
@@ -36,7 +36,7 @@ def observe(session: Session, cluster_id: str) -> dict[str, Found]:
 
 
 def own_name(cluster_id: str) -> str:
-    """Of what is found by its name alone: at most 32 letters, and nobody else's."""
+    """Return a unique name of at most 32 characters, for resources that can be found only by name."""
     return f"hanse-{cluster_id.replace('-', '')[:20]}"
 
 
@@ -57,7 +57,7 @@ def _name(one: Mapping[str, Any]) -> str:
 
 
 def _stands_on(one: Mapping[str, Any]) -> dict[str, Found]:
-    """What has no tag of its own: it belongs to the thing that it was done to."""
+    """Return the untagged attachments and rules that belong to a tagged resource."""
     if one.get("Attachments"):
         return {"gateway-attached": Found(one["Attachments"][0]["VpcId"])}
     if one.get("GroupId") and one.get("IpPermissions"):
@@ -66,7 +66,7 @@ def _stands_on(one: Mapping[str, Any]) -> dict[str, Found]:
 
 
 def _way_out(session: Session, found: Mapping[str, Found]) -> dict[str, Found]:
-    """A route to everywhere in the network's own table."""
+    """Return the default route of the VPC's main route table, if it exists."""
     if "vpc" not in found:
         return {}
     table = main_table(session, found["vpc"].id)
@@ -75,7 +75,7 @@ def _way_out(session: Session, found: Mapping[str, Found]) -> dict[str, Found]:
 
 
 def main_table(session: Session, vpc: str) -> Mapping[str, Any]:
-    """Empty while it is not there yet."""
+    """Return the VPC's main route table, or an empty mapping if it does not exist yet."""
     wanted = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": "association.main", "Values": ["true"]}]
     tables: Sequence[Mapping[str, Any]] = session.ec2.describe_route_tables(Filters=wanted)["RouteTables"]
     return tables[0] if tables else {}
@@ -91,7 +91,7 @@ def _addresses(session: Session, cluster_id: str) -> dict[str, Found]:
 
 
 def _machines(session: Session, cluster_id: str) -> dict[str, Found]:
-    """The one that lives, where others of its name are on their way out; else the last one."""
+    """Return one instance per name: the live one if there is one, otherwise the newest."""
     pages = session.ec2.get_paginator("describe_instances").paginate(Filters=_filters(cluster_id))
     every = [one for page in pages for reservation in page["Reservations"] for one in reservation["Instances"]]
     every.sort(key=lambda one: (_state(one) != "gone", _state(one) not in GOING, one["LaunchTime"]))
@@ -113,7 +113,7 @@ def _state(instance: Mapping[str, Any]) -> str:
 
 
 def _load_balancer(session: Session, cluster_id: str) -> dict[str, Found]:
-    """Found by their names: such calls know no filters."""
+    """Look up the load balancer and target group by name, because these calls have no filters."""
     name, found = own_name(cluster_id), {}
     if balancer := _named(session.elb.describe_load_balancers, "LoadBalancers", "LoadBalancerNotFound", name):
         found["load-balancer"] = Found(balancer["LoadBalancerArn"], address=balancer["DNSName"])

@@ -1,4 +1,4 @@
-"""Whether an account may have what a cluster needs. Asked before anything is made: half a cluster costs money too."""
+"""Check the account's quotas before creating anything, because a partial cluster also costs money."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from provisioner.machines.cloud.driver import Thing
 
 @dataclass(frozen=True, slots=True)
 class Quota:
-    """As Service Quotas has it."""
+    """A quota in Service Quotas."""
 
     service: str
     code: str
@@ -22,7 +22,7 @@ CPUS = Quota("ec2", "L-1216C47A", "vCPUs of on-demand instances")
 
 
 def shortages(needed: Mapping[Quota, int], used: Mapping[Quota, int], allowed: Mapping[Quota, int]) -> list[str]:
-    """A sentence for each. What is not known to be limited is not short. Pure."""
+    """Return a message for each quota that would be exceeded. Quotas with unknown limits are ignored. Pure."""
     return [
         f"{quota.what}: {used[quota]} of {allowed[quota]} are in use, and {need} more are needed"
         f" ({quota.service}/{quota.code})"
@@ -32,7 +32,7 @@ def shortages(needed: Mapping[Quota, int], used: Mapping[Quota, int], allowed: M
 
 
 def find_shortages(session: Session, things: Sequence[Thing]) -> list[str]:
-    """`things`: what is to be made. Raises CloudError."""
+    """Check the quotas for creating the given resources. Raises CloudError."""
     types = [thing.settings["type"] for thing in things if thing.kind == "machine" and not thing.settings["spot"]]
     kinds = [thing.kind for thing in things]
     addresses = kinds.count("address") + kinds.count("nat-address")
@@ -40,7 +40,7 @@ def find_shortages(session: Session, things: Sequence[Thing]) -> list[str]:
     allowed = {quota: limit for quota, need in needed.items() if need and (limit := _limit(session, quota)) is not None}
     if not allowed:
         return []
-    with explained("say what is in use"):
+    with explained("read quota usage"):
         if types:
             told = session.ec2.describe_instance_types(InstanceTypes=sorted(set(types)))["InstanceTypes"]
             size = {one["InstanceType"]: one["VCpuInfo"]["DefaultVCpus"] for one in told}
@@ -54,7 +54,7 @@ def find_shortages(session: Session, things: Sequence[Thing]) -> list[str]:
 
 
 def _limit(session: Session, quota: Quota) -> int | None:
-    """None where nobody may ask, or AWS does not say."""
+    """Return the limit, or None if access is denied or AWS does not report it."""
     from botocore.exceptions import ClientError
 
     try:

@@ -1,6 +1,7 @@
 """
-Clients of AWS's services, and its refusals in the words of the seam. boto3 is imported here alone, and late: half a
-second, which only those pay who have machines there.
+AWS clients, and the translation of AWS errors into CloudError.
+
+boto3 is imported only here and lazily, because importing it takes half a second.
 """
 
 import contextlib
@@ -44,11 +45,11 @@ _LATE = (
     "NoSuchEntity",
     "TargetGroupNotFound",
 )
-"""Of things that clusters are made of: what was made a moment ago may not be known everywhere."""
+"""Errors caused by eventual consistency: a new resource may not be visible everywhere yet."""
 
 
 class Session:
-    """One account and region. Raises InventoryError without boto3, credentials or region."""
+    """Clients for one account and region. Raises InventoryError if boto3, credentials or the region are missing."""
 
     def __init__(self, region: str, profile: str = "") -> None:
         try:
@@ -57,7 +58,7 @@ class Session:
             from botocore.exceptions import BotoCoreError
         except ImportError as error:
             raise InventoryError(
-                "AWS cannot be spoken to",
+                "cannot use AWS",
                 why="the package boto3 is not installed",
                 next_step=f"Install it: `{install_command('aws')}`.",
             ) from error
@@ -67,31 +68,31 @@ class Session:
             raise _no_account(error) from error
         if not session.region_name:
             raise InventoryError(
-                "which region?",
-                why="neither --region nor the configuration of AWS's tools names one",
-                next_step="Give it, as in --region eu-central-1.",
+                "no AWS region specified",
+                why="neither --region nor the AWS configuration sets one",
+                next_step="Specify one, e.g. --region eu-central-1.",
             )
         self.region: str = session.region_name
-        # One that is throttled is asked again, with pauses; RunInstances never is: no capacity comes as a 500.
-        patient = Config(connect_timeout=10, read_timeout=60, retries={"max_attempts": 8, "mode": "standard"})
+        # Retry throttled calls with backoff, except RunInstances, which reports insufficient capacity as a 500.
+        retrying = Config(connect_timeout=10, read_timeout=60, retries={"max_attempts": 8, "mode": "standard"})
         once = Config(connect_timeout=10, read_timeout=60, retries={"total_max_attempts": 1})
-        self.ec2: Any = session.client("ec2", config=patient)
+        self.ec2: Any = session.client("ec2", config=retrying)
         self.ec2_once: Any = session.client("ec2", config=once)
-        self.elb: Any = session.client("elbv2", config=patient)
-        self.iam: Any = session.client("iam", config=patient)
-        self.route53: Any = session.client("route53", config=patient)
-        self.quotas: Any = session.client("service-quotas", config=patient)
+        self.elb: Any = session.client("elbv2", config=retrying)
+        self.iam: Any = session.client("iam", config=retrying)
+        self.route53: Any = session.client("route53", config=retrying)
+        self.quotas: Any = session.client("service-quotas", config=retrying)
 
 
 def code_of(error: Exception) -> str:
-    """AWS's name for what is wrong; empty for what is no answer of AWS."""
+    """Return the AWS error code, or "" if the error is not an AWS response."""
     response = getattr(error, "response", None) or {}
     return str(response.get("Error", {}).get("Code", ""))
 
 
 @contextlib.contextmanager
 def explained(what: str) -> Iterator[None]:
-    """Raises what a refusal means, with AWS's own words."""
+    """Convert AWS errors into the matching CloudError, keeping the AWS message."""
     from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
 
     try:
@@ -100,8 +101,8 @@ def explained(what: str) -> Iterator[None]:
         raise _no_account(error) from error
     except (BotoCoreError, ClientError) as error:
         code = code_of(error)
-        cure = _cure(code, getattr(error, "operation_name", ""))
-        raise _meaning(code)(f"AWS did not {what}", why=str(error), next_step=cure) from error
+        next_step = _cure(code, getattr(error, "operation_name", ""))
+        raise _meaning(code)(f"cannot {what} on AWS", why=str(error), next_step=next_step) from error
 
 
 def _meaning(code: str) -> type[CloudError]:
@@ -117,29 +118,30 @@ def _meaning(code: str) -> type[CloudError]:
 
 
 def _cure(code: str, call: str) -> str:
-    """`call`: what was refused."""
+    """Return the suggested fix for an error code from the API operation `call`."""
     if code in _CAPACITY:
         return (
-            "Run again later, or make a cluster with other --zones, or more types (--instance-type m6i.large,m5.large)."
+            "Run again later, or create a cluster with other --zones or more types (--instance-type "
+            "m6i.large,m5.large)."
         )
     if "LimitExceeded" in code or code == "VcpuLimitExceeded":
-        return "Ask AWS for a higher quota (Service Quotas), or remove what is not needed, then run again."
+        return "Request a higher quota in Service Quotas, or delete unneeded resources, then run again."
     if code in _DENIED:
         if "Role" in call or "InstanceProfile" in call:
             return (
-                "Masters get a role, by which they ask AWS for load balancers of Services. Give these credentials the "
-                "permissions with iam: in policy.json, which copies of earlier releases lack; or do without the role: "
-                "the same command with --control-role none."
+                "Masters need an IAM role to manage Service load balancers. Grant these credentials the iam: "
+                "permissions in policy.json, which copies from earlier releases lack, or run the same command with "
+                "--control-role none."
             )
-        return "The README lists the permissions that are needed; give them to these credentials, then run again."
+        return "Grant these credentials the permissions listed in the README, then run again."
     if code in ("AuthFailure", "InvalidClientTokenId", "ExpiredToken", "RequestExpired"):
         return "Renew the credentials (AWS_PROFILE, or AWS_ACCESS_KEY_ID in the environment), then run again."
-    return "Correct the cause, then run again: it goes on where it was."
+    return "Correct the cause, then run the same command to resume."
 
 
 def _no_account(error: Exception) -> InventoryError:
     return InventoryError(
-        "no account at AWS",
+        "no usable AWS credentials",
         why=str(error),
-        next_step="Name a profile with --aws-profile, or set AWS_PROFILE or AWS_ACCESS_KEY_ID.",
+        next_step="Specify a profile with --aws-profile, or set AWS_PROFILE or AWS_ACCESS_KEY_ID.",
     )

@@ -1,9 +1,11 @@
 """
-What a cluster is made of at AWS, as data: every entry is one call. Pure.
+The AWS resources of a cluster, as data. Each is created with one call. Pure.
 
-    group/members    on every instance, with the tag by which controllers find the group that they may change
-    group/control    hosts with an apiserver or a member of etcd
-    group/workers    the others: etcd's ports are closed to them
+Security groups:
+
+    group/members    all instances; has the tag by which controllers find the group that they may change
+    group/control    hosts with an apiserver or an etcd member
+    group/workers    all other hosts, which cannot reach etcd's ports
     group/entry      the load balancer
 """
 
@@ -35,16 +37,16 @@ KINDS = (
     "role", "role-policy", "profile", "role-in-profile",
     "load-balancer", "targets", "listener", "name", "machine", "address-of", "role-of", "registered",
 )  # fmt: skip
-"""In the order of making. A master that goes is no target any more before it ends."""
+"""Resource kinds in creation order. On removal, a master is deregistered before it is terminated."""
 
 ROOT_GIB = 20
 API_PORT = 6443
 _FRAGMENTS = {"protocol": "icmp", "ports": (3, 4), "from_networks": (ANYWHERE,)}
-"""Destination unreachable, fragmentation needed: without it large packets vanish."""
+"""ICMP "fragmentation needed". Without it, large packets are dropped silently."""
 
 
 def network_things(spec: ClusterSpec, settings: CloudSettings) -> list[Thing]:
-    """What has to be there before any instance."""
+    """Return the resources that must exist before any instance."""
     things = [
         *(() if settings.given else _own_network(settings)),
         *(Thing(f"group/{name}", {"cluster": spec.name}) for name in ("members", "control", "workers", "entry")),
@@ -84,12 +86,12 @@ def _own_network(settings: CloudSettings) -> list[Thing]:
 
 def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> list[Thing]:
     """
-    One instance, and its public address where it has one that stays.
+    Return the resources of one host: its instance, and its static public address if it has one.
 
     Args:
-        host: Which.
-        settings: Where, and on what.
-        identity: The private half of its SSH host key.
+        host: The host.
+        settings: The cluster's cloud settings.
+        identity: The private SSH host key.
     """
     etcd_gib = settings.etcd_gib if host.has(Role.ETCD) else 0
     made = {
@@ -100,7 +102,7 @@ def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> li
         "spot": place_of(settings, host).is_spot,
         "image": settings.image,
         "gib": ROOT_GIB,
-        # The way out to registries of images; the groups close the way in. Private subnets have another one.
+        # Needed to reach image registries; security groups block inbound traffic. Private subnets use another route.
         "has_public_address": settings.is_public or (settings.given is None and settings.way_out == WayOut.ADDRESSES),
         "etcd_gib": etcd_gib,
         "user_data": user_data(host.name, identity, _etcd_disk() if etcd_gib else ""),

@@ -1,4 +1,4 @@
-"""What a cluster costs a month, from a table of list prices. Pure but for reading the table."""
+"""Estimate a cluster's monthly cost from a table of list prices. Pure, except for reading the table."""
 
 import json
 from collections.abc import Sequence
@@ -16,13 +16,13 @@ def _prices() -> dict[str, Any]:
 
 
 def volume_cost(gib: int) -> str:
-    """A month of a disk of that size."""
+    """Return the monthly cost of a disk of this size."""
     prices = _prices()
-    return f"{gib * prices['disk_a_gib_month']:.2f} {prices['currency']} a month"
+    return f"{gib * prices['disk_a_gib_month']:.2f} {prices['currency']} per month"
 
 
 def monthly_cost(things: Sequence[Thing]) -> str:
-    """A sentence with the sum, and with what is not in it. Empty when nothing of it costs anything."""
+    """Describe the total monthly cost and what it excludes, or return "" if nothing has a cost."""
     prices = _prices()
     hours, unknown = prices["hours_a_month"], set()
     machines = addresses = balancers = gateways = disks = 0.0
@@ -46,6 +46,6 @@ def monthly_cost(things: Sequence[Thing]) -> str:
     parts = {"machines": machines, "public addresses": addresses, "load balancer": balancers}
     parts |= {"NAT gateway": gateways, "disks": disks}
     listed = ", ".join(f"{what} {sum_:.0f}" for what, sum_ in parts.items() if sum_)
-    without = f"; the price of {', '.join(sorted(unknown))} is not known and not in it" if unknown else ""
-    where = f"list prices of {prices['region']}, {prices['as_of']}, without traffic{without}"
-    return f"about {total:.0f} {prices['currency']} a month ({listed}; {where})"
+    without = f"; the price of {', '.join(sorted(unknown))} is unknown and not included" if unknown else ""
+    where = f"list prices of {prices['region']}, {prices['as_of']}, excluding traffic{without}"
+    return f"about {total:.0f} {prices['currency']} per month ({listed}; {where})"

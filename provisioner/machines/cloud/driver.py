@@ -1,8 +1,8 @@
 """
-The seam between clusters and clouds: what a cloud has to be able to do, and the ways in which it says no.
+The interface that each cloud implements, and its errors.
 
-A cloud is a set of things with names such as `subnet/eu-west-1a`. What should be there is a list of them, what is there
-is found by tag; the difference is the work. Whoever knows a cloud's own words implements `CloudDriver`.
+A cluster is a set of cloud resources with names such as `subnet/eu-west-1a`. The desired resources are a list, the
+existing ones are found by tag, and the difference is the work to do.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -13,41 +13,39 @@ from provisioner.errors import ProvisionError
 
 
 class CloudError(ProvisionError):
-    """The cloud refuses, and its words say why. Remedy: as they say."""
+    """The cloud rejected a request. Its message gives the reason."""
 
 
 class InUseError(CloudError):
-    """Something still stands on it, which may be gone in a while."""
+    """Another resource still depends on this one. Retrying later may succeed."""
 
 
 class DeniedError(CloudError):
-    """Who asks may not do that. Nothing was done."""
+    """The credentials lack permission. Nothing was changed."""
 
 
 class NotYetError(CloudError):
-    """
-    Not at this moment: its parts learn one after the other of what was made, and it limits how often it is asked.
-    """
+    """A transient error caused by eventual consistency or throttling."""
 
 
 class SpentTokenError(CloudError):
-    """What was once made with this token has ended meanwhile. Remedy: a new one."""
+    """The resource created with this idempotency token has since been deleted. Retry with a new token."""
 
 
 class CapacityError(CloudError):
-    """There is no machine of that type in that zone now. Remedy: another type or zone, or time."""
+    """The zone has no capacity for the instance type. Retry with another type or zone, or later."""
 
     machines: tuple[str, ...] = ()
-    """Names of the hosts for which there is no room."""
+    """Names of the hosts for which there is no capacity."""
 
 
 GOING = ("leaving", "gone")
-"""States of machines that will not come back; clouds show them for a while."""
+"""Terminal machine states. Clouds keep listing such machines for a while."""
 
 
 @dataclass(frozen=True, slots=True)
 class Thing:
-    """One thing that should be there: one call makes it."""
+    """A desired cloud resource, created with one call."""
 
     name: str
     """`KIND` or `KIND/WHICH`."""
@@ -60,25 +58,25 @@ class Thing:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """One that is there."""
+    """An existing cloud resource."""
 
     id: str
-    """The cloud's own."""
+    """The cloud's ID of the resource."""
     state: str = "running"
-    """Of machines: pending, running, stopped, leaving, gone."""
+    """For machines: pending, running, stopped, leaving or gone."""
     address: str = ""
-    """Public address, or DNS name, that the cloud gave it."""
+    """The public address or DNS name that the cloud assigned."""
     provider_id: str = ""
-    """Of a machine: what controllers of that cloud look for in its Node."""
+    """For machines: the Node's `spec.providerID` that the cloud's controllers expect."""
     is_given: bool = False
-    """It was there before the cluster, and stays."""
+    """Whether it existed before the cluster and must be kept."""
     token: str = ""
-    """Of the call that made a machine, where the cloud knows tokens."""
+    """The idempotency token that created a machine, if the cloud supports tokens."""
 
 
 @dataclass(frozen=True, slots=True)
 class Leftover:
-    """What a controller inside the cluster made and nobody here wrote down: a load balancer of a Service, say."""
+    """A resource that a controller in the cluster created and that is not journaled, e.g. a Service's load balancer."""
 
     kind: str
     id: str
@@ -91,59 +89,57 @@ class Volume:
     id: str
     gib: int
     claim: str = ""
-    """`namespace/name`, as far as the cloud knows."""
+    """`namespace/name` of the claim, if the cloud has it."""
     is_ours: bool = False
-    """It carries this very cluster's tag; names alone may be another's as well."""
+    """Whether it has this cluster's ID tag. A matching cluster name alone does not prove ownership."""
     cost: str = ""
-    """A month of it, where that is known."""
+    """The monthly cost, if known."""
 
 
 class CloudDriver(Protocol):
-    """All of it blocks, and is called in threads."""
+    """A cloud's API. All methods block and are called in threads."""
 
     def observe(self) -> dict[str, Found]:
-        """Name -> what carries this cluster's tag. Raises CloudError."""
+        """Return the resources with this cluster's tag, by name. Raises CloudError."""
 
-    def make(self, thing: Thing, there: Mapping[str, Found], token: str) -> Found:
-        """
-        Make one. The same call with the same token makes no second one, where the cloud knows tokens.
+    def make(self, thing: Thing, existing: Mapping[str, Found], token: str) -> Found:
+        """Create a resource. Idempotent for the same token, if the cloud supports tokens. Raises CloudError."""
 
-        Raises CloudError.
-        """
+    def admits(self, networks: Collection[str], existing: Mapping[str, Found]) -> bool:
+        """Return whether exactly these networks may reach SSH and the API. True if no firewall exists yet."""
 
-    def admits(self, networks: Collection[str], there: Mapping[str, Found]) -> bool:
-        """Whether these reach SSH and the API from outside, and no others; also where nothing is yet."""
-
-    def admit(self, networks: Collection[str], there: Mapping[str, Found]) -> None:
-        """See to it. Raises CloudError."""
+    def admit(self, networks: Collection[str], existing: Mapping[str, Found]) -> None:
+        """Allow exactly these networks to reach SSH and the API. Raises CloudError."""
 
     def remove(self, name: str, there: Mapping[str, Found]) -> None:
-        """Take one away; one that is gone is no error. Raises InUseError, CloudError."""
+        """Delete a resource if it exists. Raises InUseError, CloudError."""
 
     def start(self, machine: str) -> None:
-        """One that is stopped, by its id. Raises CloudError."""
+        """Start a stopped machine by ID. Raises CloudError."""
 
     def monthly_cost(self, things: Sequence[Thing]) -> str:
-        """A sentence with the sum, and with what is not in it; empty when nothing costs anything. Raises CloudError."""
+        """Describe the total monthly cost and what it excludes, or return "" if there is none. Raises CloudError."""
 
     def shortages(self, things: Sequence[Thing]) -> Sequence[str]:
-        """A sentence for each limit of the account that making these would pass. Raises CloudError."""
+        """Return a message for each account quota that creating these resources would exceed. Raises CloudError."""
 
-    def leftovers(self, there: Mapping[str, Found]) -> Sequence[Leftover]:
-        """All but volumes, in the order in which they can go. Raises CloudError."""
+    def leftovers(self, existing: Mapping[str, Found]) -> Sequence[Leftover]:
+        """Return the leftover resources except volumes, in deletion order. Raises CloudError."""
 
     def former_disks(self) -> Sequence[Volume]:
-        """Disks of etcd whose machines are gone; they stay until the cluster goes. Raises CloudError."""
+        """
+        Return the etcd disks of removed machines, which are kept until the cluster is destroyed. Raises CloudError.
+        """
 
     def remove_leftover(self, one: Leftover) -> None:
-        """As `remove`."""
+        """Delete a leftover resource if it exists. Raises InUseError, CloudError."""
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
-        """Those of this cluster's claims. `known`: ids that the cluster itself named. Raises CloudError."""
+        """Return the volumes of this cluster's claims. `known` has the IDs from its API. Raises CloudError."""
 
     def delete_volume(self, volume: str) -> None:
-        """As `remove`."""
+        """Delete a volume if it exists. Raises InUseError, CloudError."""
 
     @property
     def kinds(self) -> Sequence[str]:
-        """In the order of making: what stands on others comes after them."""
+        """The resource kinds in creation order, dependencies first."""

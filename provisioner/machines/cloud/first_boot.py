@@ -1,8 +1,8 @@
-"""What cloud-init reads at a machine's first boot."""
+"""The cloud-init user data for a machine's first boot."""
 
 
 def user_data(name: str, identity: str, at_boot: str = "") -> str:
-    """The host's name, its SSH identity, and what its shell does at every boot."""
+    """Return user data that sets the host name and SSH host key, and runs `at_boot` on every boot."""
     indented = "".join(f"    {line}\n" for line in identity.strip().splitlines())
     script = "".join(f"    {line}\n" for line in at_boot.splitlines())
     return (

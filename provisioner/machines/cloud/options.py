@@ -1,4 +1,4 @@
-"""What an operator says of a cluster in a cloud, and what the cloud makes of it."""
+"""The cloud options given by the operator, and the values chosen from them."""
 
 from dataclasses import dataclass
 
@@ -7,18 +7,18 @@ from inventory.sources.cloud import GivenNetwork
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CloudOptions:
-    """What `provision cluster --provider aws` was told; empty means the default."""
+    """The cloud options of `provision cluster`. Empty values mean the default."""
 
     region: str = ""
     zones: tuple[str, ...] = ()
     instance_types: tuple[str, ...] = ()
-    """The first is wanted, the others do as well."""
+    """The preferred type, followed by fallbacks."""
     spot_workers: bool = False
     image: str = ""
     profile: str = ""
     network: str = ""
     subnets: tuple[str, ...] = ()
-    """Ids of those that are there already."""
+    """IDs of existing subnets."""
     dns_name: str = ""
     private: str = ""
     """nat or none: machines have no public addresses."""
@@ -34,12 +34,12 @@ class CloudOptions:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Choices:
-    """With what an operator left open filled in. It is recorded: a later run chooses nothing anew."""
+    """The options with defaults filled in. They are recorded, so later runs do not choose again."""
 
     region: str
     zones: tuple[str, ...]
     instance_types: tuple[str, ...]
     image: str
     user: str
-    """Who logs in there."""
+    """The SSH user."""
     given: GivenNetwork | None = None

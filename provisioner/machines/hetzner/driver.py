@@ -1,6 +1,8 @@
 """
-Hetzner as `CloudDriver`. It knows no tokens: names are unique in a project instead, so a call that is repeated is
-refused, and what there is of that name and with the cluster's label is what the first call made.
+The `CloudDriver` for Hetzner.
+
+Hetzner has no idempotency tokens, but names are unique per project. A repeated call is rejected, and the resource with
+that name and the cluster's label is the one that the first call created.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -17,7 +19,7 @@ CLUSTER_LABEL, THING_LABEL, MASTER_LABEL = "hanse/cluster-id", "hanse/thing", "h
 BALANCER = "lb11"
 _ADMIN = tuple(map(str, ADMIN_PORTS))
 _OF_SERVICE = "hcloud-ccm/service-uid"
-"""Label by which Hetzner's cloud controller knows its load balancers."""
+"""The label that Hetzner's cloud controller sets on its load balancers."""
 _CLIENTS = {
     "key": "ssh_keys",
     "network": "networks",
@@ -37,20 +39,20 @@ _STATES = {
 
 
 class HetznerDriver:
-    """One cluster's things in one project."""
+    """Manages one cluster's resources in one project."""
 
     kinds: Sequence[str] = KINDS
 
     def __init__(self, cluster: str, cluster_id: str, key: Path) -> None:
-        """`key`: the private key that machines accept; its public half lies beside it."""
+        """`key` is the private key that machines accept; the public key is next to it."""
         self._client = open_client()
         self._cluster, self._cluster_id, self._key = cluster, cluster_id, key
 
-    # --- looking -------------------------------------------------------------------------------------------
+    # --- observation ---
 
     def observe(self) -> dict[str, Found]:
         found: dict[str, Found] = {}
-        with explained("say what is there"):
+        with explained("list the cluster's resources"):
             for kind, client in _CLIENTS.items():
                 for one in getattr(self._client, client).get_all(label_selector=f"{CLUSTER_LABEL}={self._cluster_id}"):
                     found[_thing(one)] = _found(kind, one)
@@ -59,14 +61,17 @@ class HetznerDriver:
         return found
 
     def _labels(self, thing: Thing) -> dict[str, str]:
-        """A slash may not stand in a value, and an underscore in no name of ours."""
+        """
+        Return a resource's labels. Values cannot contain slashes, so they become underscores, which names never
+        contain.
+        """
         return {CLUSTER_LABEL: self._cluster_id, THING_LABEL: thing.name.replace("/", "_")}
 
-    # --- making --------------------------------------------------------------------------------------------
+    # --- creation ---
 
-    def make(self, thing: Thing, there: There, token: str) -> Found:
+    def make(self, thing: Thing, existing: There, token: str) -> Found:
         if thing.kind == "attached":
-            return self._attach(thing, there)
+            return self._attach(thing, existing)
         calls: dict[str, Callable[[Thing, There, str], Any]] = {
             "key": self._ssh_key,
             "network": self._network,
@@ -76,9 +81,9 @@ class HetznerDriver:
             "machine": self._machine,
         }
         name = thing.name.partition("/")[2] if thing.kind == "machine" else self._name(thing)
-        with explained(f"make {thing.name}"):
+        with explained(f"create {thing.name}"):
             try:
-                return _found(thing.kind, calls[thing.kind](thing, there, name))
+                return _found(thing.kind, calls[thing.kind](thing, existing, name))
             except Exception as error:
                 if code_of(error) != "uniqueness_error":
                     raise
@@ -114,7 +119,7 @@ class HetznerDriver:
         if thing.settings["serves_names"]:
             world = ["0.0.0.0/0", "::/0"]
             rules += [FirewallRule(direction="in", protocol=p, port="53", source_ips=world) for p in ("tcp", "udp")]
-        # Without a rule nothing comes in; without a firewall everything does.
+        # A firewall without rules blocks all inbound traffic; having no firewall allows all of it.
         return self._client.firewalls.create(name=name, rules=rules, labels=self._labels(thing)).firewall
 
     def _address(self, thing: Thing, _there: There, name: str) -> Any:
@@ -125,7 +130,7 @@ class HetznerDriver:
             type="ipv4", name=name, location=place, auto_delete=False, labels=self._labels(thing)
         ).primary_ip
 
-    def _load_balancer(self, thing: Thing, there: There, name: str) -> Any:
+    def _load_balancer(self, thing: Thing, existing: There, name: str) -> Any:
         from hcloud.load_balancer_types import LoadBalancerType
         from hcloud.load_balancers import (
             LoadBalancerAlgorithm,
@@ -160,13 +165,13 @@ class HetznerDriver:
             ],
             targets=[LoadBalancerTarget(type="label_selector", label_selector=masters, use_private_ip=True)],
             public_interface=thing.settings["public"],
-            network=Network(id=int(there["network"].id)),
+            network=Network(id=int(existing["network"].id)),
             labels=self._labels(thing),
         )
         made.action.wait_until_finished()
-        return self._client.load_balancers.get_by_id(made.load_balancer.id)  # with the addresses that it was given
+        return self._client.load_balancers.get_by_id(made.load_balancer.id)  # reload to get the assigned addresses
 
-    def _machine(self, thing: Thing, there: There, name: str) -> Any:
+    def _machine(self, thing: Thing, existing: There, name: str) -> Any:
         from hcloud.firewalls import Firewall
         from hcloud.images import Image
         from hcloud.locations import Location
@@ -175,32 +180,32 @@ class HetznerDriver:
         from hcloud.servers import ServerCreatePublicNetwork
         from hcloud.ssh_keys import SSHKey
 
-        wanted, address = thing.settings, there.get(f"address/{name}")
+        wanted, address = thing.settings, existing.get(f"address/{name}")
         made = self._client.servers.create(
             name=name,
             server_type=ServerType(name=wanted["type"]),
             image=Image(id=int(wanted["image"])),
             location=Location(name=wanted["zone"]),
-            ssh_keys=[SSHKey(id=int(there["key"].id))],
-            firewalls=[Firewall(id=int(there["firewall"].id))],
+            ssh_keys=[SSHKey(id=int(existing["key"].id))],
+            firewalls=[Firewall(id=int(existing["firewall"].id))],
             user_data=wanted["user_data"],
             labels=self._labels(thing) | ({MASTER_LABEL: "yes"} if wanted["serves_api"] else {}),
             public_net=ServerCreatePublicNetwork(
                 ipv4=PrimaryIP(id=int(address.id)) if address else None, enable_ipv6=False
             ),
-            start_after_create=False,  # it gets its address in the network first
+            start_after_create=False,  # attach it to the network first
         )
         made.action.wait_until_finished()
         return self._client.servers.get_by_id(made.server.id)
 
-    def _attach(self, thing: Thing, there: There) -> Found:
+    def _attach(self, thing: Thing, existing: There) -> Found:
         from hcloud.networks import Network
         from hcloud.servers import Server
 
-        server = there[f"machine/{thing.name.partition('/')[2]}"].id
-        with explained(f"make {thing.name}"):
+        server = existing[f"machine/{thing.name.partition('/')[2]}"].id
+        with explained(f"create {thing.name}"):
             self._client.servers.attach_to_network(
-                Server(id=int(server)), Network(id=int(there["network"].id)), ip=thing.settings["address"]
+                Server(id=int(server)), Network(id=int(existing["network"].id)), ip=thing.settings["address"]
             ).wait_until_finished()
         return Found(server)
 
@@ -210,38 +215,38 @@ class HetznerDriver:
         with explained(f"start server {machine}"):
             self._client.servers.power_on(Server(id=int(machine)))
 
-    def admits(self, networks: Collection[str], there: There) -> bool:
-        if (firewall := self._bound_firewall(there)) is None:
+    def admits(self, networks: Collection[str], existing: There) -> bool:
+        if (firewall := self._bound_firewall(existing)) is None:
             return True
         found = {rule.port: {*rule.source_ips} for rule in firewall.rules if rule.port in _ADMIN}
         return found == ({port: {*networks} for port in _ADMIN} if networks else {})
 
-    def admit(self, networks: Collection[str], there: There) -> None:
+    def admit(self, networks: Collection[str], existing: There) -> None:
         from hcloud.firewalls import FirewallRule
 
-        if (firewall := self._bound_firewall(there)) is None:
+        if (firewall := self._bound_firewall(existing)) is None:
             return
-        ours = [
+        owned = [
             FirewallRule(direction="in", protocol="tcp", port=port, source_ips=sorted(networks))
             for port in (_ADMIN if networks else ())
         ]
-        with explained("change who may come in"):
+        with explained("update firewall rules"):
             others = [rule for rule in firewall.rules if rule.port not in _ADMIN]
-            for action in firewall.set_rules([*ours, *others]):
+            for action in firewall.set_rules([*owned, *others]):
                 action.wait_until_finished()
 
-    def _bound_firewall(self, there: There) -> Any:
-        """None where it is not there yet."""
-        if "firewall" not in there:
+    def _bound_firewall(self, existing: There) -> Any:
+        """Return the firewall, or None if it does not exist yet."""
+        if "firewall" not in existing:
             return None
-        with explained("say who may come in"):
-            return self._client.firewalls.get_by_id(int(there["firewall"].id))
+        with explained("read firewall rules"):
+            return self._client.firewalls.get_by_id(int(existing["firewall"].id))
 
-    # --- taking away ---------------------------------------------------------------------------------------
+    # --- deletion ---
 
     def remove(self, name: str, there: There) -> None:
         kind = name.partition("/")[0]
-        if kind != "attached":  # it ends with the server
+        if kind != "attached":  # deleted with the server
             self._delete(_CLIENTS[kind], there[name].id, name)
 
     def _delete(self, client: str, id_: str, name: str) -> None:
@@ -252,17 +257,17 @@ class HetznerDriver:
                 if code_of(error) != "not_found":
                     raise
 
-    def leftovers(self, there: There) -> Sequence[Leftover]:
-        """Load balancers of Services: Hetzner's cloud controller has them in the cluster's network."""
-        if "network" not in there:
+    def leftovers(self, existing: There) -> Sequence[Leftover]:
+        """Return the Service load balancers that Hetzner's cloud controller attached to the cluster's network."""
+        if "network" not in existing:
             return ()
-        with explained("say which load balancers there are"):
+        with explained("list load balancers"):
             balancers = self._client.load_balancers.get_all(label_selector=_OF_SERVICE)
-        ours = there["network"].id
+        owned = existing["network"].id
         return [
             Leftover("load-balancer", str(one.id))
             for one in balancers
-            if any(str(part.network.id) == ours for part in one.private_net or ())
+            if any(str(part.network.id) == owned for part in one.private_net or ())
         ]
 
     def former_disks(self) -> Sequence[Volume]:
@@ -272,31 +277,35 @@ class HetznerDriver:
         self._delete(_CLIENTS[one.kind], one.id, f"{one.kind} {one.id}")
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
-        with explained("say which volumes there are"):
+        with explained("list volumes"):
             every = self._client.volumes.get_all()
         return [Volume(str(one.id), one.size) for one in every if str(one.id) in known]
 
     def delete_volume(self, volume: str) -> None:
         self._delete("volumes", volume, f"volume {volume}")
 
-    # --- money and limits ----------------------------------------------------------------------------------
+    # --- costs and limits ---
 
     def shortages(self, things: Sequence[Thing]) -> Sequence[str]:
-        """Hetzner does not tell an account's limits: it refuses when they are passed."""
+        """Return nothing: Hetzner does not expose account limits, and only rejects requests that exceed them."""
         return ()
 
     def monthly_cost(self, things: Sequence[Thing]) -> str:
         kinds = [thing.settings["type"] for thing in things if thing.kind == "machine"]
-        with explained("say what it costs"):
+        with explained("read prices"):
             prices = {one.name: monthly_price(one) for one in self._client.server_types.get_all()}
-        if strange := sorted({*kinds} - prices.keys()):
+        if unknown := sorted({*kinds} - prices.keys()):
             raise CloudError(
-                f"Hetzner has no type of server {', '.join(strange)}",
-                why="it is not in its list",
-                next_step="Name another with --instance-type.",
+                f"Hetzner has no server type {', '.join(unknown)}",
+                why="it is not in the list of server types",
+                next_step="Specify another with --instance-type.",
             )
         total = sum(prices[kind] for kind in kinds)
-        return f"about {total:.0f} EUR a month for servers, before taxes, addresses and load balancer" if total else ""
+        return (
+            f"about {total:.0f} EUR per month for servers, excluding taxes, addresses and load balancer"
+            if total
+            else ""
+        )
 
 
 def _thing(one: Any) -> str:

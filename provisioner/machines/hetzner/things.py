@@ -1,7 +1,7 @@
 """
-What a cluster is made of at Hetzner, as data: every entry is one call. Pure.
+The Hetzner resources of a cluster, as data. Each is created with one call. Pure.
 
-Traffic in the private network passes no firewall there: the one that is made closes the public side alone.
+Hetzner firewalls do not apply to private networks, so the firewall covers only the public interfaces.
 """
 
 from inventory.model import ClusterSpec, HostSpec
@@ -10,15 +10,15 @@ from provisioner.machines.cloud.driver import Thing
 from provisioner.machines.cloud.first_boot import user_data
 
 KINDS = ("key", "network", "firewall", "address", "load-balancer", "machine", "attached")
-"""In the order of making."""
+"""Resource kinds in creation order."""
 
 API_PORT = 6443
 ADMIN_PORTS = (22, API_PORT)
-"""What operators come to from outside."""
+"""The ports that operators connect to from outside."""
 
 
 def network_things(spec: ClusterSpec, settings: CloudSettings) -> list[Thing]:
-    """What has to be there before any server."""
+    """Return the resources that must exist before any server."""
     parts = tuple(zone_networks(settings).values())
     serves_names = spec.federation is not None and spec.federation.serves_zone
     things = [
@@ -37,7 +37,9 @@ def network_things(spec: ClusterSpec, settings: CloudSettings) -> list[Thing]:
 
 
 def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> list[Thing]:
-    """One server, off until it is in the network. `identity`: the private half of its SSH host key."""
+    """
+    Return the resources of one server, which stays off until it is attached. `identity` is its private SSH host key.
+    """
     made = {
         "zone": host.labels[ZONE_LABEL],
         "type": host.labels[TYPE_LABEL],
