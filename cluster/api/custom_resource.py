@@ -1,8 +1,7 @@
 """
-One served version of a custom resource: a resource like the others, and the rules that its definition gives it.
+One served version of a custom resource, with the schema and rules from its CRD.
 
-Pure. Made by the apiserver from CustomResourceDefinitions; whoever handles objects asks it for defaults, faults
-and selectable fields.
+The API server builds these from CustomResourceDefinitions and uses them for defaulting, validation and field selectors.
 """
 
 from collections.abc import Mapping
@@ -49,27 +48,27 @@ class CustomResource(Resource):
     selectable: tuple[str, ...] = field(default=(), compare=False)
     """Paths of this version's selectable fields, `.spec.flag`."""
     all_selectable: tuple[str, ...] = field(default=(), compare=False)
-    """Those of all versions: what is kept of an object serves all of them."""
+    """The selectable fields of all versions, because cached field values are shared between versions."""
     scale: Mapping[str, str] | None = field(default=None, compare=False)
     """specReplicasPath, statusReplicasPath, labelSelectorPath."""
     has_rules: bool = field(default=False, compare=False)
     """Some part of the schema has x-kubernetes-validations."""
     terminating: bool = field(default=False, compare=False)
-    """The definition is being deleted: nothing new may be made."""
+    """Whether the CRD is being deleted, in which case creates are rejected."""
 
     def complete(self, obj: Object) -> None:
         """Fill in defaults, in place."""
         apply_defaults(self.schema, obj)
 
     def faults(self, obj: Object, old: Object | None = None, subresource: str = "") -> list[FieldError]:
-        """What is wrong with an object, metadata aside. Who writes the status alone answers for nothing else."""
+        """Validate an object, except for its metadata. A status update is validated only for its status."""
         if subresource == "status":
-            errors = self._status_faults(obj, old or {}) + self._scale_faults(obj, "statusReplicasPath")
+            errors = self._status_errors(obj, old or {}) + self._scale_errors(obj, "statusReplicasPath")
         else:
             errors = validate(self.schema, obj) if old is None else validate(self.schema, obj, "", old)
-            errors += self._scale_faults(obj, "specReplicasPath", "statusReplicasPath")
+            errors += self._scale_errors(obj, "specReplicasPath", "statusReplicasPath")
             errors += validate_embedded(self.schema, obj)
-        if old is None or not validate_lists(self.schema, old):  # what was stored so may go on
+        if old is None or not validate_lists(self.schema, old):  # tolerate already stored duplicates
             errors += validate_lists(self.schema, obj)
         if self.has_rules:
             if any(error.reason in _BLOCKING for error in errors):
@@ -80,8 +79,8 @@ class CustomResource(Resource):
                 errors += evaluate(self.schema, obj, old)
         return errors
 
-    def _status_faults(self, obj: Object, old: Object) -> list[FieldError]:
-        """Judged by its own part of the schema, which does not know where it stands."""
+    def _status_errors(self, obj: Object, old: Object) -> list[FieldError]:
+        """Validate the status against its own subschema, and prefix the error paths with `status`."""
         schema = (self.schema.get("properties") or {}).get("status")
         if schema is None or "status" not in obj:
             return []
@@ -91,7 +90,7 @@ class CustomResource(Resource):
             for one in found
         ]
 
-    def _scale_faults(self, obj: Object, *keys: str) -> list[FieldError]:
+    def _scale_errors(self, obj: Object, *keys: str) -> list[FieldError]:
         if self.scale is None:
             return []
         errors: list[FieldError] = []
@@ -117,7 +116,7 @@ class CustomResource(Resource):
 
 
 def established(definition: Object) -> Object:
-    """A CustomResourceDefinition as if a server had accepted it."""
+    """Return a copy of a CustomResourceDefinition with the status of an established CRD."""
     served: Object = copy_object(definition)
     served["spec"].setdefault("conversion", {"strategy": "None"})
     served["metadata"].update({"uid": f"built-in-{definition['metadata']['name']}", "generation": 1})
@@ -127,7 +126,7 @@ def established(definition: Object) -> Object:
 
 
 def nested_int(obj: Object, path: str) -> int | None:
-    """The integer at `.spec.replicas`; None when it is not there. Raises ValueError with Go's text for another type."""
+    """Return the integer at a path such as `.spec.replicas`, or None. Raises ValueError for another type."""
     value: Any = obj
     for name in paths.simple_names(path):
         if not isinstance(value, dict):
@@ -143,7 +142,7 @@ def nested_int(obj: Object, path: str) -> int | None:
 
 
 def as_text(found: list[Any]) -> str:
-    """The first value as text: strings as they are, others as JSON, nothing for none."""
+    """Return the first value as a string: strings unchanged, other values as JSON, empty if there is none."""
     if not found or found[0] is None:
         return ""
     value = found[0]

@@ -1,19 +1,20 @@
 """
-Names and marks of what the ingress of the nodes writes. It knows its own by them, and the apiserver lets it change
-nothing else.
+The names and labels of the objects that the ingress controller writes.
+
+The controller identifies its objects by them, and the API server stops it from changing any others.
 """
 
 from cluster.machinery.objects import Key
 
 USER = "system:cluster-ingress"
 SERVICE = Key("kube-system", "ingress")
-"""With the address of all Ingresses."""
+"""The Service that provides the address of all Ingresses."""
 SERVICE_LABEL = "kubernetes.io/service-name"
-"""Of an EndpointSlice: the Service that it belongs to."""
+"""The EndpointSlice label that names its Service."""
 MANAGER_LABEL = "endpointslice.kubernetes.io/managed-by"
 INGRESS_MANAGER = "ingress.hanse.io"
-"""Of the EndpointSlices behind SERVICE."""
+"""The managed-by value of SERVICE's EndpointSlices."""
 GATEWAY_MANAGER = "gateway.hanse.io"
-"""Of those behind Services of Gateways."""
+"""The managed-by value of the EndpointSlices of Gateway Services."""
 GATEWAY_SERVICE_LABEL = "hanse.io/gateway"
-"""Of Services that are made for Gateways."""
+"""The label on Services created for Gateways."""

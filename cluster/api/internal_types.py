@@ -1,9 +1,9 @@
 """
-How error texts of built-in kinds show a whole struct: upstream judges its internal types, whose fields have Go's names.
+Format structs for validation errors as upstream does: as its internal types, with Go field names.
 
-`tables/internal_types.json` has a type a line, its fields as `GoName:jsonName:type` in Go's order; a name that follows
-from the other is left out. Types: `s` string, `i` number, `b` boolean, `q` quantity, `n` number or string, `t` time,
-`*` a pointer, `[]` a list, `{}` a map; `meta.…` types are the same outside and inside.
+`tables/internal_types.json` has one type per line, with its fields as `GoName:jsonName:type` in Go's order. A name is
+omitted if it can be derived from the other. Types: `s` string, `i` integer, `b` boolean, `q` quantity, `n`
+int-or-string, `t` time, `*` pointer, `[]` list, `{}` map. `meta.…` types have no separate internal form.
 """
 
 import difflib
@@ -31,7 +31,7 @@ _UNIONS: dict[str, Callable[[Any], Object]] = {
         {"allows": value} if isinstance(value, bool) else {"allows": True, "schema": value}
     ),
 }
-"""Fields that take one of two forms, each with a field of its own inside."""
+"""Union types, whose internal form has one field per alternative."""
 
 
 class _Field(NamedTuple):
@@ -75,7 +75,7 @@ def internal(type_name: str, value: Any) -> Any:
 
 
 def _without_empty(value: Any) -> Any:
-    """Such a type leaves empty lists and maps out; a map's keys are sorted."""
+    """Drop empty lists and maps and sort map keys, as `meta.…` types are serialized."""
     if isinstance(value, dict):
         return {
             name: dict(sorted(inner.items())) if name in _MAPS and inner else _without_empty(inner)
@@ -101,13 +101,13 @@ def _struct(type_name: str, value: Any) -> Object:
 
 
 def shown(type_name: str, value: Any) -> Verbatim:
-    """For a field error's value."""
+    """Format a value as its internal type, for a field error."""
     text = json.dumps(internal(type_name, value), separators=(",", ":"), ensure_ascii=False)
     return Verbatim(_escaped(text))
 
 
 def difference(type_name: str, before: Any, after: Any) -> str:
-    """What changed, as a unified diff of both as indented JSON."""
+    """Return a unified diff of two values as indented JSON."""
     old, new = (
         f"{_escaped(json.dumps(internal(type_name, value), indent=1, ensure_ascii=False))}\n".splitlines(keepends=True)
         for value in (before, after)

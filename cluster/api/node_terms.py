@@ -1,5 +1,5 @@
 """
-Node selectors, read once: which Nodes an affinity of a Pod, a volume or a device means. Pure.
+Parsed node selector terms, for the node affinity of Pods, volumes and devices.
 
 Source: k8s.io/component-helpers, scheduling/corev1/nodeaffinity.
 """
@@ -13,7 +13,7 @@ from cluster.machinery.objects import Object
 
 @dataclass(frozen=True, slots=True)
 class NodeTerm:
-    """One term of a node affinity: labels and the Node's name must both fit."""
+    """One node selector term. Both the Node's labels and its name must match."""
 
     labels: Selector
     names: tuple[Requirement, ...] = ()
@@ -32,7 +32,7 @@ def _requirements(expressions: Iterable[Object]) -> tuple[Requirement, ...]:
 
 
 def node_term(term: Object) -> NodeTerm:
-    """A nodeSelectorTerm; an empty one, and one with an impossible value, match nothing, as upstream's."""
+    """Parse a nodeSelectorTerm. As upstream, an empty or invalid term matches nothing."""
     labels, names = term.get("matchExpressions") or (), term.get("matchFields") or ()
     if not labels and not names:
         return NodeTerm(NOTHING)

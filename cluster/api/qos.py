@@ -1,5 +1,5 @@
 """
-The quality of service class of a pod: who is served when CPU and memory are short, and who goes first. Pure.
+The QoS class of a Pod, which sets its priority when CPU or memory is scarce.
 
 Source: k8s.io/kubernetes, pkg/apis/core/v1/helper/qos.
 """
@@ -14,9 +14,9 @@ COMPUTE = ("cpu", "memory")
 
 def qos_class(spec: Object) -> str:
     """
-    Guaranteed when all limits of CPU and memory are set and equal the requests, BestEffort when nothing is set.
+    Return Guaranteed if all CPU and memory limits are set and equal the requests, BestEffort if none are set.
 
-    Resources of the pod as a whole count instead of its containers'.
+    Pod-level resources take precedence over those of the containers.
     """
     parts = (
         [spec["resources"]]
@@ -32,7 +32,7 @@ def qos_class(spec: Object) -> str:
 
 
 def _total(lists: Iterable[Object | None]) -> dict[str, int]:
-    """Nanos of CPU and memory together; what is zero is not set."""
+    """Sum CPU and memory in nanounits. Zero counts as unset."""
     total: dict[str, int] = {}
     for amounts in lists:
         for name in COMPUTE:

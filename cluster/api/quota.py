@@ -1,7 +1,6 @@
 """
-What an object costs against a ResourceQuota. Pure.
+Compute an object's ResourceQuota usage, for quota admission and the quota controller.
 
-Used by the apiserver's ResourceQuota admission (may it be made?) and by the controller that counts what is there.
 Source: kubernetes, pkg/quota/v1/evaluator/core.
 """
 
@@ -19,7 +18,7 @@ ZERO = Quantity.parse("0")
 STORAGE_CLASS_SUFFIX = ".storageclass.storage.k8s.io/"
 DEVICE_CLASS_SUFFIX = ".deviceclass.resource.k8s.io/devices"
 MOST_DEVICES = 32
-"""What a request for all devices of a class may get."""
+"""The number of devices charged for a request with allocation mode All."""
 # Counted under their bare plural, besides `count/<plural>`.
 BARE_COUNTS = frozenset({"replicationcontrollers", "resourcequotas", "secrets", "configmaps", "services"})
 POD_COMPUTE = ("cpu", "memory", "ephemeral-storage")
@@ -27,12 +26,12 @@ POD_COMPUTE = ("cpu", "memory", "ephemeral-storage")
 
 def usage_of(qualified: str, obj: Object, now: datetime.datetime | None = None) -> Usage:
     """
-    Amounts by quota resource name, e.g. {"pods": 1, "requests.cpu": 500m}.
+    Return the usage by quota resource name, e.g. {"pods": 1, "requests.cpu": 500m}.
 
     Args:
-        qualified: `pods`, `deployments.apps`.
+        qualified: The resource, such as `pods` or `deployments.apps`.
         obj: The object as stored.
-        now: With it pods that should have ended by now, as those of a lost node, take no resources any more.
+        now: If given, Pods past their deletion grace period (e.g. on a lost node) use no compute resources.
     """
     usage: Usage = {f"count/{qualified}": ONE}
     if qualified == "pods":
@@ -55,9 +54,9 @@ def constrained(hard: Mapping[str, object], usage: Usage) -> Usage:
 
 def missing_compute(hard: Iterable[str], pod: Object) -> dict[str, list[str]]:
     """
-    Compute resources that a quota limits and some container does not state: resource -> names of containers.
+    Return, for each compute resource that a quota limits, the containers that do not specify it.
 
-    Such a pod cannot be counted, so it is refused; unless it says what it needs as a whole.
+    Such a Pod cannot be charged and is rejected, unless it has Pod-level resources.
     """
     spec = pod.get("spec") or {}
     if spec.get("resources"):
@@ -77,7 +76,7 @@ def missing_compute(hard: Iterable[str], pod: Object) -> dict[str, list[str]]:
 
 
 def is_terminal(pod: Object) -> bool:
-    """A pod that has ended takes no resources, however long its object is kept."""
+    """Return whether a Pod has terminated and therefore uses no resources."""
     return (pod.get("status") or {}).get("phase") in ("Failed", "Succeeded")
 
 
@@ -102,10 +101,10 @@ def _pod_usage(pod: Object) -> Usage:
 
 def pod_amounts(spec: Object, kind: str) -> Usage:
     """
-    What a pod as a whole needs: `kind` is `requests` or `limits`.
+    Return a Pod's effective `requests` or `limits`, as selected by `kind`.
 
-    Containers add up, and with them init containers that go on running (restartPolicy Always); an ordinary init
-    container counts where it needs more than what runs later. The overhead of the runtime comes on top.
+    Containers and sidecars (init containers with restartPolicy Always) are summed. A regular init container counts only
+    where it needs more than that sum. The runtime overhead is added.
     """
     of_pod = (spec.get("resources") or {}).get(kind) or {}
     total: Usage = {}
@@ -151,7 +150,7 @@ def _claim_usage(claim: Object) -> Usage:
     allocated = (claim.get("status") or {}).get("allocatedResources") or {}
     wanted = ((spec.get("resources") or {}).get("requests") or {}, allocated)
     amount = max((Quantity.parse(amounts["storage"]) for amounts in wanted if "storage" in amounts), default=ZERO)
-    if amount.decimal % 1:  # a quota counts whole bytes
+    if amount.decimal % 1:  # round up to an integer number of bytes
         amount = Quantity.parse(amount.value)
     usage["requests.storage"] = amount
     annotations = (claim.get("metadata") or {}).get("annotations") or {}
@@ -163,7 +162,7 @@ def _claim_usage(claim: Object) -> Usage:
 
 
 def _device_usage(claim: Object) -> Usage:
-    """Devices by class; of alternatives the most that each class may have to give."""
+    """Count devices by class. For alternative requests, use the maximum per class."""
     usage: Usage = {}
     for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
         most: Usage = {}

@@ -1,5 +1,5 @@
 """
-Which objects a ResourceQuota with scopes counts. Pure.
+Match objects against the scopes of a ResourceQuota.
 
 Source: kubernetes, pkg/quota/v1/evaluator/core.
 """
@@ -11,7 +11,7 @@ from cluster.machinery.objects import Object
 
 
 def scopes_match(quota: Object, qualified: str, obj: Object) -> bool:
-    """Does the quota's scope take in the object? Scopes speak of pods and claims; everything else lies outside."""
+    """Return whether an object matches the quota's scopes. Only Pods and claims can match a scoped quota."""
     spec = quota.get("spec") or {}
     requirements = [{"scopeName": scope, "operator": "Exists"} for scope in spec.get("scopes") or ()]
     requirements += (spec.get("scopeSelector") or {}).get("matchExpressions") or ()
@@ -31,7 +31,7 @@ def _pod_in_scope(requirement: Object, pod: Object) -> bool:
 
 
 def _claim_in_scope(requirement: Object, claim: Object) -> bool:
-    """By every class that the claim has, wants or is on the way to."""
+    """Match a claim by its requested, current and target VolumeAttributesClass."""
     if requirement.get("scopeName") != "VolumeAttributesClass":
         return False
     spec, status = claim.get("spec") or {}, claim.get("status") or {}
@@ -44,7 +44,7 @@ def _claim_in_scope(requirement: Object, claim: Object) -> bool:
 
 
 def _selects(requirement: Object, names: set[str]) -> bool:
-    """As a label selector would, of whose one label any name may be the value."""
+    """Evaluate the requirement like a label selector, matching if any of the names matches."""
     values = set(requirement.get("values") or ())
     answers = {
         "Exists": bool(names),

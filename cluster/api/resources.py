@@ -1,8 +1,8 @@
 """
-The REST map: every built-in resource, what it is called and what may be done with it.
+The REST mapping: the names, verbs and subresources of every built-in resource.
 
-Data, from `cluster/api/tables/resources.json`; nothing here does I/O after import.
-Used by the apiserver (routes, discovery), the client (paths) and everybody who names a resource.
+Loaded at import from `cluster/api/tables/resources.json`. The API server uses it for routes and discovery, and the
+client for URL paths.
 """
 
 import functools
@@ -16,12 +16,12 @@ from cluster.machinery.shapes import Shape
 
 @dataclass(frozen=True, slots=True)
 class Subresource:
-    """What can be asked below one object: `status`, `scale`, `log` …"""
+    """A subresource, such as `status`, `scale` or `log`."""
 
     name: str
     verbs: frozenset[str]
     kind: str
-    """Its kind; with `group/version/` in front where that differs from the parent's."""
+    """The kind, prefixed with `group/version/` if that differs from the parent's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Resource:
     verbs: frozenset[str] = frozenset()
     subresources: tuple[Subresource, ...] = ()
     deprecation: str = ""
-    """What whoever uses it is warned with."""
+    """The deprecation warning sent to clients, if any."""
 
     @property
     def api_version(self) -> str:
@@ -58,7 +58,7 @@ class Resource:
 
     @property
     def shape(self) -> Shape:
-        """Fields of its objects and how they merge."""
+        """The compiled schema of the resource's objects."""
         found: Shape = _schemas().shape(self.api_version, self.kind)
         return found
 
@@ -66,7 +66,9 @@ class Resource:
         return next((s for s in self.subresources if s.name == name), None)
 
     def path(self, namespace: str = "", name: str = "", subresource: str = "") -> str:
-        """URL path of the collection, of an object or of its subresource. Names are not escaped: they are checked."""
+        """
+        Return the URL path of the collection, an object or a subresource. Names must be valid; they are not escaped.
+        """
         parts = [self.root]
         if self.namespaced and namespace:
             parts.append(f"namespaces/{namespace}")
@@ -80,7 +82,7 @@ class Resource:
 
 @functools.cache
 def _schemas() -> Any:
-    from cluster.api import schema  # 15 ms that only who asks shall pay: most services never do
+    from cluster.api import schema  # imported lazily: it takes 15 ms and most services never need it
 
     return schema.schemas()
 
@@ -126,7 +128,7 @@ def named(qualified: str) -> Resource:
     """`named("deployments.apps")`. Raises KeyError for a name that no group serves."""
     found = next((r for r in ALL if r.qualified == qualified), None)
     if found is None:
-        raise KeyError(f"no built-in resource is called {qualified!r}")
+        raise KeyError(f"unknown built-in resource {qualified!r}")
     return found
 
 

@@ -1,8 +1,8 @@
 """
-Shapes of every kind that is served: the built-in ones from the generated file, those of CRDs as they come.
+The shapes of all served kinds: built-in ones from the generated file, and custom ones as CRDs are added.
 
-Who needs them: the write path (strict validation, canonical form), strategic merge, server-side apply.
-The generated file is read on first use (2 ms); a kind's fields are compiled when they are first asked for.
+Used for strict validation, canonicalization, strategic merge and server-side apply. The generated file is read on first
+use (2 ms), and each kind's fields are compiled on first access.
 """
 
 import functools
@@ -62,12 +62,12 @@ _RETIRED = {
         "StorageClass VolumeAttachment CSIDriver CSINode CSIStorageCapacity VolumeAttributesClass"
     ),
 }
-"""Versions that nobody serves any more and old manifests still name, with the kinds that upstream knows in them."""
-"""Upstream's error texts name the source line of its type registry; clients have seen no other."""
+"""Removed API versions that old manifests still use, with the kinds that upstream registers in each."""
+"""`_SCHEME` is the source location of upstream's type registry, which its error messages include."""
 
 
 class TypeMeta(Protocol):
-    """`cluster.api.resources.Resource`, or a Kind for what only exists below a resource: Scale, Eviction."""
+    """A `cluster.api.resources.Resource`, or the kind of a subresource such as Scale or Eviction."""
 
     @property
     def api_version(self) -> str: ...
@@ -78,8 +78,10 @@ class TypeMeta(Protocol):
 
 class Undecodable(BadRequest):
     """
-    The body does not fit its kind. `cause` is Go's text alone, for patches that wrap it differently; `converting` is
-    that of strategic merge patches.
+    The body does not match its kind.
+
+    `cause` is Go's message alone, which patches wrap differently. `converting` is the message for strategic merge
+    patches.
     """
 
     def __init__(self, kind: str, version: str, expected: str, cause: str, converting: str = "") -> None:
@@ -89,14 +91,14 @@ class Undecodable(BadRequest):
 
 
 class Schemas:
-    """All shapes. Those of CRDs are added and removed while serving; reads need no lock."""
+    """The registry of shapes. CRD shapes are added and removed at run time; reads need no lock."""
 
     def __init__(self, generated: Path = _GENERATED) -> None:
         try:
             content = orjson.loads((generated / "shapes.json").read_bytes())
         except FileNotFoundError:
             raise RuntimeError(
-                f"{generated}/shapes.json is not there; make it with: python -m cluster.api.build_schema"
+                f"{generated}/shapes.json does not exist; generate it with: python -m cluster.api.build_schema"
             ) from None
         self._types: Mapping[str, Mapping[str, Any]] = content["types"]
         self._kinds: Mapping[str, str] = content["kinds"]
@@ -124,7 +126,7 @@ class Schemas:
         return (api_version, kind) in self._custom or f"{api_version}/{kind}" in self._kinds
 
     def shape(self, api_version: str, kind: str) -> Shape:
-        """Of a kind; ANY for one nobody serves, so that its objects pass unchanged."""
+        """Return a kind's shape, or ANY for an unknown kind, so that its objects pass unchanged."""
         return self._known(api_version, kind) or ANY
 
     def _known(self, api_version: str, kind: str) -> Shape | None:
@@ -136,7 +138,7 @@ class Schemas:
         return found
 
     def add_custom(self, api_version: str, kind: str, schema: Mapping[str, Any]) -> Shape:
-        """A CRD's version is served from now on. `schema` is its openAPIV3Schema."""
+        """Register a CRD version. `schema` is its openAPIV3Schema."""
         properties = {
             **(schema.get("properties") or {}),
             "apiVersion": {"type": "string"},
@@ -154,13 +156,11 @@ class Schemas:
 
     def normalize(self, expected: TypeMeta, obj: Object, empty: list[GivenEmpty] | None = None) -> list[str]:
         """
-        Bring a decoded body into its kind's canonical form, in place.
+        Convert a decoded body to its kind's canonical form, in place.
 
-        Unknown fields are dropped and returned as strict faults; a missing apiVersion or kind is filled in.
-        Raises Undecodable for a value of the wrong type or another kind than expected.
-
-        Args:
-            empty: Filled with the lists and maps that were given, and empty.
+        Unknown fields are dropped and returned as strict decoding errors. A missing apiVersion or kind is filled in. If
+        `empty` is given, it is filled with the lists and maps that the client sent as empty. Raises Undecodable for a
+        value of the wrong type or an unexpected kind.
         """
         version, kind = self._type_meta(expected, obj)
         short_version = version.rpartition("/")[2]
@@ -204,7 +204,7 @@ class Schemas:
 
 
 def _as_pruned(fault: str) -> tuple[int, str]:
-    """Order for custom resources: metadata as it was given, fields by name, metadata of embedded objects."""
+    """Sort key for custom resources: metadata errors in input order, then fields by name, then embedded metadata."""
     if fault.startswith('unknown field "metadata.'):
         return 0, ""
     return (2, "") if ".metadata." in fault else (1, fault)
@@ -233,5 +233,5 @@ def _other_custom(version: str, kind: str, expected: TypeMeta, obj: Object) -> A
 
 @functools.cache
 def schemas() -> Schemas:
-    """The one collection of this process."""
+    """Return the process-wide registry."""
     return Schemas()

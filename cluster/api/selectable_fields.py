@@ -1,7 +1,7 @@
 """
-Which fields of a resource can be selected by (`--field-selector`), and their values as text.
+The fields of each resource that `--field-selector` supports, and their string values.
 
-Name and namespace always can; the rest is a short list a kind. Source: the label conversion functions of
+Name and namespace are always supported; some kinds add a few more. Source: the label conversion functions of
 k8s.io/kubernetes, pkg/apis/*/v1/conversion.go and the registries' ToSelectableFields.
 """
 
@@ -15,7 +15,7 @@ _NAME, _NAMESPACE = "metadata.name", "metadata.namespace"
 
 
 def selectable_fields(resource: Resource, obj: Object) -> dict[str, str]:
-    """Every field that can be selected by, with this object's value; absent values are empty."""
+    """Return the object's value for every selectable field. Absent values are empty strings."""
     metadata = obj.get("metadata") or {}
     fields = {_NAME: metadata.get("name") or ""}
     if resource.namespaced:
@@ -36,7 +36,7 @@ def is_selectable(resource: Resource, field: str) -> bool:
 
 
 def refusal(resource: Resource, field: str) -> str:
-    """What the server answers (400) to a field it cannot select by."""
+    """Return the message of the 400 response for an unsupported field selector."""
     if (resource.group, resource.plural) in _SPECIAL:
         return f"field label not supported: {field}"
     return f'"{field}" is not a known field selector: only "{_NAME}", "{_NAMESPACE}"'
@@ -91,7 +91,7 @@ _SPECIAL: Mapping[tuple[str, str], Mapping[str, Callable[[Object], str]]] = {
         "source": _first_of("source.component", "reportingComponent"),
         "type": _text("type"),
     },
-    ("events.k8s.io", "events"): {  # read from what is stored, which is in the core group's form
+    ("events.k8s.io", "events"): {  # Events are stored in the core group's form
         **{f"regarding.{key}": _text(f"involvedObject.{key}") for key in _EVENT_REFERENCE},
         "reason": _text("reason"),
         "reportingController": _text("reportingComponent"),

@@ -1,5 +1,5 @@
 """
-Expressions that choose devices: `device.attributes["gpu.example.com"].model == "A100"`.
+CEL device selectors: `device.attributes["gpu.example.com"].model == "A100"`.
 
 Source: k8s.io/dynamic-resource-allocation, cel/compile.go.
 """
@@ -40,7 +40,7 @@ def _program(expression: str) -> Program:
 
 
 class _Domains(dict[str, dict[str, Any]]):
-    """A domain that a device says nothing of is an empty one."""
+    """Attributes or capacities by domain. An unknown domain is an empty map."""
 
     def __missing__(self, key: str) -> dict[str, Any]:
         return {}
@@ -50,7 +50,7 @@ class _Domains(dict[str, dict[str, Any]]):
 
 
 def selects(expression: str, driver: str, device: Object) -> bool:
-    """Whether a device of a ResourceSlice is meant. Raises CompileError, CelError."""
+    """Return whether the expression selects a ResourceSlice device. Raises CompileError or CelError."""
     value, _ = _program(expression).evaluate({"device": _variable(driver, device)}, _COST_LIMIT)
     if not isinstance(value, bool):
         raise EvaluationError(f"CEL result of type {type(value).__name__} could not be converted to bool")
@@ -74,13 +74,13 @@ def _variable(driver: str, device: Object) -> Object:
 
 
 def qualified(name: str, driver: str) -> tuple[str, str]:
-    """Domain and name: what has no domain is the driver's."""
+    """Split a name into domain and ID. The domain defaults to the driver's name."""
     domain, slash, key = name.partition("/")
     return (domain, key) if slash else (driver, name)
 
 
 def _attribute(given: Object) -> Any:
-    """Raises EvaluationError."""
+    """Convert a device attribute to a CEL value. Raises EvaluationError."""
     if "version" in given:
         return read_semver(given["version"])
     for kind in ("int", "bool", "string"):

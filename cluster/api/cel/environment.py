@@ -1,9 +1,9 @@
 """
-What expressions may use, and how a text becomes a program.
+CEL environments: the available variables and functions, and the compilation of expressions.
 
-Parsing and type checking are Google's C++ engine's, which takes 10 MB and is therefore loaded by the first expression;
-evaluation is `interpreter`'s, because the engine counts no costs and cannot be stopped.
-Source: k8s.io/apiserver, pkg/cel/environment/base.go (the libraries and their versions).
+Google's C++ engine parses and type-checks. It takes 10 MB, so it is loaded on first use. `interpreter` evaluates,
+because the engine does not track costs and cannot be interrupted. Source: k8s.io/apiserver, pkg/cel/environment/base.go
+(the libraries and their versions).
 """
 
 import functools
@@ -29,7 +29,7 @@ stdlib:
   exclude_functions:
   - name: string
 """
-"""`string` is declared here with all its overloads, since the engine lets nobody add some to its own."""
+"""`string` is excluded and redeclared with all overloads, because the engine's own functions cannot be extended."""
 _DECLARATION = re.compile(r"(?P<name>[^()]+)\((?P<params>[^()]*)\) (?P<result>.+)")
 _RECEIVER = re.compile(r"(?P<type>string|list<.*>|(?:kubernetes|net)\..*)\.(?P<name>\w+)")
 _NAMED = {"bool": "BOOL", "int": "INT", "uint": "UINT", "double": "DOUBLE", "string": "STRING", "bytes": "BYTES",
@@ -59,11 +59,11 @@ class Program:
         self, variables: Frame, limit: int = costs.PER_CALL_LIMIT, deadline: float | None = None
     ) -> tuple[Any, int]:
         """
-        The value and what it cost; `deadline` is the latest `time.thread_time()`.
+        Return the result and its cost. `deadline` is a `time.thread_time()` value.
 
         Raises:
-            CelError: No value, with upstream's text.
-            NeedsDecision: An answer of the authorizer is missing.
+            CelError: Evaluation failed. The message matches upstream.
+            NeedsDecision: An authorization decision is missing.
         """
         meter = Meter(min(limit, costs.PER_CALL_LIMIT), deadline)
         try:
@@ -74,23 +74,23 @@ class Program:
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """Names that expressions may use. Made once, used for many expressions."""
+    """The declarations available to expressions. Create it once and reuse it."""
 
     variables: tuple[tuple[str, str], ...]
-    """With their types; `dyn` where nothing is known."""
+    """Variable names and their types, `dyn` if unknown."""
     messages: Any = None
     """A descriptor pool with the types of schemas, see `schema_types`."""
     structs: Mapping[str, str] = field(default_factory=dict, compare=False, hash=False)
     binds: bool = False
-    """Whether `cel.bind` names a part of an expression; Kubernetes has it for devices alone."""
+    """Whether `cel.bind` is available. Kubernetes enables it only for device selectors."""
 
     def compile(self, expression: str) -> Program:
-        """Raises CompileError."""
+        """Compile an expression. Raises CompileError."""
         return _compile(self, expression)
 
 
 def dynamic(*names: str, **typed: str) -> Environment:
-    """An environment of variables without known types, and others with one."""
+    """Return an environment with the `dyn` variables `names` and the typed variables `typed`."""
     return Environment((*((name, "dyn") for name in names), *typed.items()))
 
 
@@ -116,7 +116,7 @@ def _compile(environment: Environment, expression: str) -> Program:
 
 
 def parse(expression: str) -> Node:
-    """The tree of an expression whose names are not looked at. Raises CompileError."""
+    """Parse an expression without type checking. Raises CompileError."""
     try:
         compiled = _engine(dynamic()).compile(expression, disable_check=True)
     except RuntimeError as error:
@@ -128,14 +128,14 @@ def parse(expression: str) -> Node:
 
 
 def engine_text(text: str) -> str:
-    """The engine's words in the form of upstream's."""
+    """Convert an error message of the engine to upstream's format."""
     why = text.removeprefix("INVALID_ARGUMENT: ").removesuffix(" [INVALID_ARGUMENT]")
     why = _APPLIED_TO.sub(lambda types: types.group().replace("null_type", "null"), why)
-    return _UNDECLARED.sub(_at_its_name, _NO_FIELD.sub(r"undefined field '\1'", why))
+    return _UNDECLARED.sub(_point_at_name, _NO_FIELD.sub(r"undefined field '\1'", why))
 
 
-def _at_its_name(found: re.Match[str]) -> str:
-    """The engine points at the dot behind the name that is not known."""
+def _point_at_name(found: re.Match[str]) -> str:
+    """Move the error position to the start of the undeclared name. The engine points at the dot after it."""
     line, column, name, rest = found["line"], int(found["column"]), found["name"], found["rest"]
     start = column - len(name) if column > len(name) else column
     caret = "." * (start - 1) + "^"
@@ -175,7 +175,7 @@ def _engine(environment: Environment) -> Any:
         descriptor_pool=environment.messages,
         config=config,
         variables={
-            **dict.fromkeys(OPAQUE, cel.Type.DYN),  # the engine knows no type of such a type
+            **dict.fromkeys(OPAQUE, cel.Type.DYN),  # the engine cannot declare the type of an opaque type
             **{name: _type(kind) for name, kind in environment.variables},
         },
         extensions=[ext_optional.ExtOptional()],
@@ -192,7 +192,7 @@ def _declared() -> list[Any]:
         for line in filter(None, library.DECLARED.splitlines()):
             found = _DECLARATION.fullmatch(line)
             if found is None:
-                raise AssertionError(f"no declaration: {line}")
+                raise AssertionError(f"invalid declaration: {line}")
             name, params = found["name"], [_type(one) for one in _split(found["params"])]
             receiver = _RECEIVER.fullmatch(name)
             if receiver is not None:
@@ -211,7 +211,7 @@ def _declared() -> list[Any]:
 
 
 def _split(text: str) -> list[str]:
-    """At the commas outside of brackets."""
+    """Split at the commas outside of angle brackets."""
     return [part for part in re.split(r",(?![^<]*>)", text) if part]
 
 

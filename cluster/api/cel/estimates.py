@@ -1,5 +1,5 @@
 """
-What an expression can cost at most, before it runs: from its tree and the bounds of the schemas.
+Static worst-case cost estimates for CEL expressions, from the syntax tree and the schema's size limits.
 
 Source: github.com/google/cel-go, checker/cost.go; k8s.io/apiserver, pkg/cel/library/cost.go (EstimateCallCost);
 k8s.io/apiextensions-apiserver, pkg/apiserver/schema/cel/compilation.go.
@@ -15,9 +15,9 @@ from cluster.api.cel.sizes import UNBOUNDED, UNKNOWN, Sized, product, total
 from cluster.api.cel.syntax import Call, Comprehension, Const, Ident, ListNode, Node, Select, StructNode
 
 RULE_LIMIT = 10_000_000
-"""Of one rule, with all the places that it is run for."""
+"""The cost limit for one rule, summed over all values that it applies to."""
 SCHEMA_LIMIT = 100_000_000
-"""Of all rules of one schema."""
+"""The cost limit for all rules of one schema."""
 
 _ADVICE = (
     "(try simplifying the rule, or adding maxItems, maxProperties, and maxLength where arrays, maps, and strings are "
@@ -47,7 +47,7 @@ _COMPARISONS = frozenset({"_==_", "_!=_", "_<_", "_<=_", "_>_", "_>=_"})
 
 
 def exceeded(subject: str, cost: int, limit: int) -> str:
-    """The text for a cost over its limit."""
+    """Return the error message for a cost that exceeds its limit."""
     factor = cost / limit
     shown = "more than 100x" if factor > 100 else f"{factor:.6f}x" if factor < 1.5 else f"{factor:.1f}x"
     return f"{subject} exceeds budget by factor of {shown} {_ADVICE}"
@@ -59,8 +59,8 @@ class _Estimate:
     value: Sized
 
 
-def most(root: Node, variables: dict[str, Sized]) -> int:
-    """The greatest cost of an expression over variables of these bounds."""
+def max_cost(root: Node, variables: dict[str, Sized]) -> int:
+    """Return the maximum cost of an expression, given the size bounds of its variables."""
     return _node(root, variables).cost
 
 
@@ -111,7 +111,7 @@ def _comprehension(node: Comprehension, scope: dict[str, Sized]) -> _Estimate:
         inner[node.iter_var] = source.value.keys or Sized()
         inner[node.iter_var2] = source.value.item()
     condition, step = _node(node.condition, inner), _node(node.step, inner)
-    # What a macro builds has one entry for each that it goes through.
+    # A macro's result has at most one entry per input element.
     built = isinstance(node.init, (ListNode, StructNode))
     value = Sized(source.value.size, element=step.value.element or step.value.item()) if built else step.value
     result = _node(node.result, {**scope, node.accu: value})
@@ -150,7 +150,7 @@ def _characters(size: int, factor: float = PER_CHARACTER) -> int:
 
 
 def _function(name: str, values: list[Sized]) -> tuple[int, Sized]:
-    """The cost of a call by itself, and its result."""
+    """Return the cost of a call, excluding its arguments, and the bounds of its result."""
     first = values[0] if values else Sized()
     second = values[1] if len(values) > 1 else Sized()
     if name in _COMPARISONS:
@@ -191,7 +191,7 @@ def _function(name: str, values: list[Sized]) -> tuple[int, Sized]:
         case "check":
             return AUTHORIZATION_CHECK, Sized()
         case "string" | "charAt":
-            return 1, Sized(UNBOUNDED, textual=True)  # upstream knows no bound, not even for a number
+            return 1, Sized(UNBOUNDED, textual=True)  # upstream has no bound here, even for a number
         case "bytes":
             return _characters(first.size), Sized(product(first.size, 4), textual=True)
         case _:

@@ -1,8 +1,8 @@
 """
-Evaluates checked expressions: every node becomes a function once, which then runs for every request.
+Evaluate checked CEL expressions. Each node is compiled once into a function that runs for every request.
 
-Costs are counted while running, with the figures of upstream's tracker, so that a hostile expression ends at its limit.
-Source of the figures: github.com/google/cel-go, interpreter/runtimecost.go.
+Costs are tracked during evaluation with upstream's values, so that a malicious expression stops at its limit. Source of
+the values: github.com/google/cel-go, interpreter/runtimecost.go.
 """
 
 import time
@@ -31,7 +31,7 @@ Step = Callable[[Frame, "Meter"], Any]
 
 TOO_EXPENSIVE = "operation cancelled: actual cost limit exceeded"
 CHECKPOINT = 2_000
-"""Cost between two looks at the clock: about two milliseconds."""
+"""The cost between two deadline checks, which is about two milliseconds of work."""
 LIST_COST, MAP_COST, STRUCT_COST = 10, 30, 40
 TYPES = {
     name: CelType(full)
@@ -48,12 +48,12 @@ TYPES = {
 
 
 class Meter:
-    """What one evaluation has cost, the most that it may, and until when it may run."""
+    """Tracks the cost of one evaluation against its cost limit and deadline."""
 
     __slots__ = ("_checkpoint", "_deadline", "limit", "used")
 
     def __init__(self, limit: int, deadline: float | None = None) -> None:
-        """`deadline` is of `time.thread_time()`: what a loaded machine takes away does not count."""
+        """`deadline` is a `time.thread_time()` value, so time spent waiting for the CPU does not count."""
         self.used, self.limit = 0, limit
         self._deadline = deadline
         self._checkpoint = limit if deadline is None else min(limit, CHECKPOINT)
@@ -72,7 +72,7 @@ class Meter:
 
 
 class Lazy:
-    """A variable whose value is worked out when it is first read."""
+    """A variable that is evaluated on first access."""
 
     __slots__ = ("_found", "_make")
 
@@ -96,18 +96,18 @@ class LazyFields(dict[str, Any]):
 
 
 class _GrowingList(list[Any]):
-    """What `map` and `filter` build up; nobody else sees it, so it may grow in place."""
+    """The accumulator of `map` and `filter`. It is private to the macro, so it can grow in place."""
 
 
 class _GrowingMap(dict[Any, Any]):
-    """Likewise for the macros that make maps."""
+    """The accumulator of macros that build maps."""
 
 
 class Interpreter:
-    """Builds the functions. `functions` are by name; receivers come first among the arguments."""
+    """Compiles nodes to functions. `functions` maps names to implementations, which take the receiver first."""
 
     def __init__(self, functions: Mapping[str, Function], structs: Mapping[str, str]) -> None:
-        """`structs` maps the names of messages in the tree to those that are shown, `Object_spec` to `Object.spec`."""
+        """`structs` maps internal message names to display names, such as `Object_spec` to `Object.spec`."""
         self._functions = functions
         self._structs = structs
 
@@ -241,7 +241,7 @@ class Interpreter:
                     inner[second] = value
                 if not always and condition(inner, meter) is False:
                     break
-                meter.spend(1)  # so that even an empty body ends
+                meter.spend(1)  # so that an empty loop body is also limited
                 inner[accu] = step(inner, meter)
             inner.pop(first, None)
             found = result(inner, meter)
@@ -279,7 +279,7 @@ def added(left: list[Any], right: list[Any]) -> list[Any]:
 
 
 def inserted(target: dict[Any, Any], *entry: Any) -> dict[Any, Any]:
-    """`cel.@mapInsert`: a key and a value, or another map. Raises EvaluationError for a key that is there."""
+    """Implement `cel.@mapInsert` for a key and value or another map. Raises EvaluationError for a duplicate key."""
     pairs = [entry] if len(entry) == 2 else list(entry[0].items())
     into = target if isinstance(target, _GrowingMap) else dict(target)
     for key, value in pairs:
@@ -305,7 +305,7 @@ def _calling(run: Function, cost: costs.Cost, steps: Sequence[Step]) -> Step:
 
 
 def _junction(steps: Sequence[Step], *, decisive: bool) -> Step:
-    """`&&` and `||`: a side that decides makes the other's error no error."""
+    """Build `&&` or `||`. If one operand determines the result, an error in the other is ignored."""
     left, right = steps
 
     def run(frame: Frame, meter: Meter) -> Any:
@@ -420,7 +420,7 @@ def _index(value: Any, key: Any) -> Any:
 
 
 def _same_kind(value: dict[Any, Any], key: Any) -> bool:
-    """Python takes `true` and 1 for one key."""
+    """Check that the key's type matches too, because Python treats `true` and 1 as the same key."""
     if type(key) is str or (type(key) is not bool and not any(isinstance(known, bool) for known in value)):
         return True
     return any(equal(known, key) for known in value)

@@ -1,5 +1,5 @@
 """
-Kubernetes' functions of lists, and sets.
+The Kubernetes CEL list library and the sets extension.
 
 Source: k8s.io/apiserver, pkg/cel/library/lists.go; github.com/google/cel-go, ext/sets.go.
 """
@@ -90,4 +90,4 @@ DECLARED = "\n".join(
         "list<dyn>.lastIndexOf(dyn) int",
     ]
 )
-"""Those of sets are declared by the engine."""
+"""The engine declares the `sets` functions itself."""

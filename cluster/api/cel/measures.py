@@ -62,7 +62,7 @@ def read_semver(text: Any, normalize: bool = False) -> Semver:
 
 
 def _normalized(text: str) -> str:
-    """Without the `v`, with three numbers, none of which begins with a zero."""
+    """Normalize a version: strip `v` and leading zeros, and pad to three numbers."""
     core, mark, rest = text.removeprefix("v"), "", ""
     if found := re.search(r"[-+]", core):
         core, mark, rest = core[: found.start()], found.group(), core[found.end() :]
@@ -101,7 +101,7 @@ def _amount(value: Any) -> Decimal:
 def _is_integer(value: QuantityValue) -> bool:
     return (
         value.amount == value.amount.to_integral_value() and INT_MIN < value.amount < INT_MAX
-    )  # beyond, it was cut off there
+    )  # values at the limits were clamped
 
 
 def _as_integer(value: QuantityValue) -> int:

@@ -1,5 +1,5 @@
 """
-`format.dns1123Label()` and its like: what a text must look like, with the faults' texts.
+The CEL format library: `format.dns1123Label()` and other string validators.
 
 Source: k8s.io/apiserver, pkg/cel/library/format.go.
 """
@@ -108,7 +108,7 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
 }
 DECLARED = "\n".join(
     [
-        # Optional values; the engine has no way to say so in a declaration.
+        # These return optional values, which the engine's declarations cannot express.
         "format.named(string) dyn",
         "kubernetes.NamedFormat.validate(string) dyn",
         *(f"format.{name}() kubernetes.NamedFormat" for name in _FORMATS),

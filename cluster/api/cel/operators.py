@@ -1,5 +1,5 @@
 """
-Operators and standard functions. Texts of errors are upstream's.
+CEL operators and standard functions. Error messages match upstream.
 
 Source: github.com/google/cel-spec, doc/langdef.md; github.com/google/cel-go, common/types.
 """
@@ -30,7 +30,7 @@ from cluster.api.cel.values import (
 from cluster.api.structural_schema.patterns import BadPatternError, searcher
 
 
-def whole(value: int) -> int:
+def checked_int(value: int) -> int:
     if not INT_MIN <= value <= INT_MAX:
         raise EvaluationError("integer overflow")
     return value
@@ -55,7 +55,7 @@ def _number(run: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
             except OverflowError:
                 raise no_overload() from None
         found = run(int(left), int(right))
-        return unsigned(found) if kind is Uint else whole(found)
+        return unsigned(found) if kind is Uint else checked_int(found)
 
     return calculate
 
@@ -84,7 +84,7 @@ def subtract(left: Any, right: Any) -> Any:
 
 
 def _quotient(left: int, right: int) -> int:
-    """Towards zero, as Go divides."""
+    """Divide and round towards zero, as Go does."""
     found = abs(left) // abs(right)
     return found if (left < 0) == (right < 0) else -found
 
@@ -112,7 +112,7 @@ def negate(value: Any) -> Any:
         return -value
     if type(value) is not int:
         raise no_overload()
-    return whole(-value)
+    return checked_int(-value)
 
 
 def _not(value: Any) -> bool:
@@ -155,7 +155,7 @@ def to_int(value: Any) -> int:
         return found
     if isinstance(value, float) and not abs(value) < 2**63:
         raise EvaluationError("integer overflow")
-    return whole(int(value))
+    return checked_int(int(value))
 
 
 def to_uint(value: Any) -> Uint:
@@ -194,7 +194,7 @@ def to_bool(value: Any) -> bool:
 
 
 def shown_double(value: float) -> str:
-    """As Go's %g with the shortest digits."""
+    """Format a float like Go's %g with the fewest digits."""
     if value != value:
         return "NaN"
     if value in (float("inf"), float("-inf")):
@@ -248,7 +248,7 @@ def matches(text: Any, pattern: Any) -> bool:
         raise EvaluationError(f"error parsing regexp: {error}") from None
 
 
-def _texts(run: Callable[[str, str], bool]) -> Callable[[Any, Any], bool]:
+def _string_predicate(run: Callable[[str, str], bool]) -> Callable[[Any, Any], bool]:
     def check(text: Any, part: Any) -> bool:
         if not isinstance(text, str) or not isinstance(part, str):
             raise no_overload()
@@ -301,9 +301,9 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "timestamp": convert_timestamp,
     "duration": convert_duration,
     "matches": matches,
-    "contains": _texts(lambda text, part: part in text),
-    "startsWith": _texts(str.startswith),
-    "endsWith": _texts(str.endswith),
+    "contains": _string_predicate(lambda text, part: part in text),
+    "startsWith": _string_predicate(str.startswith),
+    "endsWith": _string_predicate(str.endswith),
     "optional.of": lambda value: Maybe(value, True),
     "optional.ofNonZeroValue": _of_non_zero,
     "optional.none": lambda: NONE,

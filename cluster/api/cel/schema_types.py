@@ -1,8 +1,8 @@
 """
-Types of schemas for the checker: every object with properties becomes a message of a descriptor pool.
+Convert schemas to types for the CEL type checker. Each object with properties becomes a protobuf message.
 
-Where a schema leaves the type open (int-or-string, unknown fields) the field is dynamic and everything passes.
-Source: k8s.io/apiserver, pkg/cel/common/schemas.go.
+A field without a fixed type (int-or-string, unknown fields) is `dyn` and passes all type checks. Source:
+k8s.io/apiserver, pkg/cel/common/schemas.go.
 """
 
 import re
@@ -31,7 +31,7 @@ def escaped(name: str) -> str:
 
 
 def unescaped(name: str) -> str:
-    """The field that an identifier stands for."""
+    """Return the field name for an escaped identifier."""
     if name.startswith("__") and name.endswith("__") and name[2:-2] in _RESERVED:
         return name[2:-2]
     text = name.replace("__slash__", "/").replace("__dash__", "-").replace("__dot__", ".")
@@ -39,10 +39,10 @@ def unescaped(name: str) -> str:
 
 
 class SchemaTypes:
-    """A growing set of messages. `typed` gives the environment when all types are known."""
+    """Collects message types. Call `typed` to get the environment after adding all of them."""
 
     def __init__(self, resolve: Callable[[str], Schema] | None = None) -> None:
-        """`resolve` finds what a `$ref` names."""
+        """`resolve` returns the schema for a `$ref`."""
         from google.protobuf import descriptor_pb2, descriptor_pool, duration_pb2, struct_pb2, timestamp_pb2
 
         self._pb = descriptor_pb2
@@ -59,9 +59,9 @@ class SchemaTypes:
 
     def add(self, schema: Schema, *, root: bool = False) -> str:
         """
-        The type of a schema in the form of `Environment.variables`.
+        Add a schema and return its type in the notation of `Environment.variables`.
 
-        `root`: of a custom resource, which has apiVersion, kind and a little metadata whatever the schema says.
+        `root` marks the root of a custom resource, which always has apiVersion, kind and some metadata fields.
         """
         if (reference := schema.get("$ref")) is not None:
             return self._referred(str(reference))
@@ -91,7 +91,7 @@ class SchemaTypes:
                 return "dyn"
 
     def typed(self, variables: Mapping[str, str], structs: Mapping[str, str] | None = None) -> Environment:
-        """`structs` gives the shown names of messages that are called otherwise here."""
+        """Return the environment. `structs` maps internal message names to display names."""
         return Environment(tuple(sorted(variables.items())), self._finished(), structs or {})
 
     def _finished(self) -> Any:
@@ -101,7 +101,7 @@ class SchemaTypes:
         return self._pool
 
     def message(self, name: str, fields: Mapping[str, str]) -> None:
-        """A message of fixed fields, each with a scalar's name or a type of `add`."""
+        """Add a message type. Each field's type is a scalar name or a type returned by `add`."""
         made = self._file.message_type.add(name=name)
         for index, (key, kind) in enumerate(fields.items()):
             self._field(made, key, index + 1, kind)
@@ -113,7 +113,7 @@ class SchemaTypes:
         if found is None:
             schema = self._resolve(name)
             if schema.get("properties"):
-                # Known by name before its fields are looked at: types refer to themselves.
+                # Register the name before processing the fields, because types can be recursive.
                 self._count += 1
                 found = self._named[name] = f"T{self._count}"
                 return self._message(schema, found)
@@ -130,7 +130,7 @@ class SchemaTypes:
         }
         if len({_plain(key) for key in fields}) < len(fields):
             if not name:
-                return "dyn"  # names that protobuf takes for one
+                return "dyn"  # field names that collide in protobuf
             fields = {}
         if not name:
             self._count += 1
@@ -152,7 +152,7 @@ class SchemaTypes:
             inner = kind[4:-1].partition(",")[2]
             if inner.startswith(("list<", "map<")):
                 inner = "dyn"
-            # Protobuf insists on the entry's name.
+            # Protobuf requires this name for a map entry.
             entry = message.nested_type.add(
                 name="".join(part[:1].upper() + part[1:] for part in name.split("_")) + "Entry"
             )

@@ -1,5 +1,5 @@
 """
-How large a value of a schema can be at most, and how many there can be of it: what estimates of cost start from.
+Upper bounds on the size and number of a schema's values, as input for cost estimates.
 
 Source: k8s.io/apiserver, pkg/cel/common/schemas.go (estimateMax…FromMinSize); pkg/cel/limits.go.
 """
@@ -26,18 +26,18 @@ def total(*parts: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Sized:
-    """The bounds of a value: of its length, and of what is in it."""
+    """Upper bounds on a value's length and on its elements."""
 
     size: int = 1
     schema: Schema = field(default_factory=dict)
     element: "Sized | None" = None
-    """Of a list's items or a map's values, where there is no schema."""
+    """The bounds of a list's items or a map's values, if there is no schema."""
     keys: "Sized | None" = None
-    """Of a map: of its keys, which its macros go through."""
+    """The bounds of a map's keys, which macros iterate over."""
     textual: bool = False
 
     def item(self) -> "Sized":
-        """One of a list's items or a map's values."""
+        """Return the bounds of a list item or map value."""
         if self.element is not None:
             return self.element
         for key in ("items", "additionalProperties"):
@@ -52,7 +52,7 @@ class Sized:
 
 UNKNOWN = Sized(UNBOUNDED)
 _KEY = Sized(0, textual=True)
-"""Upstream knows no bound for keys, and counts them as empty: rules over labels' names are taken."""
+"""Upstream has no bound for map keys and counts them as empty, so rules over label keys are accepted."""
 
 
 def of_schema(schema: Schema) -> Sized:
@@ -105,6 +105,6 @@ def min_bytes(schema: Schema) -> int:
             return 1
 
 
-def most_of(schema: Schema) -> int:
-    """How many values of a schema fit into one request."""
+def max_cardinality(schema: Schema) -> int:
+    """Return how many values of a schema fit in one request."""
     return REQUEST_BYTES // (min_bytes(schema) + 1)

@@ -38,7 +38,7 @@ class Select:
 class Call:
     id: int
     function: str
-    """With its namespace, where it has one."""
+    """The function name, including any namespace."""
     target: "Node | None"
     args: tuple["Node", ...]
     overloads: tuple[str, ...] = ()
@@ -87,11 +87,11 @@ Node = Const | Ident | Select | Call | ListNode | StructNode | Comprehension
 class Checked:
     root: Node
     positions: dict[int, int] = field(default_factory=dict)
-    """Of nodes by id: the offset in the text, in characters."""
+    """The character offset of each node in the source, by node ID."""
 
 
 def read_checked(data: bytes) -> Checked:
-    """From `Expression.serialize()`."""
+    """Read a checked expression from the output of `Expression.serialize()`."""
     message = dict(_fields(next(value for number, value in _fields(data) if number == 2)))
     body = list(_fields(next(value for number, value in _fields(data) if number == 2)))
     references: dict[int, tuple[str, tuple[str, ...]]] = {}
@@ -110,7 +110,7 @@ def read_checked(data: bytes) -> Checked:
 
 
 def read_parsed(data: bytes) -> Node:
-    """Likewise, of an expression that was not checked."""
+    """Read an unchecked expression from the output of `Expression.serialize()`."""
     message = dict(_fields(next(value for number, value in _fields(data) if number == 2)))
     return _Reader({}).node(message[2])
 
@@ -155,7 +155,7 @@ class _Reader:
         target = self.node(one[1]) if 1 in one else None
         name, overloads = self._references.get(at, ("", ()))
         if target is not None and name.endswith(f".{function}") and name != function:
-            function, target = name, None  # a namespace, no value
+            function, target = name, None  # the target is a namespace, not a value
         return Call(at, function, target, tuple(self.node(value) for key, value in fields if key == 3), overloads)
 
     def _list(self, at: int, data: bytes) -> ListNode:

@@ -1,7 +1,7 @@
 """
-Timestamps and durations: reading, writing, arithmetic and the parts of a date.
+CEL timestamps and durations: parsing, formatting, arithmetic and accessors.
 
-Source: github.com/google/cel-spec, doc/langdef.md (timestamps, durations); Go's time package for the texts.
+Source: github.com/google/cel-spec, doc/langdef.md (timestamps, durations); Go's time package for the formats.
 """
 
 import datetime
@@ -41,19 +41,19 @@ def read_timestamp(text: str) -> Timestamp:
     """RFC 3339. Raises EvaluationError."""
     found = _TIME.fullmatch(text)
     if found is None:
-        raise _no_time(text)
+        raise _invalid_timestamp(text)
     year, month, day, hour, minute, second = (int(found[index]) for index in range(1, 7))
     try:
         moment = datetime.datetime(year, month, day, hour, minute, second, tzinfo=datetime.UTC)
     except ValueError:
-        raise _no_time(text) from None
+        raise _invalid_timestamp(text) from None
     zone = found[8]
     shift = 0 if zone in "Zz" else (int(zone[1:3]) * 3600 + int(zone[4:6]) * 60) * (-1 if zone[0] == "-" else 1)
     seconds = round((moment - datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)).total_seconds()) - shift
     return _timestamp(seconds * NANOS + int((found[7] or "").ljust(9, "0")))
 
 
-def _no_time(text: str) -> EvaluationError:
+def _invalid_timestamp(text: str) -> EvaluationError:
     layout = "2006-01-02T15:04:05Z07:00"
     return EvaluationError(f'parsing time "{text}" as "{layout}": cannot parse "{text}" as "2006"')
 
@@ -133,9 +133,9 @@ def timestamp_text(value: Timestamp) -> str:
 
 
 def duration_text(value: Duration) -> str:
-    whole, fraction = divmod(abs(value.nanos), NANOS)
+    units, fraction = divmod(abs(value.nanos), NANOS)
     tail = f".{fraction:09d}".rstrip("0") if fraction else ""
-    return f"{'-' if value.nanos < 0 else ''}{whole}{tail}s"
+    return f"{'-' if value.nanos < 0 else ''}{units}{tail}s"
 
 
 def _zone(name: str) -> datetime.tzinfo:
@@ -149,12 +149,12 @@ def _zone(name: str) -> datetime.tzinfo:
 
 
 def _part(read: Callable[[datetime.datetime], int], length_unit: int = 0) -> Callable[..., int]:
-    """`length_unit`: what a duration is counted in, in nanoseconds."""
+    """Build an accessor. `length_unit` is its unit in nanoseconds when applied to a duration."""
 
     def get(value: Any, zone: str = "UTC") -> int:
         if isinstance(value, Duration) and length_unit:
-            whole = abs(value.nanos) // length_unit
-            return whole if value.nanos >= 0 else -whole
+            units = abs(value.nanos) // length_unit
+            return units if value.nanos >= 0 else -units
         if not isinstance(value, Timestamp):
             raise no_overload()
         return read(value.moment(_zone(zone)))

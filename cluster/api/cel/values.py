@@ -1,8 +1,8 @@
 """
-Values of the expression language that Python has no type for, and how values compare.
+CEL values that have no native Python type, and CEL equality and ordering.
 
-null, bool, int, float, str, bytes, list and dict are themselves. Objects of the API are used as they are, unchanged
-and uncopied. Source: the language's specification, doc/langdef.md; k8s.io/apiserver, pkg/cel.
+null, bool, int, float, str, bytes, list and dict map to themselves. API objects are used directly, without copying.
+Source: the CEL specification, doc/langdef.md; k8s.io/apiserver, pkg/cel.
 """
 
 import datetime
@@ -15,23 +15,23 @@ TIME_MIN, TIME_MAX = -62_135_596_800 * NANOS, 253_402_300_800 * NANOS - 1
 
 
 class CelError(ValueError):
-    """An expression has no result; the text is upstream's."""
+    """An expression produced no result. The message matches upstream."""
 
 
 class CompileError(ValueError):
-    """A text is no expression of its environment. Has the engine's words, with place and excerpt, as upstream's."""
+    """An expression does not compile. As upstream, the message includes the position and an excerpt."""
 
 
 class EvaluationError(CelError):
-    """The values do not fit. `&&`, `||` and the macros may absorb it."""
+    """A runtime error, which `&&`, `||` and the macros may absorb."""
 
 
 class CostExceededError(CelError):
-    """Evaluation was too expensive and was given up."""
+    """Evaluation exceeded its cost limit."""
 
 
 class OutOfTimeError(CostExceededError):
-    """Likewise, by the clock: the costs would still have allowed it."""
+    """Evaluation exceeded its deadline before reaching the cost limit."""
 
 
 class Uint(int):
@@ -43,11 +43,11 @@ class Uint(int):
 @dataclass(frozen=True, slots=True, order=True)
 class Timestamp:
     nanos: int
-    """Since 1970 in UTC."""
+    """Nanoseconds since the Unix epoch."""
 
     def moment(self, zone: datetime.tzinfo = datetime.UTC) -> datetime.datetime:
-        whole = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
-        return (whole + datetime.timedelta(microseconds=self.nanos // 1000)).astimezone(zone)
+        epoch = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
+        return (epoch + datetime.timedelta(microseconds=self.nanos // 1000)).astimezone(zone)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -57,7 +57,7 @@ class Duration:
 
 @dataclass(frozen=True, slots=True)
 class CelType:
-    """What `type(x)` gives."""
+    """The result of `type(x)`."""
 
     name: str
 
@@ -82,7 +82,7 @@ class Struct:
 
 
 class Opaque:
-    """Base of the values that Kubernetes' libraries bring along."""
+    """Base class of the value types from the Kubernetes CEL libraries."""
 
     __slots__ = ()
     type_name: ClassVar[str] = ""
@@ -106,7 +106,7 @@ _TYPE_NAMES: tuple[tuple[type, str], ...] = (
 
 
 def equal(left: Any, right: Any) -> bool:
-    """Equality: numbers by value whatever their type, `true` is no number, everything else within its type."""
+    """Compare for equality: numbers by value across types, other values (including bools) only within their type."""
     if isinstance(left, (str, bytes)):
         return type(left) is type(right) and bool(left == right)
     if isinstance(left, bool) or isinstance(right, bool):
@@ -133,7 +133,7 @@ def equal(left: Any, right: Any) -> bool:
 
 
 def compare(left: Any, right: Any) -> int:
-    """-1, 0 or 1. Raises EvaluationError for what has no order."""
+    """Return -1, 0 or 1. Raises EvaluationError if the values cannot be ordered."""
     if isinstance(left, bool) != isinstance(right, bool):
         raise no_overload()
     numbers = isinstance(left, (int, float)) and isinstance(right, (int, float))
@@ -150,7 +150,7 @@ _ORDERED = (bool, int, float, str, bytes, Timestamp, Duration)
 
 
 def size(value: Any) -> int:
-    """What work with the value costs: its length, or 1."""
+    """Return a value's size for cost tracking: its length, or 1."""
     return len(value) if isinstance(value, (str, bytes, list, dict)) else 1
 
 

@@ -1,9 +1,9 @@
 """
-What the apiserver fills in where a client said nothing.
+API defaulting: the values that the API server sets for omitted fields.
 
-`apply_defaults` runs on every decoded object, on those from the store as well, so it must be idempotent. It also writes
-the structs that upstream always writes although they are empty (`status: {}`, `resources: {}`).
-Source: the SetDefaults functions of k8s.io/kubernetes, pkg/apis/*/v1/defaults.go.
+`apply_defaults` runs on every decoded object, including stored ones, so it must be idempotent. It also adds the empty
+structs that upstream always serializes (`status: {}`, `resources: {}`). Source: the SetDefaults functions of
+k8s.io/kubernetes, pkg/apis/*/v1/defaults.go.
 """
 
 from collections.abc import Callable, Mapping
@@ -16,7 +16,7 @@ from cluster.machinery.objects import Object
 
 
 def apply_defaults(resource: Resource, obj: Object) -> None:
-    """Completes `obj` in place. `obj` has the shape its schema wants; kinds without defaults stay as they are."""
+    """Apply defaults in place to an object that matches its schema. Kinds without defaults are unchanged."""
     default = _BY_KIND.get((resource.group, resource.version, resource.kind))
     if default is not None:
         default(obj)

@@ -1,4 +1,4 @@
-"""Defaults of HorizontalPodAutoscalers, v2 and its older face v1."""
+"""Defaults of HorizontalPodAutoscalers, v1 and v2."""
 
 from collections.abc import Sequence
 
@@ -29,7 +29,7 @@ def default_autoscaler_v2(autoscaler: Object) -> None:
 
 
 def _default_behavior(behavior: Object) -> None:
-    """Up: at once, by 4 pods or double in 15 s, whichever is more. Down: to any number in 15 s."""
+    """Scale up immediately by 4 Pods or 100 % per 15 s, whichever is more. Scale down by up to 100 % per 15 s."""
     up = child(behavior, "scaleUp")
     fill_pointer(up, "stabilizationWindowSeconds", 0)
     _default_rules(up, [_policy("Pods", 4), _policy("Percent", 100)])

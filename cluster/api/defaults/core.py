@@ -1,4 +1,4 @@
-"""Defaults of the core group's objects that hold no pods."""
+"""Defaults of the core group's kinds that contain no Pod spec."""
 
 import base64
 
@@ -11,7 +11,7 @@ NAMESPACE_NAME_LABEL = "kubernetes.io/metadata.name"
 
 
 def default_service(service: Object) -> None:
-    """IP families and addresses are not here: they are allocated."""
+    """Default a Service. IP families and addresses are set by the allocator instead."""
     spec = child(service, "spec")
     fill(spec, "type", "ClusterIP")
     _default_affinity(spec)
@@ -57,7 +57,7 @@ def default_namespace(namespace: Object) -> None:
 
 
 def default_node(node: Object) -> None:
-    """What can be allocated is everything, until the node says less."""
+    """Default a Node. `allocatable` defaults to `capacity`."""
     spec = child(node, "spec")
     network, networks = spec.get("podCIDR"), spec.get("podCIDRs")
     if network and (not networks or networks[0] != network):
@@ -76,7 +76,7 @@ def default_node(node: Object) -> None:
 
 
 def default_secret(secret: Object) -> None:
-    """`stringData` is a way to write only: its values become data."""
+    """Default a Secret and merge the write-only `stringData` into `data`."""
     fill(secret, "type", "Opaque")
     plain = secret.pop("stringData", None)
     if plain:

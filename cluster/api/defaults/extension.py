@@ -1,4 +1,4 @@
-"""Defaults of what extends the apiserver: webhooks, admission policies, custom resource definitions."""
+"""Defaults of API server extensions: webhooks, admission policies and CustomResourceDefinitions."""
 
 from cluster.api.defaults.filling import child, fill, fill_pointer, items, mappings
 from cluster.machinery.objects import Object
@@ -33,7 +33,7 @@ def _default_webhook(webhook: Object) -> None:
 
 
 def default_admission_policy(policy: Object) -> None:
-    """Validating and mutating policies alike."""
+    """Default a validating or mutating admission policy."""
     spec = child(policy, "spec")
     fill_pointer(spec, "failurePolicy", "Fail")
     for resources in mappings(spec, "matchConstraints"):

@@ -1,8 +1,4 @@
-"""
-Two ways to be absent, as in upstream's types.
-
-A plain string counts as absent when it is empty, a pointer only when it is null.
-"""
+"""Defaulting helpers that follow upstream's Go types: a plain string is unset when empty, a pointer only when null."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -11,19 +7,19 @@ from cluster.machinery.objects import Object
 
 
 def fill(obj: Object, key: str, value: Any) -> None:
-    """Sets a plain field that is absent, null or an empty string."""
+    """Set a plain field if it is absent, null or an empty string."""
     if obj.get(key) in (None, ""):
         obj[key] = value
 
 
 def fill_pointer(obj: Object, key: str, value: Any) -> None:
-    """Sets a pointer field that is absent or null; an empty string was meant."""
+    """Set a pointer field if it is absent or null. An empty string is kept."""
     if obj.get(key) is None:
         obj[key] = value
 
 
 def child(obj: Object, key: str) -> Object:
-    """The mapping at `key`; made when absent, because upstream always writes a struct that is no pointer."""
+    """Return the mapping at `key`, creating it if absent, because upstream always serializes non-pointer structs."""
     found = obj.get(key)
     if found is None:
         found = obj[key] = {}
@@ -39,7 +35,7 @@ def items(obj: Object, key: str) -> Iterator[Object]:
 
 
 def mappings(obj: Object, *keys: str) -> Iterator[Object]:
-    """Those of the fields that hold a mapping."""
+    """Yield the values of these fields that are mappings."""
     for key in keys:
         value = obj.get(key)
         if isinstance(value, dict):

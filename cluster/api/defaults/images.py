@@ -1,4 +1,4 @@
-"""Which pull policy an image reference asks for: `latest` may change, everything else is taken to stay."""
+"""The default pull policy of an image reference. Only the `latest` tag is assumed to change."""
 
 import re
 
@@ -6,7 +6,7 @@ _TAG = re.compile(r":(?P<tag>[\w][\w.-]{0,127})$")
 
 
 def pull_policy_for(image: str) -> str:
-    """`Always` for the tag latest, written or implied, else (also for what is no reference) `IfNotPresent`."""
+    """Return `Always` for an explicit or implied `latest` tag, otherwise (even if invalid) `IfNotPresent`."""
     return "Always" if _tag_of(image) == "latest" else "IfNotPresent"
 
 

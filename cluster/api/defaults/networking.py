@@ -26,7 +26,7 @@ def default_ingress_class(ingress_class: Object) -> None:
 
 
 def default_network_policy(policy: Object) -> None:
-    """Ingress is always meant; egress only where rules for it are given."""
+    """Default a NetworkPolicy. `policyTypes` always includes Ingress, and Egress only if there are egress rules."""
     spec = child(policy, "spec")
     child(spec, "podSelector")
     for rule in [*items(spec, "ingress"), *items(spec, "egress")]:

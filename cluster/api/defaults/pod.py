@@ -24,11 +24,11 @@ def default_pod(pod: Object) -> None:
     default_pod_spec(spec)
     if spec["terminationGracePeriodSeconds"] < 0:
         spec["terminationGracePeriodSeconds"] = 1
-    _agree_on_addresses(child(pod, "status"))
+    _sync_pod_ips(child(pod, "status"))
 
 
-def _agree_on_addresses(status: Object) -> None:
-    """The older field is one address, and where they differ it is the one that somebody has just written."""
+def _sync_pod_ips(status: Object) -> None:
+    """Keep podIP and podIPs consistent. If they differ, podIP wins, because an older client just wrote it."""
     address, addresses = status.get("podIP"), status.get("podIPs")
     if address and (not addresses or addresses[0].get("ip") != address):
         status["podIPs"] = [{"ip": address}]
@@ -51,7 +51,7 @@ def default_pod_spec(spec: Object) -> None:
     fill_pointer(spec, "securityContext", {})
     fill(spec, "schedulerName", "default-scheduler")
     if account := spec.get("serviceAccountName") or spec.get("serviceAccount"):
-        spec["serviceAccountName"] = spec["serviceAccount"] = account  # the first API's name goes on being served
+        spec["serviceAccountName"] = spec["serviceAccount"] = account  # the deprecated alias is still served
 
 
 def _default_host_ports(spec: Object) -> None:

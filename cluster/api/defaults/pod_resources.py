@@ -1,4 +1,4 @@
-"""What a pod asks for when it only said what it may use at most."""
+"""Default a Pod's resource requests from its limits."""
 
 from cluster.api.defaults.filling import child
 from cluster.api.quota import pod_amounts
@@ -9,7 +9,7 @@ _HUGEPAGES = "hugepages-"
 
 
 def requests_from_limits(container: Object) -> None:
-    """A limit without a request is the request as well."""
+    """Default each missing request of a container to its limit."""
     resources = container.get("resources") or {}
     limits = resources.get("limits")
     if not limits:
@@ -20,7 +20,7 @@ def requests_from_limits(container: Object) -> None:
 
 
 def default_pod_level_resources(spec: Object) -> None:
-    """Requests of the pod as a whole, where it has limits: what its containers request together, else the limit."""
+    """Default Pod-level requests, if there are limits, to the containers' total requests or else to the limit."""
     resources = spec.get("resources")
     if not resources or not (resources.get("limits") or resources.get("requests")):
         return

@@ -15,7 +15,7 @@ def default_disruption_budget(budget: Object) -> None:
 
 
 def default_role_binding(binding: Object) -> None:
-    """Who is bound and to what are of the RBAC group; service accounts are of the core group."""
+    """Default apiGroup to the RBAC group for the role and for User and Group subjects."""
     fill(child(binding, "roleRef"), "apiGroup", RBAC_GROUP)
     for subject in items(binding, "subjects"):
         if subject.get("kind") in ("User", "Group"):

@@ -12,7 +12,7 @@ TOKEN_LIFETIME_SECONDS = 3600
 
 
 def default_volumes(spec: Object) -> None:
-    """The volumes of one pod spec."""
+    """Default the volumes of a Pod spec."""
     for volume in items(spec, "volumes"):
         sources = [key for key, value in volume.items() if key != "name" and value is not None]
         if not sources:
@@ -21,7 +21,7 @@ def default_volumes(spec: Object) -> None:
 
 
 def default_volume_source(volume: Object) -> None:
-    """Whatever source a volume (or the spec of a PersistentVolume) has."""
+    """Default the source of a volume or of a PersistentVolume spec."""
     for key, default_source in _SOURCES.items():
         source = volume.get(key)
         if isinstance(source, dict):
@@ -29,7 +29,7 @@ def default_volume_source(volume: Object) -> None:
 
 
 def default_field_reference(holder: Object) -> None:
-    """`fieldRef` and `resourceFieldRef` beside each other, as in env.valueFrom and in downward API items."""
+    """Default the sibling fields `fieldRef` and `resourceFieldRef`, as in env.valueFrom and downward API items."""
     if isinstance(field := holder.get("fieldRef"), dict):
         fill(field, "apiVersion", "v1")
     if isinstance(resource := holder.get("resourceFieldRef"), dict):

@@ -34,7 +34,7 @@ def default_replica_set(replica_set: Object) -> None:
 
 
 def default_replication_controller(controller: Object) -> None:
-    """Its selector and labels come from the template when absent."""
+    """Default a ReplicationController. Its selector and labels default to the template's labels."""
     spec = child(controller, "spec")
     fill_pointer(spec, "replicas", 1)
     template = spec.get("template")
@@ -103,12 +103,12 @@ def default_job(job: Object) -> None:
     _default_job_template(spec)
     labels = spec["template"]["metadata"].get("labels")
     if labels and not child(job, "metadata").get("labels"):
-        job["metadata"]["labels"] = labels  # the same ones: what the server adds to the pods' the Job has as well
+        job["metadata"]["labels"] = labels  # shared, so the Job also gets the labels added to its template
     child(job, "status")
 
 
 def default_cron_job(cron_job: Object) -> None:
-    """The job inside gets the defaults of its pods, and those of a Job only when it becomes one."""
+    """Default a CronJob and its Pod template. Job defaults are applied only when a Job is created."""
     spec = child(cron_job, "spec")
     fill(spec, "concurrencyPolicy", "Allow")
     fill_pointer(spec, "suspend", False)

@@ -1,4 +1,4 @@
-"""The kinds of Gateway API that are served here, and the name under which ours are."""
+"""The Gateway API kinds that Hanse supports, and the name of Hanse's controller."""
 
 from collections.abc import Iterable
 
@@ -7,7 +7,7 @@ from cluster.machinery.objects import Object
 
 GROUP = "gateway.networking.k8s.io"
 CONTROLLER = "hanse.io/gateway-controller"
-"""controllerName of the GatewayClasses that are ours."""
+"""The controllerName of the GatewayClasses that Hanse manages."""
 CLASS = "hanse"
 """The GatewayClass that every cluster with an ingress has."""
 
@@ -20,7 +20,7 @@ GATEWAY_CLASSES = _kind("gatewayclasses", "GatewayClass", namespaced=False)
 GATEWAYS = _kind("gateways", "Gateway")
 REFERENCE_GRANTS = _kind("referencegrants", "ReferenceGrant")
 BACKEND_TLS_POLICIES = _kind("backendtlspolicies", "BackendTLSPolicy")
-"""Only to refuse what they ask for."""
+"""Watched only in order to reject them."""
 HTTP_ROUTES = _kind("httproutes", "HTTPRoute")
 GRPC_ROUTES = _kind("grpcroutes", "GRPCRoute")
 TLS_ROUTES = _kind("tlsroutes", "TLSRoute")
@@ -31,5 +31,5 @@ ALL = (GATEWAY_CLASSES, GATEWAYS, REFERENCE_GRANTS, BACKEND_TLS_POLICIES, *ROUTE
 
 
 def our_classes(classes: Iterable[Object]) -> frozenset[str]:
-    """Names of the GatewayClasses that are ours."""
+    """Return the names of the GatewayClasses that Hanse manages."""
     return frozenset(one["metadata"]["name"] for one in classes if one["spec"]["controllerName"] == CONTROLLER)

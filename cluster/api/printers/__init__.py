@@ -1,8 +1,8 @@
 """
-What `kubectl get` prints: the columns of a resource's table and one object's cells.
+Table output for `kubectl get`: each resource's columns and each object's cells.
 
-Cells of every column, those of `-o wide` (priority 1) included; the client chooses.
-Source of the logic: k8s.io/kubernetes, pkg/printers/internalversion/printers.go.
+All columns are returned, including those for `-o wide` (priority 1); the client selects them. Source of the logic:
+k8s.io/kubernetes, pkg/printers/internalversion/printers.go.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,7 +20,7 @@ __all__ = ["cells", "columns", "has_rows", "order"]
 
 
 def cells(resource: Resource, obj: Object, now: datetime) -> list[Any]:
-    """One row, in the order of `columns(resource)`. `now` is aware; ages are counted up to it."""
+    """Return one row, in the order of `columns(resource)`. Ages are relative to the timezone-aware `now`."""
     if isinstance(resource, CustomResource):
         return custom.cells(resource, obj, now)
     render = _ROWS.get((resource.group, resource.version, resource.plural), cluster_objects.created_cells)
@@ -33,12 +33,12 @@ def columns(resource: Resource) -> list[Object]:
 
 
 def has_rows(resource: Resource) -> bool:
-    """Whether a kind has columns of its own. An empty table of others has no list of rows, but null."""
+    """Return whether a kind has its own columns. For other kinds, an empty table has `rows: null`."""
     return isinstance(resource, CustomResource) or (resource.group, resource.version, resource.plural) in _ROWS
 
 
 def order(resource: Resource) -> Callable[[Object], Any] | None:
-    """What a table's rows are sorted by; None for the order of the list."""
+    """Return the sort key for a table's rows, or None to keep the list order."""
     return cluster_objects.flow_schema_order if resource.plural == "flowschemas" else None
 
 

@@ -1,4 +1,4 @@
-"""How long ago, in as few characters as people need: 5s, 3m12s, 4h, 2d3h, 1y20d."""
+"""Format ages compactly: 5s, 3m12s, 4h, 2d3h, 1y20d."""
 
 from datetime import datetime
 
@@ -10,22 +10,22 @@ _MINUTE, _HOUR, _DAY, _YEAR = 60, 3600, 86_400, 365 * 86_400
 
 
 def human_duration(seconds: float) -> str:
-    """Two units where the second says something, else one. A clock ahead by 2 s or more gives `<invalid>`."""
-    whole = int(seconds)
-    if whole < -1:
+    """Format a duration in one or two units. A duration of -2 s or less gives `<invalid>`."""
+    total = int(seconds)
+    if total < -1:
         return "<invalid>"
-    if whole < 0:
+    if total < 0:
         return "0s"
     for below, unit, letter, rest_unit, rest_letter in _STEPS:
-        if whole < below:
-            count, rest = divmod(whole, unit)
+        if total < below:
+            count, rest = divmod(total, unit)
             smaller = rest // rest_unit if rest_unit else 0
             return f"{count}{letter}{smaller}{rest_letter}" if smaller else f"{count}{letter}"
-    return f"{whole // _YEAR}y"
+    return f"{total // _YEAR}y"
 
 
 _STEPS = (
-    # below, counted in, letter, then in, letter
+    # upper bound, unit, suffix, secondary unit, secondary suffix
     (2 * _MINUTE, 1, "s", 0, ""),
     (10 * _MINUTE, _MINUTE, "m", 1, "s"),
     (3 * _HOUR, _MINUTE, "m", 0, ""),

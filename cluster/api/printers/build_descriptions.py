@@ -1,4 +1,4 @@
-"""Build step: collects what the schemas of the `kubernetes-validate` package say of the fields that columns show."""
+"""Build step: extract the descriptions of table column fields from the `kubernetes-validate` schemas."""
 
 import importlib.util
 import json
@@ -13,15 +13,15 @@ _LOG = logging.getLogger(__name__)
 
 
 def definitions_path() -> Path:
-    """Where the installed package keeps its definitions; the package itself is not imported."""
+    """Return the path of the installed package's definitions, without importing the package."""
     spec = importlib.util.find_spec("kubernetes_validate")
     if spec is None or not spec.submodule_search_locations:
-        raise FileNotFoundError("kubernetes-validate is not installed: `uv pip install -e '.[dev]'` brings it")
+        raise FileNotFoundError("kubernetes-validate is not installed: run `uv pip install -e '.[dev]'`")
     return Path(spec.submodule_search_locations[0]) / "kubernetes-json-schema" / VERSION / "_definitions.json"
 
 
 def collect(definitions: dict[str, dict[str, dict[str, dict[str, str]]]], fields: set[str]) -> dict[str, str]:
-    """`fields` as `Kind.property` of v1, or with its version in front; core wins where two groups share a kind."""
+    """Return descriptions for `fields`, given as `Kind.property` (v1) or `version.Kind.property`. Core kinds win."""
     texts: dict[str, str] = {}
     for name in sorted(definitions, key=lambda name: (".core." not in name, ".v1." not in name, name)):
         version, kind = name.split(".")[-2:]

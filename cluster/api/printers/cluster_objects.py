@@ -1,4 +1,4 @@
-"""Rows of what a cluster consists of: nodes, namespaces, events, quotas, leases, API services, flow control."""
+"""Table rows for nodes, namespaces, events, quotas, leases, API services and flow control."""
 
 from datetime import datetime
 from typing import Any
@@ -26,7 +26,7 @@ def _age(obj: Object, now: datetime) -> str:
 
 
 def created_cells(obj: Object, now: datetime) -> list[Any]:
-    """Kinds without a row of their own: name and time of creation."""
+    """Return the default row: name and creation time."""
     return [name_of(obj), metadata_of(obj).get("creationTimestamp")]
 
 
@@ -82,7 +82,7 @@ def component_status_cells(obj: Object, now: datetime) -> list[Any]:
 
 
 def event_cells(obj: Object, now: datetime) -> list[Any]:
-    """Events of the core group and of events.k8s.io, which name the same things differently."""
+    """Return the row for a core or events.k8s.io Event. The two use different field names."""
     involved = obj.get("involvedObject") or obj.get("regarding") or {}
     source = obj.get("source") or obj.get("deprecatedSource") or {}
     series = obj.get("series")
@@ -160,7 +160,7 @@ def flow_schema_cells(obj: Object, now: datetime) -> list[Any]:
 
 
 def flow_schema_order(obj: Object) -> tuple[int, str]:
-    """The one that is asked first is on top."""
+    """Sort FlowSchemas in the order in which they are matched."""
     return number(spec_of(obj), "matchingPrecedence"), name_of(obj)
 
 

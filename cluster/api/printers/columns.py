@@ -38,13 +38,13 @@ def _definitions(api_version: str, plural: str) -> tuple[Object, ...]:
 
 def columns(resource: Resource) -> list[Object]:
     """
-    TableColumnDefinitions: name, type, format, description, priority (1 is shown with `-o wide` alone).
+    Return a resource's TableColumnDefinitions. Columns with priority 1 are shown only with `-o wide`.
 
-    A resource without a row in the table has name and time of creation. The mappings are shared: do not change them.
+    The default columns are name and creation time. The mappings are shared, so do not modify them.
     """
     return list(_definitions(resource.api_version, resource.plural))
 
 
 def referenced_fields() -> set[str]:
-    """The schema fields that columns are described by."""
+    """Return the schema fields that provide column descriptions."""
     return {row["doc"] for rows in (*_table().values(), _DEFAULT) for row in rows if "doc" in row}

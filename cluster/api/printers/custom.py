@@ -16,7 +16,7 @@ from cluster.machinery.objects import Object
 
 
 def columns(resource: CustomResource) -> list[Object]:
-    """The name and what the definition adds; the age when it adds nothing."""
+    """Return the name column and the CRD's additionalPrinterColumns, or an age column if there are none."""
     text = description("ObjectMeta.name")
     name: Object = {"name": "Name", "type": "string", "format": "name", "description": text, "priority": 0}
     if not resource.printer_columns:

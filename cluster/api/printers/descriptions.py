@@ -1,8 +1,8 @@
 """
-The schema's words about a field, which some table columns are described with.
+The schema field descriptions that table columns use.
 
-They are read from the published schemas once, at build time (`python -m cluster.api.printers.build_descriptions`),
-so that hosts carry 60 sentences and not 1.6 MB. Without that file columns have no such description.
+They are extracted at build time (`python -m cluster.api.printers.build_descriptions`), so that hosts need 60 sentences
+instead of 1.6 MB of schemas. If the generated file is missing, the descriptions are empty.
 """
 
 import functools
@@ -22,5 +22,5 @@ def _all() -> Mapping[str, str]:
 
 
 def description(field: str) -> str:
-    """What the schemas say of `PodStatus.podIP`."""
+    """Return the description of a field such as `PodStatus.podIP`."""
     return _all().get(field, "")

@@ -1,4 +1,4 @@
-"""Rows of services, endpoints, ingresses and their like."""
+"""Table rows for services, endpoints, ingresses and other networking kinds."""
 
 from collections.abc import Iterable
 from datetime import datetime
@@ -140,5 +140,5 @@ def ip_address_cells(obj: Object, now: datetime) -> list[Any]:
     resource, group = parent.get("resource") or "", parent.get("group")
     kind = f"{resource}.{group}" if group else resource
     where = [kind, *([parent["namespace"]] if parent.get("namespace") else []), parent.get("name") or ""]
-    # Upstream declares no column for the age, and yet writes it.
+    # Upstream emits an age cell although it declares no age column.
     return [name_of(obj), "/".join(where), _age(obj, now)]

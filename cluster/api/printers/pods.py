@@ -1,5 +1,5 @@
 """
-What `kubectl get pods` says of a pod: the most telling of all its states.
+Table rows for `kubectl get pods`, including the STATUS summary.
 
 Source: k8s.io/kubernetes, pkg/printers/internalversion/printers.go (printPod).
 """
@@ -15,14 +15,14 @@ from cluster.machinery.objects import Object
 
 @dataclass(slots=True)
 class _Summary:
-    """What is gathered over a pod's containers."""
+    """The totals over a Pod's containers."""
 
     reason: str
     ready: int = 0
     total: int = 0
     restarts: int = 0
     last_restart: str = ""
-    """Finish of the run before the last restart, as the wire has it; empty for none. RFC 3339 in UTC sorts as text."""
+    """When the run before the last restart finished, or empty. RFC 3339 strings in UTC sort chronologically."""
 
     def count_restarts(self, container: Object) -> None:
         self.restarts += number(container, "restartCount")
@@ -62,10 +62,10 @@ def _summarize(pod: Object) -> _Summary:
     if scheduled is not None and scheduled.get("reason") == "SchedulingGated":
         summary.reason = "SchedulingGated"
     sidecar_restarts = _Summary(reason="")
-    initializing = _look_at_init_containers(spec, status, sidecars, summary, sidecar_restarts)
+    initializing = _summarize_init_containers(spec, status, sidecars, summary, sidecar_restarts)
     if not initializing or is_true(condition(status, "Initialized")):
         summary.restarts, summary.last_restart = sidecar_restarts.restarts, sidecar_restarts.last_restart
-        _look_at_containers(status, summary)
+        _summarize_containers(status, summary)
     if metadata_of(pod).get("deletionTimestamp"):
         if status.get("reason") == "NodeLost":
             summary.reason = "Unknown"
@@ -74,10 +74,10 @@ def _summarize(pod: Object) -> _Summary:
     return summary
 
 
-def _look_at_init_containers(
+def _summarize_init_containers(
     spec: Object, status: Object, sidecars: set[str], summary: _Summary, sidecar_restarts: _Summary
 ) -> bool:
-    """Whether the pod still initializes; then the reason names the first init container that is not done."""
+    """Return whether the Pod is initializing. If so, set the reason from the first unfinished init container."""
     count = len(spec.get("initContainers") or ())
     for index, container in enumerate(status.get("initContainerStatuses") or ()):
         summary.count_restarts(container)
@@ -102,7 +102,7 @@ def _look_at_init_containers(
     return False
 
 
-def _look_at_containers(status: Object, summary: _Summary) -> None:
+def _summarize_containers(status: Object, summary: _Summary) -> None:
     running = False
     for container in reversed(status.get("containerStatuses") or ()):
         summary.count_restarts(container)

@@ -171,7 +171,7 @@ def scale_cells(obj: Object, now: datetime) -> list[Any]:
 
 
 def autoscaler_cells(obj: Object, now: datetime) -> list[Any]:
-    """From an object of the second version, whichever is asked for."""
+    """Return the row for a HorizontalPodAutoscaler. `obj` is in v2 form, whichever version was requested."""
     spec, status = spec_of(obj), status_of(obj)
     seen = status.get("currentMetrics") or []
     texts = [_metric(one, seen[at] if at < len(seen) else {}) for at, one in enumerate(spec.get("metrics") or [])]
@@ -198,7 +198,7 @@ _METRIC_SOURCES = {
 
 
 def _metric(spec: Object, seen: Object) -> str:
-    """One metric as `seen/wanted`; resources with their name in front."""
+    """Format one metric as `current/target`, prefixed with the name for resource metrics."""
     key = _METRIC_SOURCES.get(spec.get("type") or "")
     if key is None:
         return "<unknown type>"

@@ -1,4 +1,4 @@
-"""What claims ask for and volumes offer. Pure."""
+"""Accessors for PersistentVolumeClaims and PersistentVolumes."""
 
 from cluster.api.storage import annotations
 from cluster.machinery.objects import Object
@@ -11,7 +11,7 @@ def annotation(obj: Object, name: str) -> str | None:
 
 
 def class_of_claim(claim: Object) -> str:
-    """Name of its StorageClass; empty for none, chosen or not."""
+    """Return the claim's StorageClass name, which is empty if unset or explicitly empty."""
     return _class_of(claim)
 
 
@@ -25,13 +25,13 @@ def _class_of(obj: Object) -> str:
 
 
 def has_chosen_class(claim: Object) -> bool:
-    """An empty class is a choice too: it asks for a volume without one."""
+    """Return whether the claim sets a class. An empty string counts: it requests a volume without a class."""
     chosen = (claim.get("spec") or {}).get("storageClassName") is not None
     return chosen or annotation(claim, annotations.STORAGE_CLASS) is not None
 
 
 def is_fully_bound(claim: Object) -> bool:
-    """Whether a Pod may use it. The phase does not count: it is written last."""
+    """Return whether a Pod may use the claim. The phase is ignored because it is written last."""
     named = bool((claim.get("spec") or {}).get("volumeName"))
     return named and annotation(claim, annotations.BIND_COMPLETED) is not None
 
@@ -46,7 +46,7 @@ def capacity_bytes(volume: Object) -> int:
 
 
 def volume_mode(obj: Object) -> str:
-    """Of a claim or a volume: `Filesystem` or `Block`."""
+    """Return the volume mode of a claim or a volume: `Filesystem` or `Block`."""
     return str((obj.get("spec") or {}).get("volumeMode") or "Filesystem")
 
 

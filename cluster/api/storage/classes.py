@@ -1,4 +1,4 @@
-"""Which StorageClass claims get who name none. Pure."""
+"""StorageClass helpers, including the choice of the default class."""
 
 from collections.abc import Iterable
 
@@ -8,15 +8,15 @@ from cluster.machinery.objects import Object, newest
 
 STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 LOCAL_PROVISIONER = "local.hanse.io"
-"""Our own: its volumes are directories on the Nodes. A CSIDriver of that name says so to the scheduler."""
+"""Hanse's provisioner, whose volumes are directories on Nodes. A CSIDriver of this name informs the scheduler."""
 LOCAL_IMAGE = "disk.img"
-"""In the directory of such a volume that is to be a disk: the file that it is."""
+"""The name of the disk image file in the directory of a disk-backed local volume."""
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
-"""Provisioner of classes whose volumes are all made by hand."""
+"""The provisioner of classes whose volumes are created manually."""
 
 
 def binds_late(storage_class: Object | None) -> bool:
-    """Whether its claims wait for the Node of their first Pod."""
+    """Return whether the class delays binding until a Pod is scheduled."""
     return (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
 
 
@@ -26,5 +26,5 @@ def is_default_class(storage_class: Object) -> bool:
 
 
 def default_class(classes: Iterable[Object]) -> Object | None:
-    """The youngest of those marked so."""
+    """Return the newest class that is marked as the default."""
     return newest(filter(is_default_class, classes))

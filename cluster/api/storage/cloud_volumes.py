@@ -1,7 +1,7 @@
 """
-Volumes of the clouds' kinds from before CSI, as the volumes of the drivers that look after them today. Pure.
+CSI migration: translate in-tree cloud volumes to volumes of the CSI drivers that replaced them.
 
-Source: k8s.io/csi-translation-lib. The drivers' own sidecars go by the same, so handles and names must not differ.
+Source: k8s.io/csi-translation-lib. The drivers' sidecars use that library, so handles and names must match exactly.
 """
 
 import re
@@ -17,10 +17,10 @@ _EBS_URL = re.compile(r"aws://[^/]*/+(vol-[^/]*)/*")
 _AZURE_SECRET = re.compile(r"azure-storage-account-(.+)-secret")
 ZONE, OLD_ZONE = "topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"
 REGION, OLD_REGION = "topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region"
-_ALONE, _MODES, _SHARED_READING = (
+_DEFAULT_MODE, _MODES, _SHARED_READING = (
     "ReadWriteOnce", {"azureFile": "ReadWriteMany"}, ("gcePersistentDisk", "portworxVolume"),
 )  # fmt: skip
-"""Who may have a disk that a Pod names itself."""
+"""The access modes of inline volumes: the default, exceptions by kind, and kinds that allow shared read-only use."""
 _PORTWORX_SECRET = "openstorage.io/auth-secret-name", "openstorage.io/auth-secret-namespace"
 
 
@@ -28,11 +28,11 @@ class _Cloud(NamedTuple):
     provisioner: str
     driver: str
     translate: Callable[[Object, Object], Object]
-    """From the volume and its source to the rest of a `csi` source."""
+    """Builds the driver-specific fields of the `csi` source from the volume and its in-tree source."""
 
 
 def _common(source: Object) -> Object:
-    """What most kinds and `csi` have alike."""
+    """Return the fields that most in-tree sources share with `csi`."""
     return {name: source[name] for name in ("fsType", "readOnly") if source.get(name)}
 
 
@@ -100,16 +100,16 @@ _CLOUDS: Mapping[str, _Cloud] = {
     "portworxVolume": _Cloud("kubernetes.io/portworx-volume", "pxd.portworx.com", _portworx),
     "vsphereVolume": _Cloud("kubernetes.io/vsphere-volume", "csi.vsphere.vmware.com", _vsphere),
 }
-"""By the field of a PersistentVolume."""
+"""The in-tree plugins, by PersistentVolume source field."""
 
 KINDS = frozenset(_CLOUDS)
 
 DRIVERS: Mapping[str, str] = {cloud.provisioner: cloud.driver for cloud in _CLOUDS.values()}
-"""Provisioner of a StorageClass -> the driver in its place."""
+"""Maps an in-tree provisioner name to the CSI driver that replaces it."""
 
 
 def as_csi(volume: Object) -> Object:
-    """The PersistentVolume as its driver has it; one that is of no cloud's kind as it is."""
+    """Translate an in-tree PersistentVolume to CSI. Other volumes are returned unchanged."""
     spec = volume["spec"]
     kind = next((name for name in _CLOUDS if spec.get(name)), None)
     if kind is None:
@@ -121,16 +121,16 @@ def as_csi(volume: Object) -> Object:
 
 def disk_of_pod(volume: Object, namespace: str) -> Object | None:
     """
-    What a Pod names itself, as the PersistentVolume that its driver would have for it: without a claim, never a raw
-    device. None for volumes of any other kind.
+    Translate an inline in-tree volume of a Pod in `namespace` to a CSI PersistentVolume.
 
-    Args:
-        namespace: the Pod's.
+    The result has no claim and is never a block volume. Returns None for other volume types.
     """
     kind = next((name for name in _CLOUDS if volume.get(name)), None)
     if kind is None:
         return None
-    mode = "ReadOnlyMany" if kind in _SHARED_READING and volume[kind].get("readOnly") else _MODES.get(kind, _ALONE)
+    mode = (
+        "ReadOnlyMany" if kind in _SHARED_READING and volume[kind].get("readOnly") else _MODES.get(kind, _DEFAULT_MODE)
+    )
     spec = {kind: volume[kind], "claimRef": {"namespace": namespace}}
     csi = as_csi({"metadata": {"name": volume["name"]}, "spec": spec})["spec"]["csi"]
     disk = volume[kind]["pdName"] if kind == "gcePersistentDisk" else csi["volumeHandle"]
@@ -138,8 +138,8 @@ def disk_of_pod(volume: Object, namespace: str) -> Object | None:
     return {"metadata": {"name": name}, "spec": {"accessModes": [mode], "volumeMode": "Filesystem", "csi": csi}}
 
 
-def with_old_places(volume: Object, node_labels: Mapping[str, str]) -> Mapping[str, str]:
-    """A Node's labels as the affinity of such a volume may call them; for any other volume as they are."""
+def with_legacy_topology_labels(volume: Object, node_labels: Mapping[str, str]) -> Mapping[str, str]:
+    """Return a Node's labels, with the legacy zone and region labels added if the volume is an in-tree one."""
     if as_csi(volume) is volume:
         return node_labels
     old = {old: node_labels[now] for old, now in ((OLD_ZONE, ZONE), (OLD_REGION, REGION)) if now in node_labels}
@@ -147,10 +147,10 @@ def with_old_places(volume: Object, node_labels: Mapping[str, str]) -> Mapping[s
 
 
 def old_plugin(volume: Object) -> str:
-    """What made such a PersistentVolume before its driver did, `kubernetes.io/aws-ebs` and the like; else empty."""
+    """Return the in-tree plugin of a PersistentVolume, such as `kubernetes.io/aws-ebs`, or an empty string."""
     return next((cloud.provisioner for kind, cloud in _CLOUDS.items() if volume["spec"].get(kind)), "")
 
 
 def moved_to(volume: Object) -> str:
-    """The driver that deletes it, for one that a StorageClass of a cloud's old kind has made; else empty."""
+    """Return the CSI driver that deletes a volume created by an in-tree provisioner, or an empty string."""
     return DRIVERS.get(annotation(volume, annotations.PROVISIONED_BY) or "", "")

@@ -1,5 +1,5 @@
 """
-Which volume a claim gets. Pure; the binder and the scheduler decide by the same rules.
+Match claims to volumes. The binder and the scheduler share these rules.
 
 Source: k8s.io/component-helpers, storage/volume/pv_helpers.go; kube-controller-manager,
 pkg/controller/volume/persistentvolume.
@@ -16,7 +16,7 @@ from cluster.api.storage.claims import (
     requested_bytes,
     volume_mode,
 )
-from cluster.api.storage.cloud_volumes import with_old_places
+from cluster.api.storage.cloud_volumes import with_legacy_topology_labels
 from cluster.machinery.labels import selector_of
 from cluster.machinery.objects import Object, key_of
 
@@ -30,13 +30,13 @@ def find_matching_volume(
     late_binding: bool = False,
 ) -> Object | None:
     """
-    The volume that is the claim's already, else the smallest free one that fits.
+    Return the volume that is pre-bound to the claim, or else the smallest matching available volume.
 
     Args:
-        node_labels: Only volumes that such a Node reaches, and of the asked access modes. The scheduler gives them;
-            the binder gives `volumes` of fitting modes instead (`by_access_modes`).
-        excluded: Names of volumes that others are about to get.
-        late_binding: Only what is the claim's already: the scheduler chooses among the free ones.
+        node_labels: Set by the scheduler: match only volumes that this Node can reach and that have the requested
+            access modes. The binder instead filters `volumes` with `by_access_modes`.
+        excluded: The names of volumes that are about to be bound to other claims.
+        late_binding: Match only a pre-bound volume, because the scheduler chooses among the available ones.
     """
     best: tuple[int, Object] | None = None
     wanted, wanted_class = requested_bytes(claim), class_of_claim(claim)
@@ -68,7 +68,7 @@ def find_matching_volume(
 
 
 def by_access_modes(claim: Object, volumes: Iterable[Object]) -> list[list[Object]]:
-    """Volumes that offer what the claim wants to do, grouped by all that they offer, the least first."""
+    """Group the volumes that support the claim's access modes by their sets of modes, smallest set first."""
     groups: dict[frozenset[str], list[Object]] = {}
     for volume in volumes:
         if has_access_modes(volume, claim):
@@ -77,7 +77,7 @@ def by_access_modes(claim: Object, volumes: Iterable[Object]) -> list[list[Objec
 
 
 def volume_misfit(volume: Object, claim: Object) -> str:
-    """Why a claim cannot have the volume that it names, in upstream's words; empty when it can."""
+    """Return upstream's message for why a claim cannot bind the volume it names, or an empty string."""
     if volume["metadata"].get("deletionTimestamp"):
         return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'
     if capacity_bytes(volume) < requested_bytes(claim):
@@ -100,7 +100,7 @@ def is_claimed(volume: Object) -> bool:
 
 
 def is_claimed_by(volume: Object, claim: Object) -> bool:
-    """Whether it is bound to this claim, or kept for one of its name by somebody who could not know the uid."""
+    """Return whether the volume is bound to this claim, or pre-bound to its name without a UID."""
     holder = volume["spec"].get("claimRef")
     if holder is None or (holder.get("namespace") or "", holder.get("name")) != key_of(claim):
         return False
@@ -112,5 +112,5 @@ def volume_reaches_node(volume: Object, node_labels: Mapping[str, str]) -> bool:
     required = (volume["spec"].get("nodeAffinity") or {}).get("required")
     if required is None:
         return True
-    node_labels = with_old_places(volume, node_labels)
+    node_labels = with_legacy_topology_labels(volume, node_labels)
     return any(node_term(term).matches("", node_labels) for term in required.get("nodeSelectorTerms") or ())

@@ -1,7 +1,7 @@
 """
-The kinds of snapshot.storage.k8s.io, which an addon defines, and the names that their controllers agree on.
+The snapshot.storage.k8s.io kinds, which an addon defines, and the annotations and finalizers of their controllers.
 
-Source: kubernetes-csi/external-snapshotter, pkg/utils. An unmodified csi-snapshotter goes by the same.
+Source: kubernetes-csi/external-snapshotter, pkg/utils. An unmodified csi-snapshotter uses the same names.
 """
 
 from cluster.api.resources import Resource
@@ -12,17 +12,17 @@ CONTENTS = Resource(GROUP, "v1", "volumesnapshotcontents", "VolumeSnapshotConten
 CLASSES = Resource(GROUP, "v1", "volumesnapshotclasses", "VolumeSnapshotClass", namespaced=False)
 
 LABEL = "hanse.io/snapshot-controller"
-"""On the definition of VolumeSnapshot: "true" where the controller of this folder is to look after them."""
+"""On the VolumeSnapshot CRD: "true" enables Hanse's built-in snapshot controller."""
 
 _PREFIX = "snapshot.storage.kubernetes.io"
 DEFAULT_CLASS = f"{_PREFIX}/is-default-class"
 BEING_DELETED = f"{_PREFIX}/volumesnapshot-being-deleted"
-"""On a content: its VolumeSnapshot goes, and whoever made it may delete what is stored."""
+"""On a VolumeSnapshotContent: its VolumeSnapshot is being deleted, so the driver may delete the snapshot data."""
 DELETION_SECRET = f"{_PREFIX}/deletion-secret-name", f"{_PREFIX}/deletion-secret-namespace"
 BOUND_CONTENT = f"{_PREFIX}/volumesnapshotcontent-bound-protection"
-"""Finalizer of a content; the driver's side takes it off."""
+"""The finalizer of a VolumeSnapshotContent, which the driver's sidecar removes."""
 BOUND_SNAPSHOT = f"{_PREFIX}/volumesnapshot-bound-protection"
 SOURCE_SNAPSHOT = f"{_PREFIX}/volumesnapshot-as-source-protection"
-"""Finalizers of a VolumeSnapshot: until its content is gone, and until no claim is being made of it."""
+"""VolumeSnapshot finalizers, kept until its content is deleted and until no claim is being restored from it."""
 SOURCE_CLAIM = f"{_PREFIX}/pvc-as-source-protection"
-"""Finalizer of a claim while it is copied."""
+"""The finalizer of a claim while it is being snapshotted."""

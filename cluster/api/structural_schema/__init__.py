@@ -1,1 +1,1 @@
-"""Schemas of custom resources: what they may say, and what they do to objects. Pure."""
+"""Structural schemas of custom resources: validating the schemas, and validating and defaulting objects."""

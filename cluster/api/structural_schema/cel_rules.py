@@ -1,5 +1,5 @@
 """
-x-kubernetes-validations: rules that authors of definitions write about their objects.
+x-kubernetes-validations: the CEL validation rules of CustomResourceDefinitions.
 
 Source: k8s.io/apiextensions-apiserver, pkg/apiserver/schema/cel (validation.go, values.go).
 """
@@ -32,106 +32,108 @@ _ROOT: Mapping[str, Schema] = {"apiVersion": {"type": "string"}, "kind": {"type"
 
 
 _RULES = dynamic("self", "oldSelf")
-TYPED_PLACES = 100
+MAX_TYPED_LOCATIONS = 100
 """
-Places of one schema whose rules are checked against types: an environment takes three milliseconds to make. Rules of
-further ones are checked without them.
+The number of subschemas per CRD schema whose rules are type-checked, since each environment takes 3 ms to build. Rules
+in further subschemas are compiled without types.
 """
 EVALUATION_SECONDS = 0.5
 """
-Processor time that all rules of one write may take together, since nothing else is served meanwhile. Upstream's limit
-of cost holds as well; here a rule reaches this one first.
+The CPU time limit for all rules of one write, because they block the event loop. Upstream's cost limit also applies,
+but this limit is reached first.
 """
 _STRINGS = re.compile(r"""[rRbB]*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')""")
 _OLD_SELF = re.compile(r"\boldSelf\b")
 
 
 def uses_old(rule: str) -> bool:
-    """Is it about a change, so that it only holds for updates?"""
+    """Return whether this is a transition rule, which applies only to updates."""
     return _OLD_SELF.search(_STRINGS.sub("", rule)) is not None
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """A schema with rules, and where it is in the whole one."""
+class RuleLocation:
+    """A subschema that has rules, and its path in the root schema."""
 
     path: str
     schema: Schema
     root: bool
     count: int | None
-    """How often it can be in one object; None when nothing in the schema bounds that."""
+    """The maximum number of occurrences in one object, or None if unbounded."""
 
 
-def places(schema: Schema, path: str = "", *, root: bool = True, count: int | None = 1) -> Iterator[Place]:
-    """Every part of a schema that has rules."""
+def rule_locations(
+    schema: Schema, path: str = "", *, root: bool = True, count: int | None = 1
+) -> Iterator[RuleLocation]:
+    """Yield every subschema that has rules."""
     if schema.get(KEY):
-        yield Place(path, schema, root, count)
+        yield RuleLocation(path, schema, root, count)
     for name, part in (schema.get("properties") or {}).items():
-        yield from places(part, f"{path}.properties[{name}]", root=False, count=count)
+        yield from rule_locations(part, f"{path}.properties[{name}]", root=False, count=count)
     for key, bound in (("items", "maxItems"), ("additionalProperties", "maxProperties")):
         if isinstance(part := schema.get(key), dict):
             many = schema.get(bound)
             within = None if count is None or many is None else sizes.product(count, int(many))
-            yield from places(part, f"{path}.{key}", root=False, count=within)
+            yield from rule_locations(part, f"{path}.{key}", root=False, count=within)
 
 
 def validate_rules(schema: Schema, path: str, faulty: Sequence[str] = ()) -> list[FieldError]:
     """
-    Faults of the rules themselves: what is no expression over the types of its place, or could cost too much.
+    Validate a schema's rules: they must compile against their subschema's types and stay within the cost limits.
 
-    `faulty` are fields that are wrong already: rules of schemas with one of them have no types to speak about.
+    `faulty` lists the fields that already have errors. Rules in subschemas that contain one are skipped.
     """
     errors: list[FieldError] = []
     costs_of: list[tuple[int, str]] = []
-    for number, place in enumerate(places(schema)):
+    for number, place in enumerate(rule_locations(schema)):
         if any(field.startswith(f"{path}{place.path}") for field in faulty):
             continue
-        typed = _environments(place) if number < TYPED_PLACES else (_RULES, _RULES)
+        typed = _environments(place) if number < MAX_TYPED_LOCATIONS else (_RULES, _RULES)
         for index, entry in enumerate(place.schema[KEY]):
             where = f"{path}{place.path}.{KEY}[{index}]"
             environment = typed[bool(entry.get("optionalOldSelf"))]
             for key, wanted in (("rule", "bool"), ("messageExpression", "string")):
                 expression = entry.get(key) or ""
                 if expression.strip():
-                    found, cost = _judged(environment, f"{where}.{key}", expression, wanted, place)
+                    found, cost = _check_expression(environment, f"{where}.{key}", expression, wanted, place)
                     errors += found
                     costs_of.append((cost, f"{where}.{key}"))
     return errors + _over_total(costs_of, path)
 
 
 MOST_EXPENSIVE = 4
-"""Rules that are named when all together are too expensive."""
+"""The number of rules to report when the total estimated cost is too high."""
 
 
 def _over_total(costs_of: list[tuple[int, str]], path: str) -> list[FieldError]:
-    whole = sizes.total(*(cost for cost, _ in costs_of)) if costs_of else 0
-    if whole <= estimates.SCHEMA_LIMIT:
+    total_cost = sizes.total(*(cost for cost, _ in costs_of)) if costs_of else 0
+    if total_cost <= estimates.SCHEMA_LIMIT:
         return []
     detail = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema"
     heavy = [one for one in costs_of if one[0] >= estimates.SCHEMA_LIMIT // 100]
     worst = sorted(heavy, key=lambda one: -one[0])[:MOST_EXPENSIVE]
     subject = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema"
-    text = estimates.exceeded(subject, whole, estimates.SCHEMA_LIMIT)
+    text = estimates.exceeded(subject, total_cost, estimates.SCHEMA_LIMIT)
     return [*(field_errors.forbidden(where, detail) for _, where in worst), field_errors.forbidden(path, text)]
 
 
-def _environments(place: Place) -> tuple[Environment, Environment]:
-    """For rules whose oldSelf is a plain value, and for those where it is optional."""
+def _environments(place: RuleLocation) -> tuple[Environment, Environment]:
+    """Return the environments for rules with a plain and with an optional oldSelf."""
     return _typed(orjson.dumps(place.schema, option=orjson.OPT_SORT_KEYS), place.root)
 
 
-@functools.lru_cache(maxsize=256)  # definitions are applied again and again
+@functools.lru_cache(maxsize=256)  # the same CRDs are applied repeatedly
 def _typed(schema: bytes, root: bool) -> tuple[Environment, Environment]:
     types = SchemaTypes()
     own = types.add(orjson.loads(schema), root=root)
-    # The checker cannot say "optional of"; what is done with an optional oldSelf is checked when it runs.
+    # The checker cannot declare optional types, so uses of an optional oldSelf are checked at run time.
     return types.typed({"self": own, "oldSelf": own}), types.typed({"self": own, "oldSelf": "dyn"})
 
 
-def _judged(
-    environment: Environment, path: str, expression: str, wanted: str, place: Place
+def _check_expression(
+    environment: Environment, path: str, expression: str, wanted: str, place: RuleLocation
 ) -> tuple[list[FieldError], int]:
-    """Faults, and the estimated cost for a whole object."""
+    """Compile an expression. Return its errors and its estimated cost per object."""
     subject = "messageExpression" if wanted == "string" else "cel expression"
     try:
         program = environment.compile(expression)
@@ -139,9 +141,9 @@ def _judged(
         return [field_errors.invalid(path, expression, f"compilation failed: {error}")], 0
     if program.result not in (wanted, "dyn"):
         return [field_errors.invalid(path, expression, f"{subject} must evaluate to a {wanted}")], 0
-    bounds = sizes.of_schema(_whole(place))
-    once = estimates.most(program.checked.root, {"self": bounds, "oldSelf": bounds})
-    count = sizes.most_of(place.schema) if place.count is None else place.count
+    bounds = sizes.of_schema(_with_root_fields(place))
+    once = estimates.max_cost(program.checked.root, {"self": bounds, "oldSelf": bounds})
+    count = sizes.max_cardinality(place.schema) if place.count is None else place.count
     cost = sizes.product(once, count)
     if cost <= estimates.RULE_LIMIT:
         return [], cost
@@ -149,16 +151,16 @@ def _judged(
     return [field_errors.forbidden(path, estimates.exceeded(name, cost, estimates.RULE_LIMIT))], cost
 
 
-def _whole(place: Place) -> Schema:
+def _with_root_fields(place: RuleLocation) -> Schema:
     if not place.root:
         return place.schema
     return {**place.schema, "type": "object", "properties": {**(place.schema.get("properties") or {}), **_ROOT}}
 
 
 def unsupported(schema: Schema) -> list[str]:
-    """Rules that cannot be enforced here, with the engine's reason."""
+    """Return the rules that Hanse cannot enforce, each with the engine's error."""
     found = []
-    for place in places(schema):
+    for place in rule_locations(schema):
         for entry in place.schema[KEY]:
             for expression in filter(None, (entry.get("rule"), entry.get("messageExpression"))):
                 try:
@@ -173,7 +175,7 @@ def _program(expression: str) -> Program:
 
 
 class _Budget:
-    """What the rules of one write may still cost."""
+    """The remaining cost budget for the rules of one write."""
 
     def __init__(self) -> None:
         self.left = costs.REQUEST_BUDGET
@@ -186,19 +188,19 @@ class _Budget:
 
 
 def evaluate(schema: Schema, obj: Object, old: Object | None = None) -> list[FieldError]:
-    """Faults that the rules find in a whole object."""
+    """Evaluate all rules against an object and return the validation errors."""
     root = {**schema, "properties": {**(schema.get("properties") or {}), **_ROOT}}
     errors: list[FieldError] = []
     try:
         for found in _check(root, obj, _ABSENT if old is None else old, "", _Budget()):
-            errors.append(found)  # noqa: PERF402 - what was found before the budget ended is kept
-    except _SpentError as error:
+            errors.append(found)  # noqa: PERF402 - keeps the errors found before the budget ran out
+    except _BudgetExceededError as error:
         errors.append(error.error)
     return errors
 
 
-class _SpentError(Exception):
-    """No more rules are run."""
+class _BudgetExceededError(Exception):
+    """A cost limit was exceeded, so no further rules are evaluated."""
 
     def __init__(self, error: FieldError) -> None:
         super().__init__(str(error))
@@ -220,7 +222,7 @@ def _check(schema: Schema, value: Any, old: Any, path: str, budget: _Budget) -> 
             if about_change and old is _ABSENT and not optional:
                 continue
             if unchanged and not about_change:
-                continue  # what was stored before the rule may stay
+                continue  # ratcheting: unchanged values are not revalidated
             seen = variables
             if optional:
                 seen = {**variables, "oldSelf": Maybe(variables.get("oldSelf"), "oldSelf" in variables)}
@@ -259,12 +261,12 @@ def _run(entry: Mapping[str, Any], variables: dict[str, Any], path: str, budget:
         if budget.run(rule, variables) is True:
             return
     except CompileError:
-        return  # the definition's status says so
+        return  # reported in the CRD's status
     except CostExceededError:
         text = f"no further validation rules will be run due to call cost exceeds limit for rule: {shown}"
         if budget.left < costs.PER_CALL_LIMIT:
             text = "validation failed due to running out of cost budget, no further validation rules will be run"
-        raise _SpentError(FieldError("FieldValueInvalid", place, f"Invalid value: {text}")) from None
+        raise _BudgetExceededError(FieldError("FieldValueInvalid", place, f"Invalid value: {text}")) from None
     except EvaluationError as error:
         text = f"{error} evaluating rule: {shown}"
         if str(error).startswith("no such overload"):
@@ -295,7 +297,7 @@ def _message(entry: Mapping[str, Any], variables: dict[str, Any], budget: _Budge
 
 
 def cel_value(schema: Schema, value: Any) -> Any:
-    """A value as rules see it: fields under escaped names, times as timestamps, numbers of the declared type."""
+    """Convert a value for CEL: escaped field names, timestamps for times, and numbers of the declared type."""
     if value is None:
         return None
     if isinstance(value, dict):
@@ -330,5 +332,5 @@ def _text_value(form: str, text: str) -> Any:
         if form == "duration":
             return read_duration(text)
     except EvaluationError:
-        return text  # the format's own check has said so, or lets more pass than an expression can use
+        return text  # format validation reports this, or accepts a value that CEL cannot parse
     return text

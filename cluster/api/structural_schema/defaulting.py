@@ -1,5 +1,5 @@
 """
-Filling in what a schema gives as default, and dropping nulls where none may be.
+Apply a schema's defaults and prune nulls from non-nullable fields.
 
 Source: k8s.io/apiextensions-apiserver, pkg/apiserver/schema/defaulting.
 """
@@ -13,13 +13,13 @@ Schema = Mapping[str, Any]
 
 
 def apply_defaults(schema: Schema, value: Any) -> None:
-    """In place. Runs on what clients send and on what was stored before the schema had its defaults."""
+    """Apply defaults in place, both to request objects and to objects stored before the schema had defaults."""
     _default(schema, value)
     _drop_nulls(schema, value)
 
 
 def has_defaults(schema: Schema) -> bool:
-    """Whether any part of it fills in something."""
+    """Return whether the schema or any subschema has a default."""
     if "default" in schema:
         return True
     parts = [*(schema.get("properties") or {}).values(), schema.get("items"), schema.get("additionalProperties")]

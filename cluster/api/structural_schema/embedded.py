@@ -1,5 +1,5 @@
 """
-Whole objects inside custom resources: they need a type, like any other.
+Validate that objects embedded in custom resources have apiVersion and kind.
 
 Source: k8s.io/apiextensions-apiserver, pkg/apiserver/schema/objectmeta/validation.go.
 """
@@ -14,7 +14,7 @@ Schema = Mapping[str, Any]
 
 
 def validate_embedded(schema: Schema, value: Any, path: str = "") -> list[FieldError]:
-    """Faults of all objects whose schema has x-kubernetes-embedded-resource."""
+    """Validate all objects whose schema has x-kubernetes-embedded-resource."""
     errors: list[FieldError] = []
     if isinstance(value, dict):
         if schema.get("x-kubernetes-embedded-resource"):

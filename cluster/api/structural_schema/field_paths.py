@@ -1,7 +1,8 @@
 """
-Paths into a schema: which field a rule blames, and which fields a selector may name.
+Resolve field paths in a schema, for a rule's `fieldPath` and for selectable fields.
 
-`.spec.crew`, and in rules also `.labels['a']`. Source: k8s.io/apiextensions-apiserver, pkg/apiserver/schema/cel.
+Paths look like `.spec.crew`; rules also allow `.labels['a']`. Source: k8s.io/apiextensions-apiserver,
+pkg/apiserver/schema/cel.
 """
 
 import re
@@ -15,13 +16,9 @@ _NO_FIELD = "does not refer to a valid field"
 
 def field_at(schema: Schema, path: str, *, keys: bool) -> tuple[str, Schema]:
     """
-    The place in objects and the schema of the field that a path names.
+    Return the normalized path and the schema of a field. `keys` allows the `['name']` notation.
 
-    Args:
-        keys: whether `['name']` is allowed.
-
-    Raises:
-        BadPathError: with upstream's reason.
+    Raises BadPathError with upstream's message.
     """
     place, signs = "", iter(_TOKEN.findall(path))
     for sign in signs:

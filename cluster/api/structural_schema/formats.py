@@ -1,5 +1,5 @@
 """
-The string formats a schema may name. Others say nothing about a value, as upstream has it.
+The string formats that schemas can validate. As upstream, unknown formats are ignored.
 
 Source: k8s.io/kube-openapi, pkg/validation/strfmt.
 """
@@ -25,7 +25,7 @@ _MAC = re.compile(
 _HOSTNAME = re.compile(
     r"[a-zA-Z0-9](-?[a-zA-Z0-9]{0,62})?|([a-zA-Z0-9]([-a-zA-Z0-9]{0,61}[a-zA-Z0-9])?\.)+[a-zA-Z]{2,63}"
 )
-"""A name alone has a hyphen in the second place at most: so upstream's expression has it."""
+"""As in upstream's regular expression, a single-label name may have a hyphen only as its second character."""
 _UUID = re.compile(r"[0-9a-fA-F]{8}-?[0-9a-fA-F]{4}-?[0-9a-fA-F]{4}-?[0-9a-fA-F]{4}-?[0-9a-fA-F]{12}")
 _COLOR = re.compile(r"#?([0-9a-fA-F]{3}|[0-9a-fA-F]{6})")
 _BYTE_PART = r"\s*(0|[1-9]\d?|1\d\d|2[0-4]\d|25[0-5])\s*"
@@ -39,7 +39,7 @@ _OBJECT_ID = re.compile(r"[0-9a-fA-F]{24}")
 
 
 def _tried(parse: Callable[[str], object]) -> Callable[[str], bool]:
-    """Whether a parser takes the text."""
+    """Return a predicate that is true if `parse` accepts a string."""
 
     def check(text: str) -> bool:
         try:
@@ -60,7 +60,7 @@ def _date(text: str) -> bool:
 
 
 def _uri(text: str) -> bool:
-    """What Go's ParseRequestURI takes: absolute, or a rooted path."""
+    """Accept what Go's ParseRequestURI accepts: an absolute URI or an absolute path."""
     if not text or any(c <= " " or c == "\x7f" for c in text):
         return False
     if text.startswith("/"):
@@ -74,7 +74,7 @@ def _uri(text: str) -> bool:
 
 
 def _email(text: str) -> bool:
-    from email.utils import parseaddr  # 5 ms that only who has such fields shall pay
+    from email.utils import parseaddr  # imported lazily: it takes 5 ms and is rarely needed
 
     local, separator, domain = parseaddr(text)[1].rpartition("@")
     return bool(separator and local and domain) and not any(c.isspace() for c in local + domain)
@@ -169,6 +169,6 @@ def is_known(name: str) -> bool:
 
 
 def fits(name: str, text: str) -> bool:
-    """Whether a string has the format; every string has one that is not known."""
+    """Return whether a string has the format. Every string matches an unknown format."""
     check = _CHECKS.get(_normal(name))
     return check is None or check(text)

@@ -15,7 +15,7 @@ Schema = Mapping[str, Any]
 
 
 def validate_lists(schema: Schema, value: Any, path: str = "") -> list[FieldError]:
-    """Faults of all sets and maps in the value."""
+    """Report duplicate items in all set-type and map-type lists of the value."""
     errors: list[FieldError] = []
     if isinstance(value, list):
         errors += _check(schema, value, path)

@@ -23,12 +23,12 @@ _FILTER = re.compile(
 
 
 class BadPathError(ValueError):
-    """The text is no path of the supported form."""
+    """The string is not a supported JSONPath."""
 
 
 @functools.lru_cache(maxsize=4096)
 def parse(text: str) -> tuple[Step, ...]:
-    """Raises BadPathError."""
+    """Parse a path into steps. Raises BadPathError."""
     rest, steps = text.strip(), list[Step]()
     if rest.startswith("{") and rest.endswith("}"):
         rest = rest[1:-1]
@@ -40,7 +40,7 @@ def parse(text: str) -> tuple[Step, ...]:
                 rest = rest[found.end() :]
                 break
         else:
-            raise BadPathError(f"the path {text!r} cannot be read from {rest!r} on")
+            raise BadPathError(f"cannot parse the path {text!r} at {rest!r}")
     return tuple(steps)
 
 
@@ -119,7 +119,7 @@ def _literal(text: str) -> Any:
     try:
         return float(text)
     except ValueError:
-        raise BadPathError(f"{text!r} in a filter is neither a number nor a quoted text") from None
+        raise BadPathError(f"{text!r} in a filter is neither a number nor a quoted string") from None
 
 
 _FORMS: tuple[tuple[re.Pattern[str], Callable[[re.Match[str]], Step]], ...] = (

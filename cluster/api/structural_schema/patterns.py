@@ -1,7 +1,7 @@
 """
-Regular expressions that clients write, run by a linear engine: no pattern can stop the server.
+User-supplied regular expressions, run by a linear-time engine so that no pattern can stall the server.
 
-RE2 is what upstream's Go uses, so the same patterns are accepted. It is loaded when a schema first has a pattern.
+RE2 has the same syntax as upstream's Go, so the same patterns are accepted. It is imported on first use.
 """
 
 import functools
@@ -10,17 +10,17 @@ from typing import Any
 
 
 class BadPatternError(ValueError):
-    """The text is no regular expression that RE2 takes."""
+    """The string is not a valid RE2 regular expression."""
 
 
 def searcher(pattern: str) -> Callable[[str], bool]:
-    """Does a text contain a match? Raises BadPatternError."""
+    """Return a predicate that is true if a string contains a match. Raises BadPatternError."""
     compiled = _compiled(pattern)
     return lambda text: compiled.search(text) is not None
 
 
 def finder(pattern: str) -> Callable[[str], list[str]]:
-    """All matches in a text. Raises BadPatternError."""
+    """Return a function that finds all matches in a string. Raises BadPatternError."""
     compiled = _compiled(pattern)
     return lambda text: [found.group() for found in compiled.finditer(text)]
 

@@ -1,5 +1,5 @@
 """
-What a definition's schema may say: the rules of structural schemas.
+Validate that a CRD's schema is structural.
 
 Source: k8s.io/apiextensions-apiserver, pkg/apiserver/schema/validation.go and pkg/apis/apiextensions/validation.
 """
@@ -9,10 +9,10 @@ from typing import Any
 
 from cluster.api.structural_schema.defaulting import apply_defaults
 from cluster.api.structural_schema.field_paths import leads_to_field
+from cluster.api.structural_schema.keywords import COMBINERS, RULES, check_keywords, check_root
 from cluster.api.structural_schema.lists import validate_lists
 from cluster.api.structural_schema.patterns import BadPatternError, searcher
 from cluster.api.structural_schema.values import Schema, canonical, validate
-from cluster.api.structural_schema.words import COMBINERS, RULES, check_root, check_words
 from cluster.machinery import field_errors, typed
 from cluster.machinery.field_errors import FieldError
 from cluster.machinery.objects import copy_object
@@ -26,37 +26,37 @@ _ONLY_OUTSIDE = {
     "x-kubernetes-list-map-keys": "empty", "x-kubernetes-list-type": "undefined", "x-kubernetes-map-type": "undefined",
     RULES: "empty",
 }  # fmt: skip
-"""What says how an object is built must not depend on an alternative, and what it has to be there."""
+"""Keywords that define structure and are forbidden in allOf, anyOf, oneOf and not, with the value required there."""
 _NOT_EMPTY = {
     "root": "must not be empty at the root",
     "field": "must not be empty for specified object fields",
     "item": "must not be empty for specified array items",
 }
-_NUMBER_OR_TEXT = [{"type": "integer"}, {"type": "string"}]
+_INT_OR_STRING = [{"type": "integer"}, {"type": "string"}]
 
 
 def validate_schema(schema: Schema, path: str, *, status: bool = False) -> list[FieldError]:
     """
-    Faults of one version's openAPIV3Schema.
+    Validate one version's openAPIV3Schema.
 
     Args:
-        path: where it stands in the definition.
-        status: the status is a subresource.
+        path: The schema's field path in the CRD.
+        status: Whether the status subresource is enabled.
     """
     errors = check_root(schema, path) if status else []
     if schema.get("nullable"):
         errors.append(field_errors.forbidden(f"{path}.nullable", "nullable cannot be true at the root"))
-    words = check_words(schema, path, leads_to_field)
+    keyword_errors = check_keywords(schema, path, leads_to_field)
     readable = not any(_unreadable(part) for part in _all_parts(schema))
     structure = _sorted(_check_structure(schema, path, "root") + _check_complete(schema, path)) if readable else []
     if readable and not structure:
-        # A default is only judged by a schema that makes sense.
+        # Defaults are validated only against a structural schema.
         structure = [fault for where, part in _parts(schema, path) for fault in _check_default(part, where)]
-    errors += structure + words
+    errors += structure + keyword_errors
     if readable and not structure and any(RULES in part for _, part in _parts(schema, path)):
         from cluster.api.structural_schema.cel_rules import validate_rules  # few definitions have rules
 
-        errors += validate_rules(schema, path, [fault.field for fault in words])
+        errors += validate_rules(schema, path, [fault.field for fault in keyword_errors])
     if not errors and not readable:
         errors.append(field_errors.invalid(path, "", "OpenAPIV3Schema 'schema' is not supported"))
     return errors
@@ -67,7 +67,7 @@ def _sorted(errors: list[FieldError]) -> list[FieldError]:
 
 
 def _unreadable(part: Schema) -> bool:
-    """Has it words that no structural schema can carry? They are told by name."""
+    """Return whether the schema uses a keyword that structural schemas forbid. `check_keywords` reports which."""
     unknown = ("id", "$schema", "$ref", "patternProperties", "dependencies", "additionalItems", "definitions")
     return any(part.get(word) not in (None, "", {}) for word in unknown) or (
         isinstance(part.get("items"), list) or part.get(_PRESERVES) is False
@@ -75,7 +75,7 @@ def _unreadable(part: Schema) -> bool:
 
 
 def _all_parts(schema: Any) -> Iterator[Schema]:
-    """The schema and all within it, alternatives too."""
+    """Yield the schema and all subschemas, including those in allOf, anyOf, oneOf and not."""
     if not isinstance(schema, dict):
         return
     yield schema
@@ -89,7 +89,7 @@ def _all_parts(schema: Any) -> Iterator[Schema]:
 
 
 def _parts(schema: Schema, path: str) -> Iterator[tuple[str, Schema]]:
-    """The schema and those of all its fields, items and values, with their places."""
+    """Yield the schema and the schemas of its fields, items and map values, with their paths."""
     yield path, schema
     for name, part in (schema.get("properties") or {}).items():
         if isinstance(part, dict):
@@ -148,7 +148,7 @@ def _check_type(schema: Schema, path: str, level: str, declared: str) -> list[Fi
 
 
 def _check_metadata(schema: Schema, path: str, level: str) -> list[FieldError]:
-    """Only names may be restricted: the rest of metadata has its schema already."""
+    """Check that only name and generateName are restricted. The other metadata fields have a fixed schema."""
     errors: list[FieldError] = []
     properties = schema.get("properties") or {}
     for name in ("kind", "apiVersion"):
@@ -170,11 +170,11 @@ def _check_metadata(schema: Schema, path: str, level: str) -> list[FieldError]:
 
 
 def _free_alternatives(schema: Schema) -> str:
-    """Where the two types of x-kubernetes-int-or-string stand, which may be written out beside it."""
-    if schema.get("anyOf") == _NUMBER_OR_TEXT:
+    """Return the keyword under which the permitted int-or-string `anyOf` pattern appears, if any."""
+    if schema.get("anyOf") == _INT_OR_STRING:
         return "anyOf"
     first: Schema = next(iter(schema.get("allOf") or ()), {})
-    return "allOf" if first.get("anyOf") == _NUMBER_OR_TEXT else ""
+    return "allOf" if first.get("anyOf") == _INT_OR_STRING else ""
 
 
 def _check_alternatives(schema: Schema, path: str, *, free: str = "") -> list[FieldError]:
@@ -215,32 +215,32 @@ def _check_alternative(part: Schema, path: str, *, free: str = "") -> list[Field
 
 
 def _check_complete(schema: Schema, path: str) -> list[FieldError]:
-    """What the root's alternatives speak of has to be specified outside of them."""
+    """Check that every field in the root's allOf, anyOf, oneOf or not is also specified outside of them."""
     found = [(f"{name}[{index}]", part) for name in COMBINERS for index, part in enumerate(schema.get(name) or ())]
     if isinstance(schema.get("not"), dict):
         found.append(("not", schema["not"]))
-    return [error for name, part in found for error in _check_spoken_of(part, f"{path}.{name}", schema, path)]
+    return [error for name, part in found for error in _check_specified_outside(part, f"{path}.{name}", schema, path)]
 
 
-def _check_spoken_of(part: Schema, path: str, outer: Schema, outer_path: str) -> list[FieldError]:
+def _check_specified_outside(part: Schema, path: str, outer: Schema, outer_path: str) -> list[FieldError]:
     errors: list[FieldError] = []
     known = outer.get("properties") or {}
     for name, inner in (part.get("properties") or {}).items():
         place, where = f"{outer_path}.properties[{name}]", f"{path}.properties[{name}]"
         if name in known:
-            errors += _check_spoken_of(inner, where, known[name], place)
+            errors += _check_specified_outside(inner, where, known[name], place)
         else:
             errors.append(field_errors.required(place, f"because it is defined in {where}"))
     if isinstance(inner := part.get("items"), dict):
         if isinstance(outer.get("items"), dict):
-            errors += _check_spoken_of(inner, f"{path}.items", outer["items"], f"{outer_path}.items")
+            errors += _check_specified_outside(inner, f"{path}.items", outer["items"], f"{outer_path}.items")
         else:
             errors.append(field_errors.required(f"{outer_path}.items", f"because it is defined in {path}.items"))
     for name in COMBINERS:
         for index, inner in enumerate(part.get(name) or ()):
-            errors += _check_spoken_of(inner, f"{path}.{name}[{index}]", outer, outer_path)
+            errors += _check_specified_outside(inner, f"{path}.{name}[{index}]", outer, outer_path)
     if isinstance(inner := part.get("not"), dict):
-        errors += _check_spoken_of(inner, f"{path}.not", outer, outer_path)
+        errors += _check_specified_outside(inner, f"{path}.not", outer, outer_path)
     return errors
 
 

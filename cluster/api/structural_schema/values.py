@@ -1,8 +1,8 @@
 """
-Whether a value fits its schema, and what is wrong with it in upstream's words.
+Validate a value against its schema, with upstream's error messages.
 
-Source: k8s.io/kube-openapi, pkg/validation/validate (order of the checks) and pkg/validation/errors (texts);
-k8s.io/apiextensions-apiserver, pkg/apiserver/validation (how they become causes of a 422).
+Source: k8s.io/kube-openapi, pkg/validation/validate (order of the checks) and pkg/validation/errors (messages);
+k8s.io/apiextensions-apiserver, pkg/apiserver/validation (conversion to the causes of a 422).
 """
 
 import math
@@ -27,7 +27,7 @@ _INT_LIMITS = {"int32": 2**31, "int64": 2**63, "": 2**63}
 class _Result:
     errors: list[FieldError] = field(default_factory=list)
     matches: int = 0
-    """How much of the schema was looked at: decides whose faults are told when no alternative fits."""
+    """The number of subschemas checked. If no alternative matches, the errors of the one with the most are reported."""
 
     def merge(self, other: "_Result") -> None:
         self.errors += other.errors
@@ -43,11 +43,11 @@ _ABSENT = _Absent()
 
 def validate(schema: Schema, value: Any, path: str = "", old: Any = _ABSENT) -> list[FieldError]:
     """
-    Faults of a value.
+    Validate a value.
 
     Args:
-        path: where it stands, empty for a whole object.
-        old: what it was before an update: parts that stay as they are may go on being wrong.
+        path: The value's field path, empty for the root.
+        old: The value before an update. Unchanged parts are not validated (ratcheting).
     """
     return _check(schema, value, path, old).errors
 
@@ -110,10 +110,10 @@ def type_name(value: Any) -> str:
 def _wrong_type(path: str, types: Sequence[str], found: str) -> FieldError:
     wanted = ",".join(types)
     text = f"{path} in body must be of type {wanted}: {field_errors.quoted(found)}"
-    return field_errors.type_invalid(_place(path), found, text)
+    return field_errors.type_invalid(_error_path(path), found, text)
 
 
-def _place(path: str) -> str:
+def _error_path(path: str) -> str:
     return path.removeprefix(".") or "<nil>"
 
 
@@ -135,7 +135,7 @@ def _check_enum(schema: Schema, value: Any, path: str) -> list[FieldError]:
     shown = [
         one if isinstance(one, str) else orjson.dumps(one, option=orjson.OPT_SORT_KEYS).decode() for one in allowed
     ]
-    return [field_errors.not_supported(_place(path), value, shown)]
+    return [field_errors.not_supported(_error_path(path), value, shown)]
 
 
 def same(left: Any, right: Any) -> bool:
@@ -151,7 +151,7 @@ def same(left: Any, right: Any) -> bool:
 
 def _check_string(schema: Schema, value: str, path: str) -> list[FieldError]:
     errors: list[FieldError] = []
-    place = _place(path)
+    place = _error_path(path)
     longest, shortest, pattern = schema.get("maxLength"), schema.get("minLength"), schema.get("pattern")
     if longest is not None and len(value) > longest:
         errors.append(field_errors.too_long(place, longest))
@@ -168,13 +168,13 @@ def _check_string(schema: Schema, value: str, path: str) -> list[FieldError]:
 
 def _check_number(schema: Schema, value: int | float, path: str) -> list[FieldError]:
     errors: list[FieldError] = []
-    place = _place(path)
+    place = _error_path(path)
 
     def refuse(text: str) -> None:
         errors.append(field_errors.invalid(place, value, f"{path} in body {text}"))
 
     def fits(number: int | float, what: str) -> None:
-        """Whether Go's type of the schema's name can hold it."""
+        """Report an error if the number does not fit the Go type of the schema's format."""
         name = schema.get("format") or ""
         limit = _INT_LIMITS.get(name, 2**63)
         if schema.get("type") == "integer" and not (float(number).is_integer() and -limit <= number < limit):
@@ -228,7 +228,7 @@ def _scientific(number: float) -> str:
 
 
 def _check_list(schema: Schema, value: list[Any], path: str, result: _Result, old: Any) -> None:
-    place, count = _place(path), len(value)
+    place, count = _error_path(path), len(value)
     items = schema.get("items")
     if isinstance(items, dict):
         before = _by_key(schema, old)
@@ -251,7 +251,7 @@ def _key(schema: Schema, item: Any) -> bytes:
 
 
 def _by_key(schema: Schema, old: Any) -> Mapping[bytes, Any]:
-    """Earlier items of a list that is a map; only there it is known which item was which."""
+    """Return the old items of a map-type list by key. Items of other lists cannot be correlated."""
     if schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
         return {}
     return {_key(schema, item): item for item in old if isinstance(item, dict)}
@@ -275,7 +275,7 @@ def canonical(value: Any) -> bytes:
 
 
 def _check_object(schema: Schema, value: dict[str, Any], path: str, result: _Result, old: Any) -> None:
-    place, count = _place(path), len(value)
+    place, count = _error_path(path), len(value)
     fewest, most = schema.get("minProperties"), schema.get("maxProperties")
     if fewest is not None and count < fewest:
         text = f"{path} in body should have at least {fewest} properties"
@@ -293,7 +293,7 @@ def _check_object(schema: Schema, value: dict[str, Any], path: str, result: _Res
             result.merge(_check(inner, found, f"{path}.{name}" if path else name, before.get(name, _ABSENT)))
     for name in schema.get("required") or ():
         if name not in value:
-            result.errors.append(field_errors.required(_place(f"{path}.{name}")))
+            result.errors.append(field_errors.required(_error_path(f"{path}.{name}")))
 
 
 def _check_alternatives(schema: Schema, value: Any, path: str, result: _Result) -> None:

@@ -1,9 +1,9 @@
 """
-Which objects the apiserver refuses, and in which words.
+Validation of built-in kinds.
 
-`validate_create` and `validate_update` see objects with defaults applied and with what the registry's strategies set
-(a Job's generated selector, a CRD's stored versions). Order, texts and values are upstream's: people and tests compare
-them. Source: k8s.io/kubernetes, pkg/apis/*/validation.
+`validate_create` and `validate_update` receive objects after defaulting and after the registry's strategies have set
+their fields (a Job's generated selector, a CRD's stored versions). The order, messages and values of errors match
+upstream, because users and tests compare them. Source: k8s.io/kubernetes, pkg/apis/*/validation.
 """
 
 from cluster.api.resources import Resource
@@ -16,11 +16,11 @@ from cluster.machinery.objects import Object
 _CREATE = {**operating_kinds.CREATE, **workload_kinds.CREATE}
 _UPDATE = {**operating_kinds.UPDATE, **workload_kinds.UPDATE}
 _SUBRESOURCES = {**operating_kinds.SUBRESOURCES, **workload_kinds.SUBRESOURCES}
-_TIMES_JUDGED = {**operating_kinds.TIMES_JUDGED, **workload_kinds.TIMES_JUDGED}
+_METADATA_VALIDATION_COUNT = {**operating_kinds.METADATA_VALIDATION_COUNT, **workload_kinds.METADATA_VALIDATION_COUNT}
 
 
 def validate_create(resource: Resource, obj: Object) -> list[FieldError]:
-    """Faults of a new object; none when it may be stored."""
+    """Validate a new object and return its errors."""
     errors = validate_metadata(resource, mapping(obj, "metadata"))
     key = (resource.group, resource.kind)
     check = operating_kinds.ONLY_NEW.get(key) or _CREATE.get(key)
@@ -29,9 +29,9 @@ def validate_create(resource: Resource, obj: Object) -> list[FieldError]:
 
 def validate_update(resource: Resource, new: Object, old: Object, subresource: str = "") -> list[FieldError]:
     """
-    Faults of the new state of an object: what may not change, and what may never be.
+    Validate an updated object, including its immutable fields, and return its errors.
 
-    `subresource` names the door the write came through: some let other fields change than the object itself does.
+    `subresource` is the subresource being written; some allow changing other fields than the main resource does.
     """
     key = (resource.group, resource.kind)
     errors = _metadata_update(resource, new, old, subresource)
@@ -47,9 +47,10 @@ def validate_update(resource: Resource, new: Object, old: Object, subresource: s
 
 def _metadata_update(resource: Resource, new: Object, old: Object, subresource: str) -> list[FieldError]:
     """
-    Upstream looks at metadata several times, once for all kinds and then for this one, and clients see each as causes.
+    Validate a metadata update.
 
-    Good metadata is looked at once.
+    Upstream validates metadata several times, generically and per kind, so clients see each error repeated. Valid
+    metadata is checked only once here.
     """
     after, before = mapping(new, "metadata"), mapping(old, "metadata")
     errors = validate_metadata_update(after, before)
@@ -58,5 +59,5 @@ def _metadata_update(resource: Resource, new: Object, old: Object, subresource: 
         return []
     if subresource:
         return errors * 2
-    times = _TIMES_JUDGED.get((resource.group, resource.kind), 1)
+    times = _METADATA_VALIDATION_COUNT.get((resource.group, resource.kind), 1)
     return errors * 2 + (validate_metadata(resource, after) * times or check_finalizer_names(after))

@@ -72,12 +72,12 @@ def _check_binding(binding: Object, kinds: tuple[str, ...]) -> Errors:
         errors.append(field_errors.not_supported("roleRef.kind", text(role, "kind"), kinds))
     errors += required_name("roleRef.name", text(role, "name"), names.path_segment)
     for index, subject in enumerate(listed(binding, "subjects")):
-        errors += _check_subject(f"subjects[{index}]", subject, homeless=len(kinds) > 1)
+        errors += _check_subject(f"subjects[{index}]", subject, namespace_optional=len(kinds) > 1)
     return errors
 
 
-def _check_subject(path: str, subject: Object, *, homeless: bool) -> Errors:
-    """`homeless`: a service account may come without its namespace, as in the binding of one."""
+def _check_subject(path: str, subject: Object, *, namespace_optional: bool) -> Errors:
+    """Validate a subject. With `namespace_optional`, as in a RoleBinding, a ServiceAccount needs no namespace."""
     name, group, kind = text(subject, "name"), text(subject, "apiGroup"), text(subject, "kind")
     errors = [] if name else [field_errors.required(f"{path}.name")]
     match kind:
@@ -85,7 +85,7 @@ def _check_subject(path: str, subject: Object, *, homeless: bool) -> Errors:
             errors += named(f"{path}.name", name, names.dns_subdomain) if name else []
             if group:
                 errors.append(field_errors.not_supported(f"{path}.apiGroup", group, ("",)))
-            if not homeless and not text(subject, "namespace"):
+            if not namespace_optional and not text(subject, "namespace"):
                 errors.append(field_errors.required(f"{path}.namespace"))
         case "User" | "Group":
             if group != GROUP:
@@ -104,7 +104,7 @@ def validate_cluster_role_binding_update(new: Object, old: Object) -> Errors:
 
 
 def _same_role(new: Object, old: Object) -> Errors:
-    """A binding to another role is another binding: who may make one depends on the role."""
+    """Require an unchanged roleRef, because the permission to create a binding depends on its role."""
     if mapping(new, "roleRef") == mapping(old, "roleRef"):
         return []
     role = mapping(new, "roleRef")

@@ -1,5 +1,5 @@
 """
-Validation of SubjectAccessReviews and their kin.
+Validation of SubjectAccessReviews and their self and local variants.
 
 Source: k8s.io/kubernetes, pkg/apis/authorization/validation.
 """
@@ -14,7 +14,7 @@ _PATH = "authorization.NonResourceAttributes"
 
 
 def validate_access_review(review: Object) -> Errors:
-    """A review of any of the three kinds."""
+    """Validate a review of any of the three kinds."""
     spec, kind, metadata = mapping(review, "spec"), text(review, "kind"), mapping(review, "metadata")
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     errors: Errors = []
@@ -33,11 +33,11 @@ def validate_access_review(review: Object) -> Errors:
     if {key for key, value in metadata.items() if value} - {"managedFields", "namespace" if local else ""}:
         detail = "must be empty except for namespace" if local else "must be empty"
         errors.append(field_errors.invalid("metadata", metadata, detail))
-    return errors + (_check_place(spec, text(metadata, "namespace")) if local else [])
+    return errors + (_check_local_review(spec, text(metadata, "namespace")) if local else [])
 
 
-def _check_place(spec: Object, namespace: str) -> Errors:
-    """One that is asked in a namespace is about that namespace."""
+def _check_local_review(spec: Object, namespace: str) -> Errors:
+    """Require that a LocalSubjectAccessReview refers only to its own namespace."""
     errors: Errors = []
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     if resource is not None and text(resource, "namespace") != namespace:
@@ -63,7 +63,7 @@ def _check_selector(path: str, selector: Object, *, of_labels: bool) -> Errors:
         values = listed(requirement, "values")
         if not of_labels and not key:
             errors.append(field_errors.required(f"{place}.key", "must be specified"))
-        # An operator that is not known is one of a newer client's.
+        # Unknown operators are allowed, because a newer client may send them.
         errors += check_presence_of_values(place, text(requirement, "operator"), values)
         if of_labels:
             errors += named(f"{place}.key", key, names.qualified_name)

@@ -1,4 +1,4 @@
-"""Validation of conditions of the common kind, `metav1.Condition`."""
+"""Validation of standard conditions (`metav1.Condition`)."""
 
 import re
 
@@ -11,7 +11,7 @@ _REASON_LIMIT, _MESSAGE_LIMIT = 1024, 32 * 1024
 
 
 def validate_conditions(path: str, status: Object) -> Errors:
-    """One of a type, each complete."""
+    """Require unique condition types and all mandatory fields."""
     errors: Errors = []
     seen: set[str] = set()
     for index, condition in enumerate(listed(status, "conditions")):

@@ -16,7 +16,7 @@ from cluster.machinery.json_document import go_kind
 from cluster.machinery.objects import Object
 
 DATA_LIMIT = 1024 * 1024
-_SEALED = "field is immutable when `immutable` is set"
+_IMMUTABLE_ERROR = "field is immutable when `immutable` is set"
 _ACCOUNT_ANNOTATION = "kubernetes.io/service-account.name"
 
 
@@ -43,16 +43,18 @@ def _decoded_size(encoded: Any) -> int:
 
 
 def validate_config_map_update(new: Object, old: Object) -> Errors:
-    return _check_sealed(new, old, ("data", "binaryData")) + validate_config_map(new)
+    return _check_immutable(new, old, ("data", "binaryData")) + validate_config_map(new)
 
 
-def _check_sealed(new: Object, old: Object, fields: Sequence[str]) -> Errors:
-    """Once immutable, always immutable."""
+def _check_immutable(new: Object, old: Object, fields: Sequence[str]) -> Errors:
+    """Reject changes to an immutable object, including unsetting `immutable`."""
     if not old.get("immutable"):
         return []
-    errors = [] if new.get("immutable") else [field_errors.forbidden("immutable", _SEALED)]
+    errors = [] if new.get("immutable") else [field_errors.forbidden("immutable", _IMMUTABLE_ERROR)]
     return errors + [
-        field_errors.forbidden(field, _SEALED) for field in fields if (new.get(field) or {}) != (old.get(field) or {})
+        field_errors.forbidden(field, _IMMUTABLE_ERROR)
+        for field in fields
+        if (new.get(field) or {}) != (old.get(field) or {})
     ]
 
 
@@ -90,7 +92,7 @@ def _check_secret_type(secret: Object, data: Object) -> Errors:
 
 
 def _check_json(key: str, data: Object) -> Errors:
-    """What is wrong is not shown: the value is a secret."""
+    """Require valid JSON at a key. The error omits the value because it is secret."""
     if key not in data:
         return [field_errors.required(f"data[{key}]")]
     content = base64.b64decode(data[key] or "")
@@ -108,7 +110,7 @@ def _check_json(key: str, data: Object) -> Errors:
 
 def validate_secret_update(new: Object, old: Object) -> Errors:
     errors = immutable("type", new.get("type"), old.get("type"))
-    return errors + _check_sealed(new, old, ("data",)) + validate_secret(new)
+    return errors + _check_immutable(new, old, ("data",)) + validate_secret(new)
 
 
 def validate_binding(binding: Object) -> Errors:

@@ -1,5 +1,5 @@
 """
-Validation of Events, of both groups that serve them.
+Validation of Events in the core and events.k8s.io groups.
 
 Source: k8s.io/kubernetes, pkg/apis/core/validation (events.go).
 """
@@ -13,7 +13,7 @@ _NOTE_LIMIT, _LIMIT = 1024, 128
 _NEW_NAMES = {"involvedObject": "regarding", "message": "note", "source": "deprecatedSource",
               "firstTimestamp": "deprecatedFirstTimestamp", "lastTimestamp": "deprecatedLastTimestamp",
               "count": "deprecatedCount", "reportingComponent": "reportingController"}  # fmt: skip
-"""What events.k8s.io calls the fields of the core group. Messages use the core group's names for both."""
+"""The events.k8s.io names of the core group's fields. Error messages use the core names for both groups."""
 _FIXED = (
     "involvedObject",
     "reason",
@@ -40,7 +40,7 @@ def _is_new(event: Object) -> bool:
 
 
 def _core_view(event: Object) -> Object:
-    """The event by the core group's names."""
+    """Return the Event with the core group's field names."""
     if not _is_new(event):
         return event
     return {**event, **{old: event[new] for old, new in _NEW_NAMES.items() if new in event}}
@@ -76,7 +76,7 @@ def _check_series(event: Object) -> Errors:
 
 
 def _check_always(event: Object, raw: Object) -> Errors:
-    """An event lives where the object lives that it is about; one with an exact time says more of itself."""
+    """Require the involved object's namespace, and additional fields if the Event has an eventTime."""
     namespace, about = (
         text(mapping(event, "metadata"), "namespace"),
         text(mapping(event, "involvedObject"), "namespace"),

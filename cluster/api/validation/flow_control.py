@@ -1,5 +1,5 @@
 """
-FlowSchema and PriorityLevelConfiguration: who waits how long when the server has much to do.
+Validation of FlowSchemas and PriorityLevelConfigurations (API Priority and Fairness).
 
 Source: k8s.io/kubernetes, pkg/apis/flowcontrol/validation/validation.go.
 """
@@ -27,7 +27,7 @@ _SUBJECTS = {"ServiceAccount": "serviceAccount", "User": "user", "Group": "group
 
 @functools.cache
 def _fixed_specs() -> Mapping[tuple[str, str], Object]:
-    """Of objects that the server cannot do without."""
+    """Return the specs of the mandatory objects, by kind and name."""
     objects = orjson.loads(_OBJECTS.read_bytes())
     named_objects = {(one["kind"], one["metadata"].get("name", "")): one.get("spec") or {} for one in objects}
     return {key: spec for key, spec in named_objects.items() if key[1] in (EXEMPT, CATCH_ALL)}
@@ -86,7 +86,7 @@ def _check_conditions(holder: Object) -> Errors:
 
 
 def validate_conditions(new: Object, old: Object) -> Errors:
-    """The status of both kinds."""
+    """Validate the status of either kind."""
     return _check_conditions(new)
 
 
@@ -133,11 +133,11 @@ def _check_verbs(path: str, verbs: Sequence[str]) -> Errors:
     if not verbs:
         return [field_errors.required(path, "verbs must contain at least one value")]
     if "*" in verbs:
-        return _check_alone(path, verbs, "verbs")
+        return _check_wildcard(path, verbs, "verbs")
     return [] if set(verbs) <= set(_VERBS) else [field_errors.not_supported(path, list(verbs), _VERBS)]
 
 
-def _check_alone(path: str, values: Sequence[str], what: str) -> Errors:
+def _check_wildcard(path: str, values: Sequence[str], what: str) -> Errors:
     if "*" not in values or len(values) == 1:
         return []
     return [field_errors.invalid(path, list(values), f"if '*' is present, must not specify other {what}")]
@@ -147,7 +147,7 @@ def _check_resources(path: str, rule: Object) -> Errors:
     errors = _check_verbs(f"{path}.verbs", listed(rule, "verbs"))
     for key, what in (("apiGroups", "api group"), ("resources", "resource")):
         if found := listed(rule, key):
-            errors += _check_alone(f"{path}.{key}", found, f"{what}s")
+            errors += _check_wildcard(f"{path}.{key}", found, f"{what}s")
         else:
             errors.append(field_errors.required(f"{path}.{key}", f"resource rules must supply at least one {what}"))
     namespaces, place = listed(rule, "namespaces"), f"{path}.namespaces"
@@ -155,7 +155,7 @@ def _check_resources(path: str, rule: Object) -> Errors:
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
         errors.append(field_errors.required(place, detail))
     if "*" in namespaces:
-        return errors + _check_alone(place, namespaces, "namespaces")
+        return errors + _check_wildcard(place, namespaces, "namespaces")
     return errors + [
         field_errors.invalid(f"{place}[{index}]", namespace, _NAMESPACE + fault)
         for index, namespace in enumerate(namespaces)
@@ -169,12 +169,12 @@ def _check_paths(path: str, rule: Object) -> Errors:
     if not urls:
         return [*errors, field_errors.required(place, "nonResourceURLs must contain at least one value")]
     if "*" in urls:
-        return errors + _check_alone(place, urls, "non-resource URLs")
-    faults = [(index, url, _path_fault(url)) for index, url in enumerate(urls)]
+        return errors + _check_wildcard(place, urls, "non-resource URLs")
+    faults = [(index, url, _path_error(url)) for index, url in enumerate(urls)]
     return errors + [field_errors.invalid(f"{place}[{index}]", url, fault) for index, url, fault in faults if fault]
 
 
-def _path_fault(url: str) -> str:
+def _path_error(url: str) -> str:
     if not url:
         return "must not be empty"
     if not url.startswith("/"):

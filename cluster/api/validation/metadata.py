@@ -28,7 +28,7 @@ _STANDARD_FINALIZERS = ("kubernetes", "orphan", "foregroundDeletion")
 
 _LABEL_NAMED = {("", "namespaces")}
 _POD_NAMED = {("", "services"), ("apps", "statefulsets")}
-"""Their names become part of host names."""
+"""Resources whose names become part of host names."""
 _SEGMENT_NAMED = {"rbac.authorization.k8s.io", "apiregistration.k8s.io"}
 _LOOSELY_NAMED = {("", "events"), ("policy", "poddisruptionbudgets")}
 _ANY_NAMED = {("certificates.k8s.io", "certificatesigningrequests")}
@@ -40,12 +40,12 @@ _FREE = {
     ("node.k8s.io", "runtimeclasses"),
     ("policy", "poddisruptionbudgets"),
 }
-"""Whose finalizers need no domain."""
+"""Resources whose finalizers need no domain prefix."""
 _ADDRESS_NAMED = {("networking.k8s.io", "ipaddresses")}
 
 
 def name_check(resource: Resource) -> NameCheck:
-    """The rule for names of this resource; most are DNS subdomains."""
+    """Return the name validator of a resource. Most names are DNS subdomains."""
     key = (resource.group, resource.plural)
     if key in _LABEL_NAMED:
         return names.dns_label
@@ -56,11 +56,11 @@ def name_check(resource: Resource) -> NameCheck:
     if key in _ANY_NAMED:
         return lambda name: []
     if key in _ADDRESS_NAMED:
-        return _address_faults
+        return _address_errors
     return names.dns_subdomain
 
 
-def _address_faults(name: str) -> list[str]:
+def _address_errors(name: str) -> list[str]:
     return [error.message.split(": ", 2)[2] for error in canonical_ip("", name)]
 
 
@@ -96,7 +96,7 @@ def _is_namespace(name: str) -> bool:
 
 
 def validate_labels(labels: Mapping[str, str], path: str) -> Errors:
-    """Also for node selectors and other maps with the form of labels."""
+    """Validate labels, or another map with the same syntax such as a node selector."""
     errors: Errors = []
     for key in sorted(labels):
         value = labels[key] or ""
@@ -108,7 +108,7 @@ def validate_labels(labels: Mapping[str, str], path: str) -> Errors:
 
 @functools.lru_cache(maxsize=4096)
 def _is_label(key: str, value: str) -> bool:
-    """Labels repeat from object to object; that they are in order is found out once."""
+    """Return whether a label is valid. Cached, because many objects share labels."""
     return not names.qualified_name(key) and not names.label_value(value)
 
 
@@ -173,7 +173,7 @@ def _check_finalizers(resource: Resource, finalizers: Sequence[str], path: str) 
 
 @functools.cache
 def _built_in() -> frozenset[tuple[str, str]]:
-    """Only these ask for a domain; definitions' own kinds do not."""
+    """Return the built-in resources. Unlike custom resources, they require domain-qualified finalizers."""
     return frozenset((each.group, each.plural) for each in ALL)
 
 
@@ -187,7 +187,7 @@ def _check_kubernetes_finalizers(finalizers: Sequence[str], path: str) -> Errors
 
 
 def validate_metadata_update(new: Object, old: Object) -> Errors:
-    """What may never change, and that nobody adds a finalizer to an object that is being deleted."""
+    """Check the immutable metadata fields, and that no finalizer is added during deletion."""
     path = "metadata"
     errors = _check_added_finalizers(new, old, f"{path}.finalizers")
     old_generation, new_generation = old.get("generation") or 0, new.get("generation") or 0

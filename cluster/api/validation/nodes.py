@@ -14,7 +14,7 @@ from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
 
 _FEATURE = re.compile(r"[A-Z][A-Za-z0-9]*(/[A-Za-z0-9]+)*")
-_FEATURE_FAULT = (
+_FEATURE_ERROR = (
     "must start with an UpperCamelCase segment, with subsequent segments separated by '/' "
     "(e.g., MyFeature or MyFeature/mySubFeature), and contain only alphanumeric characters and slashes"
 )
@@ -51,7 +51,7 @@ def _check_features(features: Sequence[str]) -> Errors:
     for index, feature in enumerate(features):
         where = f"status.declaredFeatures[{index}]"
         if not _FEATURE.fullmatch(feature):
-            detail = f"invalid feature name {field_errors.quoted(feature)}: {_FEATURE_FAULT}"
+            detail = f"invalid feature name {field_errors.quoted(feature)}: {_FEATURE_ERROR}"
             errors.append(field_errors.invalid(where, feature, detail))
         if index and feature == features[index - 1]:
             errors.append(field_errors.duplicate(where, feature))
@@ -79,12 +79,12 @@ def _check_taints(path: str, taints: Sequence[Object]) -> Errors:
 
 
 def validate_changed_node(new: Object, old: Object) -> Errors:
-    """By whom the whole object is written; a status comes through `validate_node_update` alone."""
+    """Validate an update of the main resource. Status updates use only `validate_node_update`."""
     return validate_node(new) + validate_node_update(new, old)
 
 
 def validate_node_update(new: Object, old: Object) -> Errors:
-    """Addresses and provider are given once."""
+    """Validate a Node update. The Pod CIDRs and the provider ID can be set only once."""
     spec, was, status = mapping(new, "spec"), mapping(old, "spec"), mapping(new, "status")
     errors = _check_resources(status) + _check_features(listed(status, "declaredFeatures"))
     addresses = listed(status, "addresses")
@@ -124,18 +124,18 @@ def _check_finalizer(path: str, finalizer: str) -> Errors:
 
 
 def validate_namespace_update(new: Object, old: Object) -> Errors:
-    """Its metadata alone changes through this door."""
+    """Accept the update: only a Namespace's metadata can change through the main resource."""
     return []
 
 
 def validate_namespace_status(new: Object, old: Object) -> Errors:
     phase = text(mapping(new, "status"), "phase")
-    going = mapping(new, "metadata").get("deletionTimestamp")
-    if phase == ("Terminating" if going else "Active"):
+    deleting = mapping(new, "metadata").get("deletionTimestamp")
+    if phase == ("Terminating" if deleting else "Active"):
         return []
     detail = (
         "may only be 'Terminating' if `deletionTimestamp` is not empty"
-        if going
+        if deleting
         else "may only be 'Active' if `deletionTimestamp` is empty"
     )
     return [field_errors.invalid("status.Phase", phase, detail)]

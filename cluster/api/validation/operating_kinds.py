@@ -1,4 +1,4 @@
-"""Which validation the kinds of all other groups have: those that clusters are run and extended with."""
+"""The validators for all API groups that workload_kinds.py does not cover."""
 
 from collections.abc import Mapping
 
@@ -54,7 +54,7 @@ ONLY_NEW: Mapping[tuple[str, str], Check] = {
     (_NETWORK, "Ingress"): ingresses.validate_ingress_create,
     ("apiextensions.k8s.io", "CustomResourceDefinition"): definitions.validate_definition_create,
 }
-"""Rules that only a new object must obey, beside those of `CREATE`."""
+"""Validators that apply only on create. They are used instead of those in `CREATE`, which also run on update."""
 
 UPDATE: Mapping[tuple[str, str], UpdateCheck] = {
     ("scheduling.k8s.io", "PriorityClass"): priority_classes.validate_priority_class_update,
@@ -89,9 +89,9 @@ SUBRESOURCES: Mapping[tuple[str, str, str], UpdateCheck] = {
     (_FLOW, "PriorityLevelConfiguration", "status"): flow_control.validate_conditions,
     (_RESOURCE, "ResourceClaim", "status"): resource_claim_status.validate_claim_status,
 }
-"""Validation of what comes through another door than the object itself: `(group, kind, "status")`."""
+"""Validators for subresource updates, by `(group, kind, subresource)`."""
 
-TIMES_JUDGED: Mapping[tuple[str, str], int] = {
+METADATA_VALIDATION_COUNT: Mapping[tuple[str, str], int] = {
     **dict.fromkeys([(_NETWORK, kind) for kind in ("Ingress", "IngressClass", "IPAddress")], 2),
     **dict.fromkeys([(_STORAGE, kind) for kind in ("CSIStorageCapacity", "VolumeAttributesClass", "StorageClass")], 2),
     **dict.fromkeys([(_RBAC, kind) for kind in ("Role", "ClusterRole", "RoleBinding", "ClusterRoleBinding")], 2),
@@ -100,4 +100,4 @@ TIMES_JUDGED: Mapping[tuple[str, str], int] = {
     ("certificates.k8s.io", "CertificateSigningRequest"): 2,
     ("node.k8s.io", "RuntimeClass"): 2,
 }
-"""How often an update judges the metadata of a kind as that of a new object, where it is not once."""
+"""How many times upstream runs create-time metadata validation on an update, for kinds where it is not once."""

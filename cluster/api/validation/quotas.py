@@ -58,7 +58,7 @@ def _check_amounts(path: str, amounts: Object) -> Errors:
 
 
 def _outside(scope: str, hard: Object) -> list[str]:
-    """Resources that a quota of this scope cannot count."""
+    """Return the resources that a quota with this scope cannot track."""
     match scope:
         case "BestEffort":
             countable: tuple[str, ...] = ("pods",)
@@ -187,7 +187,7 @@ _ORDERS = (
     ("min", "default", "default", "min", "min value {} is greater than default value {}"),
     ("default", "max", "default", "max", "default value {} is greater than max value {}"),
 )
-"""The smaller, the larger, whose path is named, whose value is shown, and the text."""
+"""Each entry: the lower key, the upper key, the key in the error path, the key whose value is shown, the message."""
 
 
 def _check_order(path: str, name: str, given: dict[str, str]) -> Errors:

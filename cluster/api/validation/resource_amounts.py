@@ -30,7 +30,7 @@ COUNTED = (
     "services.nodeports",
     "services.loadbalancers",
 )
-"""Objects that a quota counts; their amounts are whole numbers."""
+"""The object count quotas, whose amounts must be integers."""
 _QUOTA_ONLY = (
     "requests.cpu",
     "requests.memory",
@@ -43,18 +43,18 @@ _QUOTA_ONLY = (
 STANDARD = frozenset((*_CONTAINER, *COUNTED, *_QUOTA_ONLY, "storage"))
 _HUGE_PAGES = "hugepages-"
 _KNOWN_LENGTH = 80
-"""Characters of a name and its amount that are worth remembering."""
+"""The maximum length of a name and amount whose validation result is cached."""
 
 
 def validate_requirements(
     path: str, resources: Object, claims: Collection[str] = (), *, of_pod: bool = False
 ) -> Errors:
     """
-    Limits and requests; a request may not be over its limit.
+    Validate limits and requests. A request must not exceed its limit.
 
     Args:
-        claims: names of the pod's resource claims, which containers refer to.
-        of_pod: they are the pod's own, which knows fewer resources.
+        claims: The names of the Pod's resource claims, which containers refer to.
+        of_pod: Whether these are Pod-level resources, which support fewer resource names.
     """
     errors: Errors = []
     limits, requests = mapping(resources, "limits"), mapping(resources, "requests")
@@ -78,21 +78,21 @@ def validate_requirements(
 
 def _check_amount_of(path: str, name: str, amount: Any, *, of_pod: bool) -> Errors:
     if not of_pod and type(amount) is str and len(name) + len(amount) <= _KNOWN_LENGTH:
-        return [] if _is_good_in_container(name, amount) else _faults_in_container(path, name, amount)
-    return _faults_in_pod(path, name, amount) if of_pod else _faults_in_container(path, name, amount)
+        return [] if _is_valid_container_amount(name, amount) else _container_amount_errors(path, name, amount)
+    return _pod_amount_errors(path, name, amount) if of_pod else _container_amount_errors(path, name, amount)
 
 
 @functools.lru_cache(4096)
-def _is_good_in_container(name: str, amount: str) -> bool:
-    """Pods ask for the same few amounts again and again."""
-    return not _faults_in_container("", name, amount)
+def _is_valid_container_amount(name: str, amount: str) -> bool:
+    """Return whether a container amount is valid. Cached, because Pods use few distinct amounts."""
+    return not _container_amount_errors("", name, amount)
 
 
-def _faults_in_container(path: str, name: str, amount: Any) -> Errors:
+def _container_amount_errors(path: str, name: str, amount: Any) -> Errors:
     return check_container_resource(path, name) + check_amount(path, name, amount) + _check_pages(path, name, amount)
 
 
-def _faults_in_pod(path: str, name: str, amount: Any) -> Errors:
+def _pod_amount_errors(path: str, name: str, amount: Any) -> Errors:
     errors = check_resource_name(path, name)
     if not errors and not name.startswith(_HUGE_PAGES):
         errors = one_of(path, name, ("cpu", "memory"))
@@ -100,7 +100,7 @@ def _faults_in_pod(path: str, name: str, amount: Any) -> Errors:
 
 
 def _check_pages(path: str, name: str, amount: Any) -> Errors:
-    """Huge pages are given whole."""
+    """Require a multiple of the huge page size."""
     if not name.startswith(_HUGE_PAGES):
         return []
     try:
@@ -114,10 +114,10 @@ def _check_pages(path: str, name: str, amount: Any) -> Errors:
 
 
 def check_amount(path: str, name: str, amount: Any) -> Errors:
-    """Not negative, and whole where only whole things can be given."""
+    """Require a non-negative amount, and an integer for integer resources."""
     errors = not_negative_quantity(path, amount)
     value, faults = quantity(path, amount)
-    if not faults and is_whole(name) and value % 1:
+    if not faults and is_integer_resource(name) and value % 1:
         errors.append(field_errors.invalid(path, canonical(amount), "must be an integer"))
     return errors
 
@@ -162,7 +162,7 @@ def _check_claims(path: str, used: Sequence[Object], known: Collection[str]) -> 
 
 
 def validate_pod_resources(path: str, spec: Object) -> Errors:
-    """What the pod asks for as a whole holds what its containers ask for."""
+    """Validate Pod-level resources, which must cover the containers' total."""
     resources = spec.get("resources")
     if resources is None:
         return []
@@ -193,9 +193,9 @@ def validate_pod_resources(path: str, spec: Object) -> Errors:
 
 
 def _totals(spec: Object, key: str) -> dict[str, Quantity]:
-    """What the containers want together; init containers that end before the others count by the largest."""
+    """Return the containers' total. Regular init containers contribute only their maximum."""
     total: dict[str, Quantity] = {}
-    beside: dict[str, Quantity] = {}
+    sidecars: dict[str, Quantity] = {}
     largest: dict[str, Quantity] = {}
 
     def amounts(container: Object) -> list[tuple[str, Quantity]]:
@@ -212,10 +212,10 @@ def _totals(spec: Object, key: str) -> dict[str, Quantity]:
         for name, amount in amounts(container):
             if container.get("restartPolicy") == "Always":
                 add(total, name, amount)
-                add(beside, name, amount)
-                wanted = beside[name]
+                add(sidecars, name, amount)
+                wanted = sidecars[name]
             else:
-                wanted = beside[name] + amount if name in beside else amount
+                wanted = sidecars[name] + amount if name in sidecars else amount
             if name not in largest or largest[name] < wanted:
                 largest[name] = wanted
     for name, amount in largest.items():
@@ -232,12 +232,12 @@ def is_native(name: str) -> bool:
     return "/" not in name or "kubernetes.io/" in name
 
 
-def is_whole(name: str) -> bool:
+def is_integer_resource(name: str) -> bool:
     return name in COUNTED or is_extended(name)
 
 
 def is_extended(name: str) -> bool:
-    """Of somebody's own domain, like `example.com/gpu`."""
+    """Return whether this is an extended resource, such as `example.com/gpu`."""
     if is_native(name) or name.startswith("requests."):
         return False
     return not names.qualified_name(f"requests.{name}")

@@ -1,5 +1,5 @@
 """
-Rules that many kinds share: numbers, names, ports, addresses, percentages. Texts are upstream's.
+Validation shared by many kinds: numbers, names, ports, addresses and percentages. Messages match upstream.
 
 Source: k8s.io/apimachinery, pkg/util/validation and pkg/api/validation.
 """
@@ -18,9 +18,9 @@ from cluster.machinery.quantity import QuantityError, canonical, parse_quantity
 
 Errors = list[FieldError]
 Check = Callable[[Object], Errors]
-"""Faults of a new object."""
+"""A validator for a new object."""
 UpdateCheck = Callable[[Object, Object], Errors]
-"""Faults of an object's new state, and its present one."""
+"""A validator for an update, called with the new and the old object."""
 
 NOT_NEGATIVE = "must be greater than or equal to 0"
 POSITIVE = "must be greater than 0"
@@ -29,16 +29,16 @@ MAX_INT32 = 2**31 - 1
 
 _CONFIG_KEY = re.compile(r"[-._a-zA-Z0-9]+")
 _PERCENT = re.compile(r"[0-9]+%")
-_PERCENT_FAULT = (
+_PERCENT_ERROR = (
     "a valid percent string must be a numeric string followed by an ending '%' "
     "(e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')"
 )
 _HTTP_PATH = re.compile(r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+")
 _PORT_NAME_CHARACTERS = re.compile(r"[-a-z0-9]+")
 LEADING_ZEROS = re.compile(r"(?<![0-9a-fA-F:])0+(?=[0-9])", re.ASCII)
-"""Of the parts of an IPv4 address: stored objects may have them."""
-_IP_FAULT = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
-_CIDR_FAULT = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
+"""Leading zeros in IPv4 octets, which stored objects may have."""
+_IP_ERROR = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
+_CIDR_ERROR = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 
 
 def mapping(holder: Object, key: str) -> Object:
@@ -85,12 +85,12 @@ def port_number(path: str, value: int) -> Errors:
 
 
 def one_of(path: str, value: str | None, supported: Sequence[str]) -> Errors:
-    """An enumeration whose absence is a fault as well: `Unsupported value: ""`."""
+    """Validate an enum. A missing value is reported as `Unsupported value: ""`."""
     return [] if value in supported else [field_errors.not_supported(path, value or "", supported)]
 
 
 def required_one_of(path: str, value: str | None, supported: Sequence[str], detail: str = "") -> Errors:
-    """An enumeration whose absence is told as `Required value`."""
+    """Validate an enum. A missing value is reported as `Required value`."""
     return one_of(path, value, supported) if value else [field_errors.required(path, detail)]
 
 
@@ -99,7 +99,7 @@ def immutable(path: str, new: Any, old: Any) -> Errors:
 
 
 def duplicates(path: str, values: Iterable[tuple[int, Any]]) -> Errors:
-    """`path[i]` for each value that came before; empty values do not count."""
+    """Report each repeated non-empty value at `path[i]`."""
     seen: set[Any] = set()
     errors = []
     for index, value in values:
@@ -174,11 +174,11 @@ def port_or_name(path: str, value: int | str | None) -> Errors:
 def percent_or_number(path: str, value: int | str | None) -> Errors:
     """`25%` or a count that is not negative."""
     if isinstance(value, str):
-        return [] if _PERCENT.fullmatch(value) else [field_errors.invalid(path, value, _PERCENT_FAULT)]
+        return [] if _PERCENT.fullmatch(value) else [field_errors.invalid(path, value, _PERCENT_ERROR)]
     return not_negative(path, value)
 
 
-def not_over_all(path: str, value: int | str | None) -> Errors:
+def at_most_100_percent(path: str, value: int | str | None) -> Errors:
     """A percentage of at most 100."""
     if isinstance(value, str) and _PERCENT.fullmatch(value) and int(value[:-1]) > 100:
         return [field_errors.invalid(path, value, "must not be greater than 100%")]
@@ -186,25 +186,25 @@ def not_over_all(path: str, value: int | str | None) -> Errors:
 
 
 def as_count(value: int | str | None) -> int:
-    """The number before the percent sign, or the number; 0 for what is neither."""
+    """Return the numeric part of a percentage or number, or 0 if it is neither."""
     if isinstance(value, str):
         return int(value[:-1]) if _PERCENT.fullmatch(value) else 0
     return value or 0
 
 
 def ip_address(path: str, value: str) -> Errors:
-    """As new objects must write one: no leading zeros, no IPv4 address in an IPv6 one."""
+    """Validate an IP address strictly: no leading zeros and no IPv4-mapped IPv6 addresses."""
     address = parsed_ip(value)
     if address is None:
         sloppy = parsed_ip(LEADING_ZEROS.sub("", value))
-        return [field_errors.invalid(path, value, "must not have leading 0s" if sloppy else _IP_FAULT)]
+        return [field_errors.invalid(path, value, "must not have leading 0s" if sloppy else _IP_ERROR)]
     if getattr(address, "ipv4_mapped", None):
         return [field_errors.invalid(path, value, "must not be an IPv4-mapped IPv6 address")]
     return []
 
 
 def canonical_ip(path: str, value: str) -> Errors:
-    """An address in the one form that stands for it."""
+    """Require an IP address in canonical form."""
     errors = ip_address(path, value)
     address = parsed_ip(value)
     if errors or address is None or str(address) == value:
@@ -216,7 +216,7 @@ def cidr(path: str, value: str) -> Errors:
     network = parsed_cidr(value)
     if network is None:
         sloppy = parsed_cidr(LEADING_ZEROS.sub("", value))
-        fault = "must not have leading 0s in IP or prefix length" if sloppy else _CIDR_FAULT
+        fault = "must not have leading 0s in IP or prefix length" if sloppy else _CIDR_ERROR
         return [field_errors.invalid(path, value, fault)]
     if getattr(network.ip, "ipv4_mapped", None):
         return [field_errors.invalid(path, value, "must not have an IPv4-mapped IPv6 address")]
@@ -234,7 +234,7 @@ def parsed_ip(value: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | Non
 
 
 def parsed_cidr(value: str) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
-    """A network with its prefix length, whatever its host bits are."""
+    """Parse a CIDR, allowing host bits. Return None if it is invalid."""
     if not re.fullmatch(r"[^/]+/\d{1,3}", value):
         return None
     try:
@@ -244,7 +244,7 @@ def parsed_cidr(value: str) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface
 
 
 def quantity(path: str, value: Any) -> tuple[Decimal, Errors]:
-    """The amount, and what is wrong with its text (upstream refuses that while decoding)."""
+    """Return a quantity and its parse errors. Upstream rejects these during decoding."""
     try:
         return parse_quantity(value), []
     except QuantityError as error:

@@ -19,7 +19,7 @@ SET_OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
 
 
 def check_presence_of_values(path: str, operator: str, values: list[Any]) -> Errors:
-    """In and NotIn need values, Exists and DoesNotExist forbid them; other operators are the caller's to judge."""
+    """Require values for In and NotIn and forbid them for Exists and DoesNotExist. Other operators are ignored."""
     if operator in ("In", "NotIn") and not values:
         detail = "must be specified when `operator` is 'In' or 'NotIn'"
         return [field_errors.required(f"{path}.values", detail)]
@@ -41,12 +41,12 @@ def _check_expression(path: str, expression: Object) -> Errors:
 
 
 def shown(selector: Object | None) -> Object | None:
-    """As messages show it; none at all is null."""
+    """Return a selector as error messages show it."""
     return None if selector is None else in_order(selector)
 
 
 def in_order(selector: Object) -> Object:
-    """Fields as they are declared, labels sorted."""
+    """Return a selector with its fields in declaration order and its labels sorted."""
     found: Object = {}
     if selector.get("matchLabels"):
         found["matchLabels"] = dict(sorted(selector["matchLabels"].items()))
@@ -60,5 +60,5 @@ def in_order(selector: Object) -> Object:
 
 
 def is_empty(selector: Object | None) -> bool:
-    """Selects everything, or is absent."""
+    """Return whether the selector is absent or selects everything."""
     return not selector or not (selector.get("matchLabels") or selector.get("matchExpressions"))

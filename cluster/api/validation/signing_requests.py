@@ -1,5 +1,5 @@
 """
-Validation of CertificateSigningRequests: what is asked for, and who may say what of it.
+Validation of CertificateSigningRequests, including which subresource may change which status field.
 
 Source: k8s.io/kubernetes, pkg/apis/certificates/validation and pkg/apis/core/validation/names.go.
 """
@@ -27,7 +27,7 @@ _BLOCK = re.compile(r"-----BEGIN ([^-]*)-----(.*?)-----END \1-----", re.DOTALL)
 def validate_signing_request(request: Object) -> Errors:
     spec = mapping(request, "spec")
     wanted, usages, signer = spec.get("request"), listed(spec, "usages"), text(spec, "signerName")
-    fault = _request_fault(wanted or "")
+    fault = _request_error(wanted or "")
     errors = [field_errors.invalid("spec.request", wanted, fault)] if fault else []
     if not usages:
         errors.append(field_errors.required("spec.usages"))
@@ -53,15 +53,15 @@ def validate_signing_request(request: Object) -> Errors:
     return errors + _check_conditions(listed(mapping(request, "status"), "conditions"))
 
 
-def _request_fault(encoded: str) -> str:
-    """What is wrong with the request for a certificate; empty for a good one."""
+def _request_error(encoded: str) -> str:
+    """Return the error in a PEM certificate request, or an empty string if it is valid."""
     try:
         content = base64.b64decode(encoded, validate=True)
     except binascii.Error:
         content = b""
     if not _BLOCK.search(content.decode("latin-1")) or b"CERTIFICATE REQUEST" not in content:
         return "PEM block type must be CERTIFICATE REQUEST"
-    from cryptography import x509  # takes long to load, and most servers see no request
+    from cryptography import x509  # imported lazily: slow to load and rarely needed
 
     try:
         return "" if x509.load_pem_x509_csr(content).is_signature_valid else "crypto/rsa: verification error"
@@ -87,7 +87,7 @@ def signer_name(path: str, signer: str) -> Errors:
 
 
 def _check_labels(path: str, value: str, check: names.NameCheck) -> Errors:
-    """The first part that is wrong."""
+    """Validate dot-separated labels and report the first invalid one."""
     for label in value.split("."):
         if faults := check(label):
             shown = field_errors.quoted(label)
@@ -121,7 +121,7 @@ def validate_signing_request_update(new: Object, old: Object) -> Errors:
 
 
 def validate_signature(new: Object, old: Object) -> Errors:
-    """What comes through `status`: the signer's door."""
+    """Validate an update of the `status` subresource, which signers use."""
     return _check_update(new, old, signs=True)
 
 
@@ -152,7 +152,7 @@ def _check_update(new: Object, old: Object, *, signs: bool = False, decides: boo
     if known:
         detail = "updates may not modify existing certificate content"
         return [*errors, field_errors.forbidden("status.certificate", detail)]
-    fault = _certificate_fault(certificate)
+    fault = _certificate_error(certificate)
     return errors + ([field_errors.invalid("status.certificate", "<certificate data>", fault)] if fault else [])
 
 
@@ -160,7 +160,7 @@ def _count(status: Object, kind: str) -> int:
     return sum(text(condition, "type") == kind for condition in listed(status, "conditions"))
 
 
-def _certificate_fault(encoded: str) -> str:
+def _certificate_error(encoded: str) -> str:
     try:
         content = base64.b64decode(encoded, validate=True).decode("latin-1")
     except binascii.Error:

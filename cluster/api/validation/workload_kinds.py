@@ -1,4 +1,4 @@
-"""Which validation the kinds of core, apps, batch, autoscaling and policy have."""
+"""The validators for the core, apps, batch, autoscaling and policy API groups."""
 
 from collections.abc import Mapping
 
@@ -95,9 +95,9 @@ SUBRESOURCES: Mapping[tuple[str, str, str], UpdateCheck] = {
     ("batch", "Job", "status"): job_status.validate_job_status,
     ("policy", "PodDisruptionBudget", "status"): disruption_budgets.validate_disruption_budget_status,
 }
-"""Validation of what comes through another door than the object itself."""
+"""Validators for subresource updates, by `(group, kind, subresource)`."""
 
-TIMES_JUDGED: Mapping[tuple[str, str], int] = {
+METADATA_VALIDATION_COUNT: Mapping[tuple[str, str], int] = {
     **dict.fromkeys(
         [("", kind) for kind in ("ConfigMap", "Secret", "ServiceAccount", "Endpoints", "Node", "Namespace")], 2
     ),
@@ -108,4 +108,4 @@ TIMES_JUDGED: Mapping[tuple[str, str], int] = {
     ("", "Event"): 0,
     ("policy", "PodDisruptionBudget"): 0,
 }
-"""How often an update judges the metadata of a kind as that of a new object, where it is not once."""
+"""How many times upstream runs create-time metadata validation on an update, for kinds where it is not once."""

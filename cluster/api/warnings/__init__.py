@@ -1,7 +1,7 @@
 """
-What the apiserver says of an object that it takes all the same: deprecated fields, and fields that do nothing.
+API warnings for accepted objects, such as deprecated or ineffective fields.
 
-Texts are upstream's: people and tools read them. Source: k8s.io/kubernetes, pkg/api/*/warnings.go and the
+Messages match upstream, because users and tools read them. Source: k8s.io/kubernetes, pkg/api/*/warnings.go and the
 WarningsOnCreate and WarningsOnUpdate of pkg/registry/*/strategy.go.
 """
 
@@ -15,7 +15,7 @@ _KINDS = {**operating_kinds.KINDS, **workload_kinds.KINDS}
 
 
 def warnings_of(resource: Resource, new: Object, old: Object | None = None, subresource: str = "") -> list[str]:
-    """`old` is the present state of an object that is changed."""
+    """Return the warnings for a create, or for an update if `old` is given."""
     if isinstance(resource, CustomResource):
         return [] if subresource else finalizer_warnings(new, old)
     found = _KINDS.get((resource.group, f"{resource.kind}/{subresource}" if subresource else resource.kind))

@@ -1,4 +1,4 @@
-"""Addresses that are written in a way that programs read differently."""
+"""Warnings for IP addresses and CIDRs in ambiguous notation."""
 
 import ipaddress
 import re
@@ -7,7 +7,7 @@ _LEADING_ZEROS = re.compile(r"(?<![0-9a-fA-F:])0+(?=[0-9])", re.ASCII)
 
 
 def _is_address(value: str) -> bool:
-    """What is none at all is validation's to refuse."""
+    """Return whether the string is an IP address. Invalid ones are rejected by validation instead."""
     try:
         ipaddress.ip_address(value)
     except ValueError:

@@ -1,5 +1,5 @@
 """
-What upstream warns of in custom resources: names of finalizers that others may choose as well.
+Warnings for custom resources with finalizer names that are not domain-qualified.
 
 Source: k8s.io/apiextensions-apiserver, pkg/registry/customresource/validator.go.
 """
@@ -12,7 +12,7 @@ _STANDARD = frozenset({"orphan", "foregroundDeletion", "kubernetes"})
 
 
 def finalizer_warnings(obj: Object, old: Object | None) -> list[str]:
-    """Of finalizers that are new."""
+    """Return the warnings for newly added finalizers."""
     before = ((old or {}).get("metadata") or {}).get("finalizers") or ()
     found = []
     for name in sorted({*((obj.get("metadata") or {}).get("finalizers") or ())} - {*before}):

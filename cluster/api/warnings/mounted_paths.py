@@ -1,4 +1,4 @@
-"""Volumes that put two files at one path."""
+"""Warnings for volumes with overlapping file paths."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
@@ -7,7 +7,7 @@ from cluster.machinery.field_errors import quoted
 from cluster.machinery.objects import Object
 
 
-class _Place(NamedTuple):
+class _FilePath(NamedTuple):
     path: str
     source: str
 
@@ -38,34 +38,34 @@ def _warning(volume: str, what: str, clash: str) -> str:
     return f"volume {quoted(volume)} ({what}): overlapping paths: {clash}"
 
 
-def _items(source: Object, shown: str) -> list[_Place]:
-    return [_Place(item.get("path") or "", shown) for item in source.get("items") or ()]
+def _items(source: Object, shown: str) -> list[_FilePath]:
+    return [_FilePath(item.get("path") or "", shown) for item in source.get("items") or ()]
 
 
 def _in_projected(volume: str, sources: Iterable[Object]) -> list[str]:
     found: list[str] = []
-    known: list[_Place] = []
+    known: list[_FilePath] = []
     for source in sources:
         if not any(source.values()):
             found.append(f"volume {quoted(volume)} (Projected) has no sources provided")
             continue
-        found += [_warning(volume, "Projected", clash) for clash in _clashes(known, _places(source))]
+        found += [_warning(volume, "Projected", clash) for clash in _clashes(known, _file_paths(source))]
     return found
 
 
-def _places(source: Object) -> list[_Place]:
+def _file_paths(source: Object) -> list[_FilePath]:
     for key, shown in (("configMap", "ConfigMap"), ("secret", "Secret")):
         if (source.get(key) or {}).get("items"):
             return _items(source[key], f"{shown} {quoted(source[key].get('name') or '')}")
     if (source.get("downwardAPI") or {}).get("items"):
         return _items(source["downwardAPI"], "DownwardAPI")
     if token := source.get("serviceAccountToken"):
-        return [_Place(token.get("path") or "", "ServiceAccountToken")]
+        return [_FilePath(token.get("path") or "", "ServiceAccountToken")]
     return []
 
 
-def _clashes(known: list[_Place], places: Iterable[_Place]) -> list[str]:
-    """Each place against all before it; `known` grows."""
+def _clashes(known: list[_FilePath], places: Iterable[_FilePath]) -> list[str]:
+    """Compare each path with all earlier ones, and append it to `known`."""
     found = []
     for place in places:
         new = place._replace(path=place.path.rstrip("/"))

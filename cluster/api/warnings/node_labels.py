@@ -1,4 +1,4 @@
-"""Labels of nodes that were renamed."""
+"""Warnings for deprecated node labels."""
 
 from collections.abc import Iterable
 
@@ -18,27 +18,28 @@ _RENAMED = {
 
 
 def renamed(key: str) -> str:
-    """What is to be said of the label; empty for one that is in use."""
+    """Return the deprecation message for a label, or an empty string."""
     return _RENAMED.get(key, "")
 
 
-def of_terms(path: str, terms: Iterable[Object], *, wished: bool = False, single: bool = False) -> list[str]:
+def of_terms(path: str, terms: Iterable[Object], *, preferred: bool = False, single: bool = False) -> list[str]:
     """
-    Of node selector terms; where they are wishes only, values that no label can have are taken too.
+    Return the warnings for node selector terms.
 
-    A `single` one is the field itself, no entry of a list.
+    `preferred` terms accept invalid label values, so those get a warning too. With `single`, the term is the field
+    itself rather than a list item.
     """
     found = []
     for index, term in enumerate(terms):
         place = path if single else f"{path}[{index}]"
-        where = f"{place}.preference" if wished else place
+        where = f"{place}.preference" if preferred else place
         for number, requirement in enumerate(
-            (term.get("preference") or {} if wished else term).get("matchExpressions") or ()
+            (term.get("preference") or {} if preferred else term).get("matchExpressions") or ()
         ):
             at, key = f"{where}.matchExpressions[{number}]", requirement.get("key") or ""
             if text := renamed(key):
                 found.append(f"{at}.key: {key} is {text}")
-            if wished:
+            if preferred:
                 found += [
                     f"{at}.values[{position}]: {value} is invalid, {fault}"
                     for position, value in enumerate(requirement.get("values") or ())

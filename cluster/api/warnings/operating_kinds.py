@@ -1,10 +1,10 @@
-"""Warnings of the groups that clusters are run and extended with."""
+"""Warnings for all API groups that workload_kinds.py does not cover."""
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from cluster.api.structural_schema import formats
-from cluster.api.structural_schema.words import COMBINERS
+from cluster.api.structural_schema.keywords import COMBINERS
 from cluster.api.validation.rules import listed, mapping, text
 from cluster.api.warnings import node_labels
 from cluster.api.warnings.addresses import of_address, of_network
@@ -116,7 +116,7 @@ def _unknown_formats(definition: Object) -> list[str]:
 
 
 def _formats(schema: Any) -> Iterator[str]:
-    """The formats that nobody checks, wherever they stand."""
+    """Yield the unrecognized formats at any level of a schema."""
     if not isinstance(schema, dict):
         return
     name, kind = schema.get("format") or "", schema.get("type") or "string"

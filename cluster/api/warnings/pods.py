@@ -1,4 +1,4 @@
-"""Warnings of pods and of pod templates."""
+"""Warnings for Pods and Pod templates."""
 
 from collections.abc import Iterable, Iterator
 
@@ -36,7 +36,7 @@ _REQUIRED, _PREFERRED = (
 
 
 def of_pods(path: str, metadata: Object, spec: Object) -> list[str]:
-    """`path` leads to the template, with a dot at its end; of a pod it is empty."""
+    """Return the warnings for a Pod or template. `path` is the template's path with a trailing dot, or empty."""
     found: list[str] = []
     annotations = metadata.get("annotations") or {}
     selected = ((key, node_labels.renamed(key)) for key in sorted(spec.get("nodeSelector") or ()))
@@ -97,7 +97,7 @@ def _containers(spec: Object) -> Iterator[tuple[str, Object]]:
 def _of_node_affinity(path: str, affinity: Object) -> list[str]:
     terms = (affinity.get(_REQUIRED) or {}).get("nodeSelectorTerms") or ()
     found = node_labels.of_terms(f"{path}.{_REQUIRED}.nodeSelectorTerms", terms)
-    return found + node_labels.of_terms(f"{path}.{_PREFERRED}", affinity.get(_PREFERRED) or (), wished=True)
+    return found + node_labels.of_terms(f"{path}.{_PREFERRED}", affinity.get(_PREFERRED) or (), preferred=True)
 
 
 def _of_pod_affinity(path: str, affinity: Object) -> list[str]:
@@ -133,7 +133,7 @@ def of_claim_spec(path: str, spec: Object) -> list[str]:
 
 
 def _fractions(path: str, amounts: Object, names: Iterable[str] = ("memory", "ephemeral-storage")) -> list[str]:
-    """Nobody has half a byte."""
+    """Warn about fractional byte values."""
     return [
         f"{path}[{name}]: fractional byte value {quoted(amount)} is invalid, must be an integer"
         for name in names
@@ -153,10 +153,10 @@ def _repeated(path: str, items: Iterable[Object], key: str) -> list[str]:
 
 
 def _of_profiles(path: str, annotations: Object, spec: Object) -> list[str]:
-    """Annotations that fields have taken the place of."""
+    """Warn about security profile annotations that fields have replaced."""
     found = []
-    whole, where = spec.get("securityContext") or {}, f"{path}metadata.annotations"
-    if _SECCOMP_OF_POD in annotations and whole.get("seccompProfile") is None:
+    pod_context, where = spec.get("securityContext") or {}, f"{path}metadata.annotations"
+    if _SECCOMP_OF_POD in annotations and pod_context.get("seccompProfile") is None:
         found.append(f'{where}[{_SECCOMP_OF_POD}]: non-functional in v1.27+; use the "seccompProfile" field instead')
     for _, container in _containers(spec):
         context, name = container.get("securityContext") or {}, container.get("name") or ""
@@ -164,14 +164,14 @@ def _of_profiles(path: str, annotations: Object, spec: Object) -> list[str]:
         if key in annotations and context.get("seccompProfile") is None:
             found.append(f'{where}[{key}]: non-functional in v1.27+; use the "seccompProfile" field instead')
         key = _APP_ARMOR + name
-        profile = context.get("appArmorProfile") or whole.get("appArmorProfile")
+        profile = context.get("appArmorProfile") or pod_context.get("appArmorProfile")
         if key in annotations and profile is None:
             found.append(f'{where}[{key}]: deprecated since v1.30; use the "appArmorProfile" field instead')
     return found
 
 
 def _hidden(path: str, variables: Iterable[Object]) -> list[str]:
-    """A variable that is set twice, and the second time not from the first."""
+    """Warn about a variable that hides an earlier definition without referring to it."""
     found = []
     seen: set[str] = set()
     for index, variable in enumerate(variables):

@@ -1,4 +1,4 @@
-"""Warnings of Secrets."""
+"""Warnings for Secrets."""
 
 import base64
 
@@ -6,10 +6,10 @@ from cluster.machinery.objects import Object
 
 
 def of_secret(secret: Object) -> list[str]:
-    """A certificate and key that no server could use."""
+    """Warn about a TLS Secret whose certificate or key is unusable."""
     if secret.get("type") != "kubernetes.io/tls":
         return []
-    from cryptography import x509  # few secrets are looked into
+    from cryptography import x509  # imported lazily: only TLS Secrets need it
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
     data = secret.get("data") or {}

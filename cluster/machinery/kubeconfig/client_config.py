@@ -114,9 +114,9 @@ def read_config(
         provider = user["auth-provider"]
         provider_name = provider.get("name") if isinstance(provider, dict) else provider
         raise KubeconfigError(
-            f"{of_user.source}: user {user_name!r} uses the auth-provider {provider_name}, which is not supported; kubectl "
-            "replaced auth providers with exec plugins. Regenerate the kubeconfig with your cloud's CLI, or use a client "
-            "certificate, a token or a tokenFile."
+            f"{of_user.source}: user {user_name!r} uses the auth-provider {provider_name}, which is not supported; "
+            "kubectl replaced auth providers with exec plugins. Regenerate the kubeconfig with your cloud's CLI, or "
+            "use a client certificate, a token or a tokenFile."
         )
     config = ClientConfig(
         servers=(),

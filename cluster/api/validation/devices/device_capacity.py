@@ -1,5 +1,5 @@
 """
-How much of a device one claim may take, where several share it.
+Validation of the capacity and request policy of devices that several claims can share.
 
 Source: k8s.io/kubernetes, pkg/apis/resource/validation/validation.go.
 """
@@ -28,72 +28,72 @@ def check_capacity(path: str, capacity: Object, *, shared: bool) -> Errors:
     if not values and within is None:
         return []
     key = "validValues" if values else "validRange"
-    usual, most = policy.get("default"), capacity.get("value") or "0"
-    if usual is None:
+    default, maximum = policy.get("default"), capacity.get("value") or "0"
+    if default is None:
         return [field_errors.required(f"{path}.default", f"required when {key} is defined")]
     if values:
-        return _check_values(f"{path}.{key}", values, usual, most)
-    return _check_range(f"{path}.{key}", mapping(policy, "validRange"), usual, most)
+        return _check_values(f"{path}.{key}", values, default, maximum)
+    return _check_range(f"{path}.{key}", mapping(policy, "validRange"), default, maximum)
 
 
-def _wrong(path: str, value: Any, detail: str) -> field_errors.FieldError:
+def _invalid(path: str, value: Any, detail: str) -> field_errors.FieldError:
     return field_errors.invalid(path, canonical(value), detail)
 
 
-def _check_values(path: str, values: list[Any], usual: Any, most: Any) -> Errors:
+def _check_values(path: str, values: list[Any], default: Any, maximum: Any) -> Errors:
     amounts, errors = [parse_quantity(value) for value in values], list[field_errors.FieldError]()
     for index in range(1, len(values)):
         if amounts[index - 1] > amounts[index]:
-            errors.append(_wrong(f"{path}[{index}]", values[index], "values must be sorted in ascending order"))
+            errors.append(_invalid(f"{path}[{index}]", values[index], "values must be sorted in ascending order"))
     if len(values) > _CHOICES:
         errors.append(field_errors.too_many(path, len(values), _CHOICES))
     else:
-        larger = f"option is larger than capacity value: {canonical(most)}"
+        larger = f"option is larger than capacity value: {canonical(maximum)}"
         errors += [
-            _wrong(f"{path}[{index}]", values[index], larger)
+            _invalid(f"{path}[{index}]", values[index], larger)
             for index, amount in enumerate(amounts)
-            if amount > parse_quantity(most)
+            if amount > parse_quantity(maximum)
         ]
         errors += [
             field_errors.duplicate(f"{path}[{index}]", str(int(amount)))
             for index, amount in enumerate(amounts)
             if amount in amounts[:index]
         ]
-    if parse_quantity(usual) not in amounts:
-        errors.append(_wrong(path, usual, "default value is not valid according to the requestPolicy"))
+    if parse_quantity(default) not in amounts:
+        errors.append(_invalid(path, default, "default value is not valid according to the requestPolicy"))
     return errors
 
 
-def _check_range(path: str, within: Object, usual: Any, most: Any) -> Errors:
+def _check_range(path: str, within: Object, default: Any, maximum: Any) -> Errors:
     low, high, step = (within.get(key) for key in ("min", "max", "step"))
     if low is None:
         return [field_errors.required(f"{path}.min", "required when validRange is defined")]
-    least, wanted, whole = parse_quantity(low), parse_quantity(usual), parse_quantity(most)
+    minimum, wanted, capacity = parse_quantity(low), parse_quantity(default), parse_quantity(maximum)
     errors: Errors = []
-    if least > whole:
-        errors.append(_wrong(f"{path}.min", low, f"min is larger than capacity value: {canonical(most)}"))
-    if wanted < least:
-        errors.append(_wrong(f"{path}.min", usual, f"default is less than min: {canonical(low)}"))
+    if minimum > capacity:
+        errors.append(_invalid(f"{path}.min", low, f"min is larger than capacity value: {canonical(maximum)}"))
+    if wanted < minimum:
+        errors.append(_invalid(f"{path}.min", default, f"default is less than min: {canonical(low)}"))
     if high is not None:
         top = parse_quantity(high)
-        if least > top:
-            errors.append(_wrong(f"{path}.max", low, f"min is larger than max: {canonical(high)}"))
-        if top > whole:
-            errors.append(_wrong(f"{path}.max", high, f"max is larger than capacity value: {canonical(most)}"))
+        if minimum > top:
+            errors.append(_invalid(f"{path}.max", low, f"min is larger than max: {canonical(high)}"))
+        if top > capacity:
+            errors.append(_invalid(f"{path}.max", high, f"max is larger than capacity value: {canonical(maximum)}"))
         if wanted > top:
-            errors.append(_wrong(f"{path}.max", usual, f"default is more than max: {canonical(high)}"))
+            errors.append(_invalid(f"{path}.max", default, f"default is more than max: {canonical(high)}"))
     if step is not None:
-        errors += _check_step(f"{path}.step", least, step, whole, [usual, *([high] if high is not None else [])])
+        errors += _check_step(f"{path}.step", minimum, step, capacity, [default, *([high] if high is not None else [])])
     return errors
 
 
-def _check_step(path: str, least: Decimal, step: Any, whole: Decimal, values: list[Any]) -> Errors:
+def _check_step(path: str, minimum: Decimal, step: Any, capacity: Decimal, values: list[Any]) -> Errors:
     width = parse_quantity(step)
     errors: Errors = []
-    if least + width > whole:
-        detail = f"one step {canonical(str(least + width))} is larger than capacity value: {canonical(str(whole))}"
-        errors.append(_wrong(path, step, detail))
-    detail = f"value is not a multiple of a given step ({canonical(step)}) from ({canonical(str(least))})"
+    if minimum + width > capacity:
+        detail = f"one step {canonical(str(minimum + width))} is larger than capacity value: {canonical(str(capacity))}"
+        errors.append(_invalid(path, step, detail))
+    detail = f"value is not a multiple of a given step ({canonical(step)}) from ({canonical(str(minimum))})"
     return errors + [
-        _wrong(path, value, detail) for value in values if width and (parse_quantity(value) - least) % width
+        _invalid(path, value, detail) for value in values if width and (parse_quantity(value) - minimum) % width
     ]

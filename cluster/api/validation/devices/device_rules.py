@@ -1,5 +1,5 @@
 """
-Rules of the kinds of resource.k8s.io: names of devices and their attributes, selectors, configurations, taints.
+Shared validation for resource.k8s.io: device and attribute names, selectors, configurations and taints.
 
 Source: k8s.io/kubernetes, pkg/apis/resource/validation/validation.go.
 """
@@ -24,14 +24,14 @@ _POOL_LIMIT, _ID_LIMIT = 253, 32
 _BINDING_LIMIT = 4
 _EFFECTS = ("NoExecute", "NoSchedule", "None")
 _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_IDENTIFIER_FAULT = (
+_IDENTIFIER_ERROR = (
     "a valid C identifier must start with alphabetic character or '_', followed by a string of alphanumeric characters "
     f"or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName', regex used for validation is '{_IDENTIFIER.pattern}')"
 )
 
 
 def limited(path: str, entries: Sequence[Any], limit: int, check: Callable[[str, Any], Errors]) -> Errors:
-    """Nothing is looked at in a list that is too long."""
+    """Validate each entry of a list. A list over the limit gets only a "too many" error."""
     if len(entries) > limit:
         return [field_errors.too_many(path, len(entries), limit)]
     return each(path, entries, check)
@@ -40,7 +40,7 @@ def limited(path: str, entries: Sequence[Any], limit: int, check: Callable[[str,
 def distinct(
     path: str, entries: Sequence[Any], limit: int, check: Callable[[str, Any], Errors], key: Callable[[Any], Any]
 ) -> Errors:
-    """As `limited`, and no two have the same key."""
+    """Like `limited`, but also require unique keys."""
     errors = limited(path, entries, limit, check)
     if len(entries) > limit:
         return errors
@@ -88,7 +88,7 @@ def fully_qualified_name(path: str, name: str) -> Errors:
 
 def _identifier(path: str, name: str) -> Errors:
     errors = [field_errors.too_long(path, _ID_LIMIT)] if len(name) > _ID_LIMIT else []
-    return errors if _IDENTIFIER.fullmatch(name) else [*errors, field_errors.invalid(path, name, _IDENTIFIER_FAULT)]
+    return errors if _IDENTIFIER.fullmatch(name) else [*errors, field_errors.invalid(path, name, _IDENTIFIER_ERROR)]
 
 
 def check_selector(path: str, selector: Object) -> Errors:
@@ -109,7 +109,7 @@ def check_selector(path: str, selector: Object) -> Errors:
 
 
 def check_configuration(path: str, holder: Object) -> Errors:
-    """What is handed to the driver as it is."""
+    """Validate an opaque configuration, which is passed to the driver unchanged."""
     opaque = holder.get("opaque")
     if opaque is None:
         return [field_errors.required(f"{path}.opaque")]
@@ -152,25 +152,25 @@ def check_toleration(path: str, toleration: Object) -> Errors:
 
 
 def check_binding(path: str, holder: Object) -> Errors:
-    """Conditions that end the wait for a device, well or badly."""
-    well, badly = listed(holder, "bindingConditions"), listed(holder, "bindingFailureConditions")
+    """Validate a device's binding conditions and binding failure conditions."""
+    success, failure = listed(holder, "bindingConditions"), listed(holder, "bindingFailureConditions")
     places = (f"{path}.bindingConditions", f"{path}.bindingFailureConditions")
     errors: Errors = []
-    for place, entries in zip(places, (well, badly), strict=True):
+    for place, entries in zip(places, (success, failure), strict=True):
         errors += limited(
             place, entries, _BINDING_LIMIT, lambda at, name: required_name(at, name, names.qualified_name)
         )
-    for place, entries in zip(places, (well, badly), strict=True):
+    for place, entries in zip(places, (success, failure), strict=True):
         for index, name in enumerate(entries):
             if name in entries[:index]:
                 errors.append(field_errors.duplicate(f"{place}[{index}]", name))
-            if entries is badly and name in well:
+            if entries is failure and name in success:
                 detail = "bindingFailureConditions must not overlap with bindingConditions"
                 errors.append(field_errors.invalid(f"{place}[{index}]", name, detail))
-    if badly and not well:
+    if failure and not success:
         detail = "bindingConditions are required to use bindingFailureConditions"
         errors.append(field_errors.invalid(places[0], holder.get("bindingConditions"), detail))
-    if well and not badly:
+    if success and not failure:
         detail = "bindingFailureConditions are required to use bindingConditions"
         errors.append(field_errors.invalid(places[1], holder.get("bindingFailureConditions"), detail))
     return errors

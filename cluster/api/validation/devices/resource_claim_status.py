@@ -1,5 +1,5 @@
 """
-The status of a ResourceClaim: which devices it got, who uses them, and what their drivers say.
+Validation of a ResourceClaim's status: allocation, consumers and driver-reported device status.
 
 Source: k8s.io/kubernetes, pkg/apis/resource/validation/validation.go.
 """
@@ -32,7 +32,7 @@ _USERS, _RESULTS, _CONDITIONS, _ADDRESSES = 256, 32, 8, 16
 _NAME_LIMIT, _HARDWARE_LIMIT = 256, 128
 _UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _UID_LENGTHS = (36, 32, 38, 45)
-"""Plain, and the forms that can be read but are not normalized: without hyphens, in braces, as a URN."""
+"""The canonical length, then those of parseable non-canonical forms: without hyphens, in braces, as a URN."""
 _SOURCES = ("FromClaim", "FromClass")
 _UNLIMITED = 1 << 31
 
@@ -77,7 +77,7 @@ def _check_user(path: str, user: Object) -> Errors:
     return [field_errors.required(f"{path}.{key}") for key in ("resource", "name", "uid") if not text(user, key)]
 
 
-def _check_place(path: str, entry: Object) -> Errors:
+def _check_device_id(path: str, entry: Object) -> Errors:
     errors = driver_name(f"{path}.driver", text(entry, "driver")) + pool_name(f"{path}.pool", text(entry, "pool"))
     return errors + device_name(f"{path}.device", text(entry, "device"))
 
@@ -98,7 +98,7 @@ def _check_uid(path: str, uid: str | None) -> Errors:
 
 def _check_allocation(path: str, allocation: Object, known: Requests) -> Errors:
     def check_result(at: str, result: Object) -> Errors:
-        errors = request_reference(f"{at}.request", text(result, "request"), known) + _check_place(at, result)
+        errors = request_reference(f"{at}.request", text(result, "request"), known) + _check_device_id(at, result)
         return errors + check_binding(at, result) + _check_uid(f"{at}.shareID", result.get("shareID"))
 
     def check_config(at: str, config: Object) -> Errors:
@@ -116,7 +116,7 @@ def _check_allocation(path: str, allocation: Object, known: Requests) -> Errors:
 
 
 def _check_device(path: str, device: Object, allocated: set[str]) -> Errors:
-    errors = _check_place(path, device) + _check_uid(f"{path}.shareID", device.get("shareID"))
+    errors = _check_device_id(path, device) + _check_uid(f"{path}.shareID", device.get("shareID"))
     if _device(device) not in allocated:
         errors.append(field_errors.invalid(path, _device(device), "must be an allocated device in the claim"))
     conditions = listed(device, "conditions")

@@ -1,5 +1,5 @@
 """
-ResourceClaim, ResourceClaimTemplate and DeviceClass: devices that are asked for.
+Validation of ResourceClaims, ResourceClaimTemplates and DeviceClasses.
 
 Source: k8s.io/kubernetes, pkg/apis/resource/validation/validation.go.
 """
@@ -45,7 +45,7 @@ def validate_claim_template(template: Object) -> Errors:
 
 
 def validate_claim_update(new: Object, old: Object) -> Errors:
-    """What was asked for stays as it was."""
+    """Require an unchanged spec."""
     return _unchanged("resource.ResourceClaimSpec", new, old)
 
 

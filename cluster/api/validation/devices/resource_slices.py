@@ -1,5 +1,5 @@
 """
-ResourceSlice: the devices of a driver that there are.
+Validation of ResourceSlices, which publish a driver's devices.
 
 Source: k8s.io/kubernetes, pkg/apis/resource/validation/validation.go.
 """
@@ -26,7 +26,7 @@ from cluster.api.validation.storage.csi import driver_name
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
 
-_PLACES = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
+_NODE_SELECTION_FIELDS = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
 _DEVICES, _DEVICES_IN_DETAIL = 128, 64
 _TAINTS, _COUNTER_SETS, _COUNTERS, _CONSUMED, _PROPERTIES, _VALUES = 16, 8, 32, 2, 32, 48
 _VALUE_LIMIT = 64
@@ -52,7 +52,7 @@ def _check_spec(spec: Object, before: Object) -> Errors:
         errors += immutable("spec.pool.name", pool.get("name"), mapping(before, "pool").get("name"))
         for key in ("driver", "nodeName"):
             errors += immutable(f"spec.{key}", spec.get(key), before.get(key))
-    errors += _check_places(spec)
+    errors += _check_node_selection(spec)
     devices, counters = spec.get("devices"), spec.get("sharedCounters")
     if devices is not None and counters is not None:
         errors.append(field_errors.invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed"))
@@ -68,7 +68,7 @@ def _name(entry: Object) -> str:
 
 
 def _is_detailed(device: Object) -> bool:
-    """Fewer of such devices fit in a slice."""
+    """Return whether the device uses features that lower the limit of devices per slice."""
     lists = any(one.get(key) is not None for one in mapping(device, "attributes").values() for key in _LISTS)
     return bool(device.get("taints") or device.get("consumesCounters")) or lists
 
@@ -84,8 +84,8 @@ def _check_pool(path: str, pool: Object) -> Errors:
     return errors
 
 
-def _check_places(spec: Object) -> Errors:
-    """Where the devices can be used from."""
+def _check_node_selection(spec: Object) -> Errors:
+    """Validate the fields that select the Nodes with access to the devices."""
     node, selector = spec.get("nodeName"), spec.get("nodeSelector")
     errors: Errors = []
     if node == "":
@@ -101,8 +101,8 @@ def _check_places(spec: Object) -> Errors:
     for key in ("allNodes", "perDeviceNodeSelection"):
         if spec.get(key) is False:
             errors.append(field_errors.invalid(f"spec.{key}", False, "must be either unset or set to true"))
-    given = [key for key in _PLACES if spec.get(key) or (key == "nodeSelector" and selector is not None)]
-    detail = f"exactly one of {', '.join(f'`{key}`' for key in _PLACES)} is required"
+    given = [key for key in _NODE_SELECTION_FIELDS if spec.get(key) or (key == "nodeSelector" and selector is not None)]
+    detail = f"exactly one of {', '.join(f'`{key}`' for key in _NODE_SELECTION_FIELDS)} is required"
     if not given:
         errors.append(field_errors.required("spec", detail))
     elif len(given) > 1:
@@ -215,7 +215,9 @@ def _check_own_nodes(path: str, device: Object, *, wanted: bool) -> Errors:
         errors += validate_node_selector(f"{path}.nodeSelector", selector)
     if everywhere is False:
         errors.append(field_errors.invalid(f"{path}.allNodes", False, "must be either unset or set to true"))
-    given = [key for key in _PLACES[:3] if device.get(key) or (key == "nodeSelector" and selector is not None)]
+    given = [
+        key for key in _NODE_SELECTION_FIELDS[:3] if device.get(key) or (key == "nodeSelector" and selector is not None)
+    ]
     detail = (
         "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when `perDeviceNodeSelection` is set to "
         "true in the ResourceSlice spec"

@@ -1,7 +1,7 @@
 """
-Validation of admission policies and their bindings, the expressions among it.
+Validation of admission policies and their bindings, including their CEL expressions.
 
-Source: k8s.io/kubernetes, pkg/apis/admissionregistration/validation; the texts are upstream's.
+Source: k8s.io/kubernetes, pkg/apis/admissionregistration/validation. Messages match upstream.
 """
 
 import re
@@ -28,11 +28,11 @@ _RESERVED = frozenset(
 )  # fmt: skip
 _REASONS = ("Forbidden", "Invalid", "RequestEntityTooLarge")
 _CHANGING = ("*", "CONNECT", "CREATE", "UPDATE")
-"""Operations with an object that a policy can change."""
+"""The operations that a mutating policy may match."""
 
 
 def validate_admission_policy(policy: Object) -> Errors:
-    """Of either kind."""
+    """Validate a validating or mutating admission policy."""
     spec = mapping(policy, "spec")
     errors: Errors = []
     if (failure := spec.get("failurePolicy")) is None:
@@ -108,7 +108,7 @@ def _check_changing(path: str, resources: Object) -> Errors:
 
 
 def _check_variables(spec: Object) -> Errors:
-    """Each may use those before it."""
+    """Validate the variables. Each may refer to the ones before it."""
     errors: Errors = []
     for index, variable in enumerate(listed(spec, "variables")):
         path, name, expression = f"spec.variables[{index}]", text(variable, "name"), text(variable, "expression")
@@ -130,7 +130,7 @@ def _check_expression(
     authorizer: bool = True,
     missing: str = "expression is not specified",
 ) -> Errors:
-    """`upto`: how many of the variables it may use; all when None."""
+    """Validate an expression that may use the first `upto` variables, or all of them if None."""
     if not expression.strip():
         return [field_errors.required(path, missing)]
     return validate_expression(path, expression, _environment(spec, upto, authorizer=authorizer), wanted)
@@ -148,12 +148,12 @@ def _environment(spec: Object, upto: int | None = None, *, authorizer: bool = Tr
 
 
 def _is_composed(spec: Object) -> bool:
-    """Are there `variables` to speak of? In a mutating policy always, be they none."""
+    """Return whether `variables` is declared. In a mutating policy it always is, even if empty."""
     return bool(listed(spec, "variables")) or "mutations" in spec
 
 
 def _variables(spec: Object, upto: int | None = None) -> "Variables":
-    """What is below `variables`, with types; those that are no expressions are reported where they stand."""
+    """Return the variables with their types. Invalid ones are reported by `_check_variables`."""
     from cluster.api.cel import admission
     from cluster.api.cel.values import CompileError
 
@@ -334,7 +334,7 @@ def _check_actions(path: str, actions: list[str]) -> Errors:
 
 
 def validate_policy_status(new: Object, old: Object) -> Errors:
-    """What was found out about a policy's expressions, and its conditions."""
+    """Validate a policy's type checking results and conditions."""
     status = mapping(new, "status")
     errors: Errors = []
     for index, warning in enumerate(listed(mapping(status, "typeChecking"), "expressionWarnings")):

@@ -1,5 +1,5 @@
 """
-Validation of rules that say which requests a webhook or a policy concerns.
+Validation of the rules that select requests for a webhook or an admission policy.
 
 Source: k8s.io/kubernetes, pkg/apis/admissionregistration/validation (validateRuleWithOperations, validateRule).
 """
@@ -16,13 +16,13 @@ _OPERATIONS = ("*", "CONNECT", "CREATE", "DELETE", "UPDATE")
 def validate_rule(path: str, rule: Object) -> Errors:
     operations = listed(rule, "operations")
     errors = [] if operations else [field_errors.required(f"{path}.operations")]
-    errors += _alone(f"{path}.operations", operations, "operations")
+    errors += _check_wildcard(f"{path}.operations", operations, "operations")
     for index, operation in enumerate(operations):
         errors += one_of(f"{path}.operations[{index}]", operation, _OPERATIONS)
     for key, shown in (("apiGroups", "API groups"), ("apiVersions", "API versions")):
         given = listed(rule, key)
         errors += [] if given else [field_errors.required(f"{path}.{key}")]
-        errors += _alone(f"{path}.{key}", given, shown)
+        errors += _check_wildcard(f"{path}.{key}", given, shown)
     errors += [
         field_errors.required(f"{path}.apiVersions[{index}]")
         for index, version in enumerate(listed(rule, "apiVersions"))
@@ -35,7 +35,7 @@ def validate_rule(path: str, rule: Object) -> Errors:
 
 
 def validate_named_rule(path: str, rule: Object) -> Errors:
-    """A rule of a policy, which may name objects as well."""
+    """Validate a policy rule, which may also list resource names."""
     errors: Errors = []
     seen: set[str] = set()
     for index, name in enumerate(listed(rule, "resourceNames")):
@@ -47,7 +47,7 @@ def validate_named_rule(path: str, rule: Object) -> Errors:
     return errors + validate_rule(path, rule)
 
 
-def _alone(path: str, values: Sequence[str], shown: str) -> Errors:
+def _check_wildcard(path: str, values: Sequence[str], shown: str) -> Errors:
     if len(values) > 1 and "*" in values:
         return [field_errors.invalid(path, list(values), f"if '*' is present, must not specify other {shown}")]
     return []

@@ -1,5 +1,5 @@
 """
-Validation of what a CustomResourceDefinition says beside its schemas: names, columns, subresources, conversion.
+Validation of a CustomResourceDefinition's names, columns, subresources and conversion.
 
 Source: k8s.io/apiextensions-apiserver, pkg/apis/apiextensions/validation.
 """
@@ -33,7 +33,7 @@ def choice(path: str, value: str, supported: Sequence[str]) -> Errors:
 
 
 def check_names(path: str, wanted: Object) -> Errors:
-    """Those that are given."""
+    """Validate the names that are set."""
     errors: Errors = []
     for key in ("plural", "singular", "kind", "listKind"):
         value = text(wanted, key)
@@ -147,7 +147,7 @@ def is_established(definition: Object) -> bool:
 
 
 def validate_bundle_update(new: Object, old: Object) -> Errors:
-    """A definition may come with a caBundle that is none, for others to fill in; once served it may not get one."""
+    """Forbid replacing an established CRD's valid caBundle with an invalid one. A new CRD may have a placeholder."""
     if not is_established(old):
         return []
     path = "spec.conversion.webhookClientConfig"

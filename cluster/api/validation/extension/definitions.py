@@ -1,8 +1,9 @@
 """
 Validation of CustomResourceDefinitions.
 
-Upstream judges a form of its own: what all versions say alike stands once, above them, and faults name that place.
-Source: k8s.io/apiextensions-apiserver, pkg/apis/apiextensions/validation and v1/conversion.go.
+Upstream validates its internal form, in which fields that are identical in all versions move to the top level of the
+spec, so errors use those paths. Source: k8s.io/apiextensions-apiserver, pkg/apis/apiextensions/validation and
+v1/conversion.go.
 """
 
 from collections.abc import Mapping, Sequence
@@ -23,28 +24,30 @@ _SHARED = ("schema", "subresources", "additionalPrinterColumns", "selectableFiel
 
 
 @dataclass(frozen=True, slots=True)
-class _Judged:
-    """Versions as upstream judges them."""
+class _InternalVersions:
+    """A CRD's versions in upstream's internal form."""
 
     shared: Mapping[str, Any]
-    """What all versions say alike."""
+    """The fields that are identical in all versions."""
     versions: Sequence[Object]
-    """And what each says for itself."""
+    """The remaining fields of each version."""
 
     def has_status(self, version: Object | None = None) -> bool:
-        """Is the status of this version, or of any, a subresource?"""
+        """Return whether this version, or any version if None, has the status subresource."""
         own = self.versions if version is None else [version]
         given = [self.shared.get("subresources"), *(one.get("subresources") for one in own)]
         return any(isinstance(found, dict) and found.get("status") is not None for found in given)
 
 
-def _judged(versions: Sequence[Object]) -> _Judged:
+def _to_internal(versions: Sequence[Object]) -> _InternalVersions:
     shared = {
         key: versions[0].get(key)
         for key in _SHARED
         if versions and len({canonical(version.get(key)) for version in versions}) == 1
     }
-    return _Judged(shared, [{key: value for key, value in one.items() if key not in shared} for one in versions])
+    return _InternalVersions(
+        shared, [{key: value for key, value in one.items() if key not in shared} for one in versions]
+    )
 
 
 def validate_definition(definition: Object) -> Errors:
@@ -86,7 +89,7 @@ def _check_spec(spec: Object) -> Errors:
     errors = _check_group(text(spec, "group")) + parts.choice(
         "spec.scope", text(spec, "scope"), ("Cluster", "Namespaced")
     )
-    found = _judged(listed(spec, "versions"))
+    found = _to_internal(listed(spec, "versions"))
     if (found.shared.get("schema") or {}).get("openAPIV3Schema") is None:
         errors += [
             field_errors.required(f"spec.versions[{index}].schema.openAPIV3Schema")
@@ -111,7 +114,7 @@ def _check_spec(spec: Object) -> Errors:
 
 
 def _check_contents(path: str, holder: Mapping[str, Any], schema_name: str, *, status: bool) -> Errors:
-    """What a version says, or all of them: the same fields in either place."""
+    """Validate the fields that can appear either per version or at the top level."""
     schema = (holder.get("schema") or {}).get("openAPIV3Schema")
     errors: Errors = []
     if schema is not None:
@@ -144,7 +147,7 @@ def _check_version_name(path: str, name: str) -> Errors:
     return [field_errors.invalid(path, name, ",".join(faults))] if faults else []
 
 
-def _check_versions(found: _Judged, *, given: bool) -> Errors:
+def _check_versions(found: _InternalVersions, *, given: bool) -> Errors:
     errors: Errors = []
     value = shown("[]apiextensions.CustomResourceDefinitionVersion", list(found.versions) if given else None)
     called = [text(version, "name") for version in found.versions]
@@ -189,7 +192,7 @@ def _check_preserving(definition: Object) -> Errors:
 
 
 def _check_approval(definition: Object) -> Errors:
-    """Groups of the Kubernetes project need its approval."""
+    """Require the API approval annotation for groups of the Kubernetes project."""
     group = text(mapping(definition, "spec"), "group")
     if not any(group == suffix or group.endswith(f".{suffix}") for suffix in _PROTECTED):
         return []

@@ -1,8 +1,8 @@
 """
-Validation of expressions in admission configurations: webhooks' and policies' matchConditions.
+Validation of the matchConditions of webhooks and admission policies.
 
-The expression engine is loaded by the first configuration that has an expression, not before.
-Source: k8s.io/kubernetes, pkg/apis/admissionregistration/validation (validateMatchConditions).
+The CEL engine is loaded only when a configuration has an expression. Source: k8s.io/kubernetes,
+pkg/apis/admissionregistration/validation (validateMatchConditions).
 """
 
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ MATCH_CONDITION_LIMIT = 64
 
 
 def validate_match_conditions(path: str, holder: Object, *, params: bool = False) -> Errors:
-    """`path` is that of the list; `holder` has it as `matchConditions`; `params` says whether they may use those."""
+    """Validate `holder`'s matchConditions at `path`. If `params` is set, they may use the `params` variable."""
     conditions = listed(holder, "matchConditions")
     errors: Errors = []
     environment = _with_params() if params and conditions else None
@@ -52,7 +52,7 @@ def validate_expression(
     wanted: Sequence[str] = ("bool",),
     missing: str = "",
 ) -> Errors:
-    """`environment` is that of matchConditions without params when None; `missing` is the text for an empty one."""
+    """Validate an expression, by default as a match condition without params. `missing` is the error if empty."""
     from cluster.api.cel import admission
     from cluster.api.cel.values import CompileError
 

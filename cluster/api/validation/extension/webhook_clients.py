@@ -1,5 +1,5 @@
 """
-Validation of where a webhook is and which reviews it understands: admission, conversion of custom resources.
+Validation of the client configuration and review versions of admission and conversion webhooks.
 
 Source: k8s.io/apiserver, pkg/util/webhook/validation.go; k8s.io/kubernetes, pkg/apis/admissionregistration/validation.
 """
@@ -29,7 +29,7 @@ def validate_client(path: str, client: Object) -> Errors:
 
 
 def validate_bundle(path: str, client: Object) -> Errors:
-    """The client's caBundle holds certificates, if it is there."""
+    """Require that the caBundle, if set, contains certificates."""
     bundle = client.get("caBundle")
     if not bundle:
         return []
@@ -67,7 +67,7 @@ def review_versions(holder: Object, key: str) -> list[str]:
 
 
 def _check_service(path: str, service: Object) -> Errors:
-    # Upstream tells the one as the other.
+    # Upstream swaps these two field names in its errors.
     told = {"namespace": "name", "name": "namespace"}
     errors = [field_errors.required(f"{path}.{told[key]}") for key in told if not text(service, key)]
     port = service.get("port", _HTTPS)
@@ -78,7 +78,7 @@ def _check_service(path: str, service: Object) -> Errors:
 
 
 def _check_path(path: str, wanted: str) -> Errors:
-    """A URL path of plain names: what is asked cannot be bent by dots, queries or escapes."""
+    """Require a URL path of plain segments, without dot segments, queries or escapes."""
     if wanted in ("", "/"):
         return []
     if wanted == "//":

@@ -1,5 +1,5 @@
 """
-Validation of what extends the apiserver: webhooks and API services.
+Validation of webhook configurations and APIServices.
 
 Source: k8s.io/kubernetes, pkg/apis/admissionregistration/validation; k8s.io/kube-aggregator,
 pkg/apis/apiregistration/validation.
@@ -56,7 +56,7 @@ def _check_webhook(path: str, webhook: Object) -> Errors:
 
 
 def qualified_domain(path: str, name: str) -> Errors:
-    """A name of at least three parts, the domain of its owner."""
+    """Require a fully qualified domain name with at least three segments."""
     if not name:
         return [field_errors.required(path)]
     if faults := names.dns_subdomain(name):

@@ -1,4 +1,4 @@
-"""Validation of a Service's cluster addresses and their IP families, which are given once."""
+"""Validation of a Service's cluster IPs and IP families, which are mostly immutable."""
 
 from collections.abc import Sequence
 
@@ -11,7 +11,7 @@ _POLICIES = ("PreferDualStack", "RequireDualStack", "SingleStack")
 
 
 def check_cluster_addresses(spec: Object, known: Sequence[str], *, headless: bool) -> Errors:
-    """`known` addresses may stay as they are written."""
+    """Validate the cluster IPs. Addresses in `known` are existing values and skip strict format validation."""
     first, addresses, path = text(spec, "clusterIP"), listed(spec, "clusterIPs"), "spec.clusterIPs"
     families = listed(spec, "ipFamilies")
     errors: Errors = []
@@ -56,7 +56,7 @@ def _check_families(addresses: Sequence[str], families: Sequence[str], *, headle
 
 
 def check_changed_addresses(new: Object, old: Object) -> Errors:
-    """The first address and family stay; a second one may come and go."""
+    """Require an unchanged primary address and family. A secondary one may be added or removed."""
     if "ExternalName" in (new.get("type"), old.get("type")):
         return []
     before, after = listed(old, "clusterIPs"), listed(new, "clusterIPs")

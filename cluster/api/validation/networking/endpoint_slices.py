@@ -40,7 +40,7 @@ def validate_endpoint_slice_update(new: Object, old: Object) -> Errors:
 
 
 def _check(endpoint_slice: Object) -> Errors:
-    """All but the endpoints."""
+    """Validate all fields except the endpoints."""
     kind = text(endpoint_slice, "addressType")
     errors = required_one_of("addressType", kind, ("FQDN", "IPv4", "IPv6"))
     return errors + _check_ports(listed(endpoint_slice, "ports"))

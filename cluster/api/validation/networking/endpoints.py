@@ -46,7 +46,7 @@ def validate_endpoints(endpoints: Object) -> Errors:
 
 
 def validate_endpoints_update(new: Object, old: Object) -> Errors:
-    """Faulty ones may stay as they are."""
+    """Validate the subsets only if they changed, so that existing invalid values are tolerated."""
     return [] if new.get("subsets") == old.get("subsets") else validate_endpoints(new)
 
 

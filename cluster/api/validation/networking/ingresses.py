@@ -26,7 +26,7 @@ from cluster.machinery.objects import Object
 _CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 _BAD_SEQUENCES = ("//", "/./", "/../", "%2f", "%2F")
 _BAD_ENDINGS = ("/..", "/.")
-_WILDCARD_FAULT = (
+_WILDCARD_ERROR = (
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, "
     "which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character "
     "(e.g. '*.example.com', regex used for validation is "
@@ -51,7 +51,7 @@ def validate_ingress(ingress: Object) -> Errors:
 
 
 def validate_ingress_create(ingress: Object) -> Errors:
-    """The class by annotation is the old way; by both ways it would be two classes."""
+    """Validate a new Ingress. The legacy class annotation must match `ingressClassName` if both are set."""
     annotation = mapping(mapping(ingress, "metadata"), "annotations").get(_CLASS_ANNOTATION)
     errors: Errors = []
     name = mapping(ingress, "spec").get("ingressClassName")
@@ -82,7 +82,7 @@ def _check_host(path: str, host: str) -> Errors:
         return named(path, host, names.dns_subdomain)
     rest = host.removeprefix("*.")
     good = host.startswith("*.") and not names.dns_subdomain(rest)
-    return [] if good else [field_errors.invalid(path, host, _WILDCARD_FAULT)]
+    return [] if good else [field_errors.invalid(path, host, _WILDCARD_ERROR)]
 
 
 def _check_tls(path: str, tls: Object) -> Errors:
@@ -145,7 +145,7 @@ def _check_backend(path: str, backend: Object) -> Errors:
 
 
 def _check_reference(path: str, reference: Object) -> Errors:
-    """To an object that is named by its group and kind."""
+    """Validate a typed object reference: API group, kind and name."""
     group = reference.get("apiGroup")
     errors = named(f"{path}.apiGroup", group, names.dns_subdomain) if group is not None else []
     for key in ("kind", "name"):

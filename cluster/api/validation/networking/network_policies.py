@@ -56,7 +56,7 @@ def _check_policy_port(path: str, port: Object) -> Errors:
     if end is None:
         return errors
     if end < number:
-        # Upstream shows the port here, not its end.
+        # Upstream reports the value of `port` here, not that of `endPort`.
         errors.append(field_errors.invalid(f"{path}.endPort", number, "must be greater than or equal to `port`"))
     return errors + port_number(f"{path}.endPort", end)
 

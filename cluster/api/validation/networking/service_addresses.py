@@ -1,5 +1,5 @@
 """
-ServiceCIDR and IPAddress: where Services' addresses come from, and who has which.
+Validation of ServiceCIDRs and IPAddresses.
 
 Source: k8s.io/kubernetes, pkg/apis/networking/validation.
 """
@@ -45,7 +45,7 @@ def canonical_cidr(path: str, value: str) -> Errors:
 
 
 def validate_service_cidr_update(new: Object, old: Object) -> Errors:
-    """The ranges stay; one of a second family may be added."""
+    """Require unchanged CIDRs, except that one for a second IP family may be added."""
     value = mapping(new, "spec").get("cidrs")
     after, before = value or [], listed(mapping(old, "spec"), "cidrs")
     if len(after) != len(before) and (len(before), len(after)) != (1, 2):

@@ -37,7 +37,7 @@ _DISTRIBUTIONS = ("PreferClose", "PreferSameZone", "PreferSameNode")
 
 
 def validate_service(service: Object, old: Object | None = None) -> Errors:
-    """`old` is the present state; addresses that it has long had may stay as they are written."""
+    """Validate a Service. Addresses that are already in `old` skip strict format validation."""
     spec, was = mapping(service, "spec"), mapping(old or {}, "spec")
     kind, ports = text(spec, "type"), listed(spec, "ports")
     headless = listed(spec, "clusterIPs") == ["None"]
@@ -68,7 +68,7 @@ def validate_service(service: Object, old: Object | None = None) -> Errors:
 
 
 def _check_topology(annotations: Object) -> Errors:
-    """An annotation that was renamed: both say the same."""
+    """Require that the old and new topology annotations match if both are set."""
     hints, mode = annotations.get(_HINTS), annotations.get(_MODE)
     if hints is None or mode is None or hints == mode:
         return []
@@ -193,7 +193,7 @@ def _check_traffic(spec: Object, kind: str) -> Errors:
             errors.append(field_errors.invalid("spec.externalTrafficPolicy", policy, detail))
     else:
         errors += required_one_of("spec.externalTrafficPolicy", policy, ("Cluster", "Local"))
-    if (port := spec.get("healthCheckNodePort")) and not _is_checked(spec):
+    if (port := spec.get("healthCheckNodePort")) and not _needs_health_check(spec):
         detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'"
         errors.append(field_errors.invalid("spec.healthCheckNodePort", port, detail))
     elif port:
@@ -209,8 +209,8 @@ def _check_traffic(spec: Object, kind: str) -> Errors:
     return errors
 
 
-def _is_checked(spec: Object) -> bool:
-    """A load balancer asks each node whether it has pods of the service."""
+def _needs_health_check(spec: Object) -> bool:
+    """Return whether the Service needs a health check node port."""
     return text(spec, "type") == "LoadBalancer" and text(spec, "externalTrafficPolicy") == "Local"
 
 
@@ -223,7 +223,7 @@ def validate_service_update(new: Object, old: Object) -> Errors:
             errors.append(field_errors.invalid("spec.loadBalancerClass", chosen, "may not change once set"))
     errors += _check_class(new_spec, text(new_spec, "type"))
     moved = new_spec.get("healthCheckNodePort") != old_spec.get("healthCheckNodePort")
-    if moved and _is_checked(old_spec) and _is_checked(new_spec):
+    if moved and _needs_health_check(old_spec) and _needs_health_check(new_spec):
         errors.append(field_errors.forbidden("spec.healthCheckNodePort", "field is immutable"))
     return errors + validate_service(new, old)
 

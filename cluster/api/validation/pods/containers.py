@@ -38,7 +38,7 @@ _MAX_RULES, _MAX_EXIT_CODES = 20, 255
 
 @dataclass(slots=True)
 class PodFacts:
-    """What containers must agree with."""
+    """The Pod-level values that container validation depends on."""
 
     volumes: Mapping[str, Object]
     claims: frozenset[str]
@@ -47,7 +47,7 @@ class PodFacts:
     grace_seconds: int | None
     host_users: bool
     seen: set[str] = field(default_factory=set)
-    """Names of containers so far."""
+    """The container names seen so far."""
 
 
 def validate_containers(spec: Object, path: str, pod: PodFacts) -> Errors:
@@ -126,7 +126,7 @@ def _check_resize_policies(path: str, policies: Sequence[Object], restart_policy
 
 
 def _check_restart_policy(path: str, container: Object) -> Errors:
-    """A container's own policy, and the exit codes that overrule it."""
+    """Validate a container's restart policy and restart rules."""
     policy, rules = container.get("restartPolicy"), listed(container, "restartPolicyRules")
     if policy is None:
         errors = [
@@ -191,7 +191,7 @@ def _check_ephemeral(path: str, container: Object, pod: PodFacts, regular: froze
 
 
 def check_image_spaces(path: str, container: Object) -> Errors:
-    """Asked of pods alone: templates that have lived with such a name go on living."""
+    """Reject whitespace around an image name. Only Pods are checked, so that existing templates stay valid."""
     image = text(container, "image")
     if image == image.strip():
         return []
@@ -223,7 +223,7 @@ def _check_ports(ports: Sequence[Object], path: str) -> Errors:
 
 
 def _check_host_ports(containers: Sequence[Object], path: str) -> Errors:
-    """No two containers of a pod want the same port of the host."""
+    """Require that no two containers of a Pod use the same host port."""
     errors: Errors = []
     seen: set[str] = set()
     for index, container in enumerate(containers):
@@ -238,7 +238,7 @@ def _check_host_ports(containers: Sequence[Object], path: str) -> Errors:
 
 
 def check_claimed_resources(path: str, spec: Object) -> tuple[frozenset[str], Errors]:
-    """The names of a pod's resource claims, and what is wrong with them."""
+    """Return the names of a Pod's resource claims and their validation errors."""
     claims = listed(spec, "resourceClaims")
     errors: Errors = []
     seen: set[str] = set()

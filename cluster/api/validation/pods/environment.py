@@ -76,7 +76,7 @@ def _check_value_from(path: str, source: Object, value: str) -> Errors:
 
 
 def check_field_reference(path: str, reference: Object, supported: Sequence[str]) -> Errors:
-    """A field of the pod by path; labels and annotations also by key."""
+    """Validate a Pod field reference. Labels and annotations may also be selected by key."""
     if not text(reference, "apiVersion"):
         return [field_errors.required(f"{path}.apiVersion")]
     field = text(reference, "fieldPath")
@@ -103,7 +103,7 @@ def check_field_reference(path: str, reference: Object, supported: Sequence[str]
 
 
 def check_resource_reference(path: str, reference: Object, *, in_volume: bool) -> Errors:
-    """An amount of a container's resources. A volume serves all containers, so it must say whose."""
+    """Validate a container resource reference. In a volume it must name the container."""
     resource = text(reference, "resource")
     errors: Errors = []
     if in_volume and not text(reference, "containerName"):
@@ -143,7 +143,7 @@ def _check_key_reference(path: str, reference: Object) -> Errors:
 
 
 def _check_file_key(path: str, reference: Object) -> Errors:
-    """A variable in a file that an init container wrote."""
+    """Validate a reference to a variable in a file that an init container writes."""
     errors: Errors = []
     for name, check in (("key", environment_name), ("volumeName", names.dns_label)):
         value = text(reference, name)

@@ -1,4 +1,4 @@
-"""Validation of annotations that say something of a pod: what older versions had no fields for."""
+"""Validation of Pod annotations with special meaning, mostly predecessors of Pod fields."""
 
 import json
 from collections.abc import Mapping
@@ -16,15 +16,15 @@ TOLERATIONS = "scheduler.alpha.kubernetes.io/tolerations"
 SECCOMP_OF_POD = "seccomp.security.alpha.kubernetes.io/pod"
 SECCOMP_OF_CONTAINER = "container.seccomp.security.alpha.kubernetes.io/"
 APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
-_OURS = ("kubernetes.io/", "controller.kubernetes.io/", "scheduler.", "seccomp.", "container.")
+_VALIDATED_PREFIXES = ("kubernetes.io/", "controller.kubernetes.io/", "scheduler.", "seccomp.", "container.")
 _LOCALHOST = "localhost/"
 _SECCOMP = {"unconfined": "Unconfined", "runtime/default": "RuntimeDefault", "docker/default": "RuntimeDefault"}
 _APP_ARMOR = {"unconfined": "Unconfined", "runtime/default": "RuntimeDefault"}
 
 
 def validate_pod_annotations(path: str, annotations: Mapping[str, str], spec: Object) -> Errors:
-    """Of a pod or of a template."""
-    if not any(key.startswith(_OURS) for key in annotations):
+    """Validate the annotations of a Pod or a Pod template."""
+    if not any(key.startswith(_VALIDATED_PREFIXES) for key in annotations):
         return []
     errors: Errors = []
     if MIRROR in annotations and not text(spec, "nodeName"):
@@ -49,7 +49,7 @@ def _check_tolerations(path: str, given: str) -> Errors:
 
 
 def _is_cost(text: str) -> bool:
-    """As Go's strconv reads a number: no plus, no leading zeros."""
+    """Return whether the string is an int32 without a plus sign or leading zeros."""
     try:
         number = int(text)
     except ValueError:
@@ -80,21 +80,21 @@ def _check_app_armor(path: str, annotations: Mapping[str, str], spec: Object) ->
 
 
 def check_profiles_agree(path: str, annotations: Mapping[str, str], spec: Object) -> Errors:
-    """Where an annotation and a field name a container's profile, they name the same one."""
+    """Require that a security profile annotation and the matching field name the same profile."""
     if not any(key.startswith((SECCOMP_OF_POD, SECCOMP_OF_CONTAINER, APP_ARMOR)) for key in annotations):
         return []
-    whole = mapping(spec, "securityContext")
+    pod_context = mapping(spec, "securityContext")
     errors: Errors = []
-    if SECCOMP_OF_POD in annotations and whole.get("seccompProfile") is not None:
+    if SECCOMP_OF_POD in annotations and pod_context.get("seccompProfile") is not None:
         where = f"{path}.securityContext.seccompProfile"
-        errors += _agree(where, annotations[SECCOMP_OF_POD], whole["seccompProfile"], _SECCOMP, "seccomp")
+        errors += _agree(where, annotations[SECCOMP_OF_POD], pod_context["seccompProfile"], _SECCOMP, "seccomp")
     for where, container in every_container(spec, path):
         profile = mapping(container, "securityContext").get("seccompProfile")
         given = annotations.get(SECCOMP_OF_CONTAINER + text(container, "name"))
         if given is not None and profile is not None:
             errors += _agree(f"{where}.securityContext.seccompProfile", given, profile, _SECCOMP, "seccomp")
     for where, container in every_container(spec, path):
-        profile = mapping(container, "securityContext").get("appArmorProfile") or whole.get("appArmorProfile")
+        profile = mapping(container, "securityContext").get("appArmorProfile") or pod_context.get("appArmorProfile")
         given = annotations.get(APP_ARMOR + text(container, "name"))
         if given is not None and profile is not None:
             errors += _agree(f"{where}.securityContext.appArmorProfile", given, profile, _APP_ARMOR, "apparmor")
@@ -114,7 +114,7 @@ def _agree(path: str, annotation: str, profile: Object, kinds: Mapping[str, str]
 
 
 def validate_annotations_update(path: str, new: Mapping[str, str], old: Mapping[str, str], spec: Object) -> Errors:
-    """Whose pod it is, and how it is confined, is said once."""
+    """Reject changes to the mirror Pod and AppArmor annotations."""
     errors: Errors = []
     for key in sorted(old):
         if new.get(key) == old[key]:

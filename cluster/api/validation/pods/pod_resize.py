@@ -1,8 +1,8 @@
-"""Validation of a resize: what containers and the pod ask for and may use, and nothing else, changes."""
+"""Validation of in-place Pod resize, which may change only resource requests and limits."""
 
 from cluster.api.qos import qos_class
 from cluster.api.validation.pods.pod_annotations import MIRROR
-from cluster.api.validation.pods.pods import check_whole_pod
+from cluster.api.validation.pods.pods import check_updated_pod
 from cluster.api.validation.rules import Errors, listed, mapping, text
 from cluster.machinery import field_errors
 from cluster.machinery.objects import Object, copy_object
@@ -12,7 +12,7 @@ _KINDS = ("initContainers", "containers")
 
 
 def validate_resize(new: Object, old: Object) -> Errors:
-    errors = check_whole_pod(new, old)
+    errors = check_updated_pod(new, old)
     if MIRROR in mapping(mapping(old, "metadata"), "annotations"):
         return [field_errors.forbidden("", "static pods cannot be resized")]
     new_spec, old_spec = mapping(new, "spec"), mapping(old, "spec")
@@ -35,7 +35,7 @@ def validate_resize(new: Object, old: Object) -> Errors:
 
 
 def _is_supported(pod: Object) -> bool:
-    """The kubelet that runs it reports what its containers have."""
+    """Return whether the Pod's kubelet supports resize, which it shows by reporting container resources."""
     running = [
         status
         for status in listed(mapping(pod, "status"), "containerStatuses")
@@ -117,12 +117,12 @@ def _check_rest(new: Object, old: Object) -> Errors:
 
 
 def _claims(container: Object) -> list[Object]:
-    """Upstream compares without the claims of the new state: who has some cannot be resized."""
+    """Return a container's resource claims. Upstream drops them from the new state, so such a resize fails."""
     return listed(mapping(container, "resources"), "claims")
 
 
 def _fixed(container: Object) -> Object:
-    """A container without what a resize may change."""
+    """Return a container without the fields that a resize may change."""
     found = copy_object(container)
     found["resources"] = _unscalable(mapping(container, "resources"))
     return found

@@ -54,11 +54,11 @@ def validate_template(path: str, template: Object) -> Errors:
 
 def validate_pod_spec(path: str, spec: Object, *, pod_name: str = "", in_pod: bool = False) -> Errors:
     """
-    Faults of the spec.
+    Validate a Pod spec.
 
     Args:
-        pod_name: of a pod whose name is known; its volumes' claims are called after it.
-        in_pod: False in templates, which are judged more leniently.
+        pod_name: The Pod's name, if known. The claims of ephemeral volumes are named after it.
+        in_pod: False for templates, which are validated more leniently.
     """
     grace = spec.get("terminationGracePeriodSeconds")
     errors: Errors = [] if grace is not None else [field_errors.required(f"{path}.terminationGracePeriodSeconds")]
@@ -88,18 +88,18 @@ def validate_pod_spec(path: str, spec: Object, *, pod_name: str = "", in_pod: bo
         errors += named(where, text(gate, "conditionType"), names.qualified_name)
     errors += _check_scheduling_gates(f"{path}.schedulingGates", spec)
     errors += validate_spread(f"{path}.topologySpreadConstraints", listed(spec, "topologySpreadConstraints"))
-    errors += validate_host_processes(path, spec) if _speaks_of_windows(spec) else []
-    errors += _check_own_users(path, spec) if own_users else []
+    errors += validate_host_processes(path, spec) if _has_windows_options(spec) else []
+    errors += _check_user_namespace(path, spec) if own_users else []
     return errors + _check_names_and_limits(path, spec)
 
 
-def _speaks_of_windows(spec: Object) -> bool:
+def _has_windows_options(spec: Object) -> bool:
     holders = [spec, *listed(spec, "containers"), *listed(spec, "initContainers")]
     return any(mapping(holder, "securityContext").get("windowsOptions") for holder in holders)
 
 
-def _check_own_users(path: str, spec: Object) -> Errors:
-    """A user namespace of its own does not go with other namespaces of the host."""
+def _check_user_namespace(path: str, spec: Object) -> Errors:
+    """Forbid host namespaces and volume devices in a Pod with its own user namespace."""
     errors = [
         field_errors.forbidden(f"{path}.{field}", _OWN_USERS)
         for key, field in (("hostNetwork", "hostNetwork"), ("hostPID", "HostPID"), ("hostIPC", "HostIPC"))
@@ -152,7 +152,7 @@ def _check_hostname(path: str, name: str, spec: Object) -> Errors:
 
 
 def _check_files(path: str, spec: Object) -> Errors:
-    """Variables that are read from a file need a folder that containers share."""
+    """Validate the volumes that `fileKeyRef` variables refer to."""
     errors: Errors = []
     volumes = {text(volume, "name"): volume for volume in listed(spec, "volumes")}
     for where, container in every_container(spec, path):
@@ -173,7 +173,7 @@ def _check_policy(path: str, value: str, supported: tuple[str, ...]) -> Errors:
 
 
 def _check_host_network(path: str, spec: Object, *, in_pod: bool) -> Errors:
-    """On the host's network a container's port is the host's port."""
+    """Require that hostPort equals containerPort on the host network."""
     errors: Errors = []
     for index, container in enumerate(listed(spec, "containers")):
         for number, port in enumerate(listed(container, "ports")):

@@ -1,4 +1,4 @@
-"""Validation of what a kubelet reports of a pod."""
+"""Validation of Pod status updates."""
 
 from collections.abc import Sequence
 
@@ -53,7 +53,7 @@ def _check_nominated(status: Object, was: Object, spec: Object) -> Errors:
 
 
 def _check_ended(path: str, key: str, new: Sequence[Object], old: Sequence[Object], spec: Object) -> Errors:
-    """A container that ended for good does not run again."""
+    """Forbid a terminated container from running again unless it may restart."""
     statuses = {text(status, "name"): status for status in new}
     errors: Errors = []
     for index, status in enumerate(old):
@@ -68,7 +68,7 @@ def _check_ended(path: str, key: str, new: Sequence[Object], old: Sequence[Objec
 
 
 def _may_restart(name: str, ended: Object, spec: Object) -> bool:
-    """By the container's own rules and policy, else by the pod's."""
+    """Return whether a container may restart, by its own rules and policy or else by the Pod's policy."""
     containers = [*listed(spec, "containers"), *listed(spec, "initContainers")]
     rules = [rule for container in containers for rule in listed(container, "restartPolicyRules")]
     if any(text(rule, "action") == "RestartAllContainers" for rule in rules):
@@ -101,7 +101,7 @@ def _check_claims(statuses: Sequence[Object], spec: Object) -> Errors:
 
 
 def _check_addresses(key: str, new: Sequence[Object], old: Sequence[Object]) -> Errors:
-    """One address a family; those that were there may be written as they were."""
+    """Allow one address per IP family. Existing addresses skip strict format validation."""
     path, known = f"status.{key}", {text(address, "ip") for address in old}
     values = [text(address, "ip") for address in new]
     errors = [

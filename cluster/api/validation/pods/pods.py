@@ -1,4 +1,4 @@
-"""Validation of pods: creation, the few things of a spec that may change later, ephemeral containers and binding."""
+"""Validation of Pod creation, spec updates and ephemeral containers."""
 
 from cluster.api.internal_types import difference, shown
 from cluster.api.resources import PODS
@@ -64,8 +64,8 @@ def _check_tokens(spec: Object) -> Errors:
     ]
 
 
-def check_whole_pod(new: Object, old: Object) -> Errors:
-    """What every change of a pod is asked, beside what may change: that the result is a valid pod."""
+def check_updated_pod(new: Object, old: Object) -> Errors:
+    """Check that an updated Pod is still valid. Every kind of update runs this."""
     metadata = mapping(new, "metadata")
     errors = validate_metadata(PODS, metadata) + _check_spec(new)
     after, before = (mapping(mapping(pod, "metadata"), "annotations") for pod in (new, old))
@@ -73,9 +73,9 @@ def check_whole_pod(new: Object, old: Object) -> Errors:
 
 
 def validate_pod_update(new: Object, old: Object) -> Errors:
-    """Images, deadline (shorter), tolerations (more), scheduling gates (fewer); everything else stays."""
+    """Allow only image changes, a shorter deadline, added tolerations and removed scheduling gates."""
     new_spec, old_spec = mapping(new, "spec"), mapping(old, "spec")
-    errors = check_whole_pod(new, old)
+    errors = check_updated_pod(new, old)
     for key in ("containers", "initContainers"):
         before, after = listed(old_spec, key), listed(new_spec, key)
         if len(before) != len(after):
@@ -95,7 +95,7 @@ def validate_pod_update(new: Object, old: Object) -> Errors:
 
 
 def _check_deadline(new: Object, old: Object) -> tuple[bool, Errors]:
-    """True when upstream looks no further."""
+    """Return whether validation stops here, as upstream's does, and the deadline's errors."""
     path = "spec.activeDeadlineSeconds"
     after, before = new.get("activeDeadlineSeconds"), old.get("activeDeadlineSeconds")
     if after is not None:
@@ -121,7 +121,7 @@ def _check_gates(new: Object, old: Object) -> Errors:
 
 
 def _check_tolerations(new: Object, old: Object) -> Errors:
-    """An old toleration may only get other seconds."""
+    """Allow changing only the tolerationSeconds of an existing toleration."""
     after = [{**toleration, "tolerationSeconds": None} for toleration in listed(new, "tolerations")]
     for toleration in listed(old, "tolerations"):
         if {**toleration, "tolerationSeconds": None} not in after:
@@ -136,9 +136,9 @@ def _check_rest(new: Object, old: Object) -> Errors:
         for after, before in zip(listed(masked, key), listed(old, key), strict=True):
             after["image"] = before.get("image")
     for key in ("activeDeadlineSeconds", "tolerations", "schedulingGates"):
-        _take(masked, old, key)
+        _copy_field(masked, old, key)
     if (old.get("terminationGracePeriodSeconds") or 0) < 0 and new.get("terminationGracePeriodSeconds") == 1:
-        _take(masked, old, "terminationGracePeriodSeconds")
+        _copy_field(masked, old, "terminationGracePeriodSeconds")
     errors = _narrowed(masked, old) if listed(old, "schedulingGates") else []
     if masked != old:
         errors.append(field_errors.forbidden("spec", f"{_MUTABLE}\n{difference('core.PodSpec', old, masked)}"))
@@ -146,19 +146,19 @@ def _check_rest(new: Object, old: Object) -> Errors:
 
 
 def _narrowed(masked: Object, old: Object) -> Errors:
-    """While a pod is held back, where it may run can be narrowed down. What is judged here is taken out of `masked`."""
+    """Allow narrowing a gated Pod's node selection. The checked fields are reset in `masked`."""
     errors: Errors = []
     before, after = mapping(old, "nodeSelector"), mapping(masked, "nodeSelector")
     if any(after.get(key) != value for key, value in before.items()):
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
         errors.append(field_errors.invalid("spec.nodeSelector", masked.get("nodeSelector"), detail))
-    _take(masked, old, "nodeSelector")
+    _copy_field(masked, old, "nodeSelector")
     was, now = (mapping(spec, "affinity").get("nodeAffinity") for spec in (old, masked))
     if was == now:
         return errors
     errors += _check_terms(mapping(now or {}, _REQUIRED), mapping(was or {}, _REQUIRED))
     affinity = {**mapping(masked, "affinity")}
-    _take(affinity, mapping(old, "affinity"), "nodeAffinity")
+    _copy_field(affinity, mapping(old, "affinity"), "nodeAffinity")
     if affinity or "affinity" in old:
         masked["affinity"] = affinity
     else:
@@ -186,11 +186,11 @@ def _check_terms(new: Object, old: Object) -> Errors:
 def _only_adds(new: Object, old: Object) -> bool:
     lists = [(listed(new, key), listed(old, key)) for key in ("matchExpressions", "matchFields")]
     if not any(before for _, before in lists):
-        return not any(after for after, _ in lists)  # an empty term matches nothing, and goes on doing so
+        return not any(after for after, _ in lists)  # an empty term matches nothing and must stay empty
     return all(after[: len(before)] == before for after, before in lists)
 
 
-def _take(target: Object, source: Object, key: str) -> None:
+def _copy_field(target: Object, source: Object, key: str) -> None:
     if key in source:
         target[key] = source[key]
     else:
@@ -198,12 +198,12 @@ def _take(target: Object, source: Object, key: str) -> None:
 
 
 def validate_ephemeral_update(new: Object, old: Object) -> Errors:
-    """Ephemeral containers are added, one request after another; they neither change nor go."""
+    """Allow adding ephemeral containers, but not changing or removing them."""
     if MIRROR in mapping(mapping(old, "metadata"), "annotations"):
         return [field_errors.forbidden("", "static pods do not support ephemeral containers")]
     before, after = (listed(mapping(pod, "spec"), "ephemeralContainers") for pod in (old, new))
     by_name = {text(container, "name"): container for container in after}
-    errors = check_whole_pod(new, old)
+    errors = check_updated_pod(new, old)
     for container in before:
         name = text(container, "name")
         found = by_name.get(name)

@@ -8,7 +8,7 @@ from cluster.machinery.objects import Object
 
 _HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc", "sleep")
 _HEADER = re.compile(r"[-A-Za-z0-9]+")
-_HEADER_FAULT = (
+_HEADER_ERROR = (
     "a valid HTTP header must consist of alphanumeric characters or '-' "
     "(e.g. 'X-Header-Name', regex used for validation is '[-A-Za-z0-9]+')"
 )
@@ -16,7 +16,7 @@ _NUMBERS = ("initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successTh
 
 
 def validate_probes(path: str, container: Object, grace_seconds: int | None) -> Errors:
-    """Liveness and startup need one success; readiness has no grace period of its own."""
+    """Validate probes. Liveness and startup need a successThreshold of 1; readiness allows no grace period."""
     errors: Errors = []
     for key in ("livenessProbe", "readinessProbe", "startupProbe"):
         probe = container.get(key)
@@ -87,5 +87,5 @@ def _check_http_get(path: str, get: Object) -> Errors:
     errors += one_of(f"{path}.scheme", text(get, "scheme"), ("HTTP", "HTTPS"))
     for header in listed(get, "httpHeaders"):
         if not _HEADER.fullmatch(text(header, "name")):
-            errors.append(field_errors.invalid(f"{path}.httpHeaders", text(header, "name"), _HEADER_FAULT))
+            errors.append(field_errors.invalid(f"{path}.httpHeaders", text(header, "name"), _HEADER_ERROR))
     return errors

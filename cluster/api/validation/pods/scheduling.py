@@ -1,4 +1,4 @@
-"""Validation of where a pod may run: affinity, tolerations, topology spread, node selectors."""
+"""Validation of Pod scheduling constraints: affinity, tolerations, topology spread and node selectors."""
 
 from collections.abc import Sequence
 
@@ -58,7 +58,7 @@ def _check_node_requirement(path: str, requirement: Object) -> Errors:
 
 
 def _check_required_term(path: str, term: Object) -> Errors:
-    """Beyond what a wish must be, the values are labels' values."""
+    """Validate a required term. Unlike in a preferred term, the values must be valid label values."""
     errors: Errors = []
     for index, requirement in enumerate(listed(term, "matchExpressions")):
         where = f"{path}.matchExpressions[{index}]"
@@ -113,7 +113,7 @@ def _check_pod_term(path: str, term: Object) -> Errors:
 
 
 def _check_label_keys(path: str, holder: Object) -> Errors:
-    """Labels whose values are taken from the pod itself, to be like it or unlike it."""
+    """Validate matchLabelKeys and mismatchLabelKeys."""
     alike, unlike = listed(holder, "matchLabelKeys"), listed(holder, "mismatchLabelKeys")
     if not alike and not unlike:
         return []
@@ -178,12 +178,12 @@ def validate_spread(path: str, constraints: Sequence[Object]) -> Errors:
     kinds = [(text(each_one, "topologyKey"), text(each_one, "whenUnsatisfiable")) for each_one in constraints]
     errors: Errors = []
     for index, constraint in enumerate(constraints):
-        errors += _check_spread(f"{path}[{index}]", constraint, again=kinds[index] in kinds[index + 1 :])
+        errors += _check_spread(f"{path}[{index}]", constraint, repeated=kinds[index] in kinds[index + 1 :])
     return errors
 
 
-def _check_spread(path: str, constraint: Object, *, again: bool) -> Errors:
-    """`again` when a later constraint has the same key and action."""
+def _check_spread(path: str, constraint: Object, *, repeated: bool) -> Errors:
+    """Validate a topology spread constraint. `repeated` is set if a later one has the same key and action."""
     errors: Errors = []
     skew = constraint.get("maxSkew") or 0
     if skew <= 0:
@@ -192,7 +192,7 @@ def _check_spread(path: str, constraint: Object, *, again: bool) -> Errors:
     if not key:
         errors.append(field_errors.required(f"{path}.topologyKey", "can not be empty"))
     errors += one_of(f"{path}.whenUnsatisfiable", action, ("DoNotSchedule", "ScheduleAnyway"))
-    if again:
+    if repeated:
         where = f"{path}.{{topologyKey, whenUnsatisfiable}}"
         errors.append(field_errors.duplicate(where, f"{{{key}, {action}}}"))
     domains = constraint.get("minDomains")

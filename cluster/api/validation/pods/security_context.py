@@ -18,7 +18,7 @@ _IPC_SYSCTLS = ("kernel.shm", "kernel.msg", "fs.mqueue.")
 
 
 def validate_pod_context(path: str, context: Object | None, spec: Object) -> Errors:
-    """`context` is the spec's own; sharing of namespaces is judged by the fields beside it."""
+    """Validate a Pod's security context. `spec` provides the host namespace settings."""
     errors: Errors = []
     context = context or {}
     for key in ("fsGroup", "runAsUser", "runAsGroup"):
@@ -63,7 +63,7 @@ def _check_sysctls(path: str, context: Object, spec: Object) -> Errors:
 
 
 def validate_container_context(path: str, context: Object, *, host_users: bool = True) -> Errors:
-    """`host_users` is False in a pod whose users are not the host's."""
+    """Validate a container's security context. `host_users` is False if the Pod has its own user namespace."""
     errors: Errors = []
     for key in ("runAsUser", "runAsGroup"):
         errors += within(f"{path}.{key}", context.get(key), 0, MAX_INT32)

@@ -1,4 +1,4 @@
-"""Validation of how a container uses its pod's volumes: as folders, and as raw devices."""
+"""Validation of a container's volume mounts and raw block devices."""
 
 from collections.abc import Mapping
 
@@ -11,7 +11,7 @@ _RECURSIONS = ("Disabled", "Enabled", "IfPossible")
 
 
 def validate_mounts(container: Object, path: str, volumes: Mapping[str, Object]) -> Errors:
-    """`volumeMounts` and `volumeDevices` of a container; `volumes` are the pod's that are in order, by name."""
+    """Validate `volumeMounts` and `volumeDevices`. `volumes` contains the Pod's valid volumes by name."""
     mounts, devices = listed(container, "volumeMounts"), listed(container, "volumeDevices")
     if not mounts and not devices:
         return []
@@ -48,7 +48,7 @@ def _check_target(
 
 
 def _check_options(path: str, index: int, mount: Object, container: Object) -> Errors:
-    """Upstream names these fields without the mount's number."""
+    """Validate a mount's options. Upstream's error paths for these omit the mount's index."""
     errors: Errors = []
     within, expression = text(mount, "subPath"), text(mount, "subPathExpr")
     if within:
@@ -78,7 +78,7 @@ def _check_options(path: str, index: int, mount: Object, container: Object) -> E
 
 
 def relative_path(path: str, location: str) -> Errors:
-    """A path that cannot leave where it starts."""
+    """Require a relative path without `..`."""
     errors: Errors = []
     if location.startswith("/"):
         errors.append(field_errors.invalid(path, location, "must be a relative path"))

@@ -1,4 +1,4 @@
-"""Validation of what only pods of one operating system can have, and of Windows' host process containers."""
+"""Validation of OS-specific Pod fields and of Windows HostProcess containers."""
 
 import re
 
@@ -49,7 +49,7 @@ def validate_windows_options(path: str, options: Object | None) -> Errors:
 
 
 def _user(name: str) -> list[str]:
-    """What is wrong with `user` or `domain\\user`."""
+    """Return the errors in a Windows user name, with or without a domain."""
     if not name:
         return [" cannot be an empty string"]
     if any(ord(character) < 32 or ord(character) == 127 for character in name):
@@ -74,17 +74,17 @@ def _user(name: str) -> list[str]:
 
 
 def validate_host_processes(path: str, spec: Object) -> Errors:
-    """Either all containers of a pod are processes of the Windows host, or none."""
-    whole = mapping(mapping(spec, "securityContext"), "windowsOptions").get("hostProcess")
+    """Require that either all or none of a Pod's containers are HostProcess containers."""
+    pod_level = mapping(mapping(spec, "securityContext"), "windowsOptions").get("hostProcess")
     containers = every_container(spec, path)
     errors: Errors = []
     count = 0
     for where, container in containers:
         own = mapping(mapping(container, "securityContext"), "windowsOptions").get("hostProcess")
-        if whole is not None and own is not None and whole != own:
-            detail = f"pod hostProcess value must be identical if both are specified, was {str(whole).lower()}"
+        if pod_level is not None and own is not None and pod_level != own:
+            detail = f"pod hostProcess value must be identical if both are specified, was {str(pod_level).lower()}"
             errors.append(field_errors.invalid(f"{where}.securityContext.windowsOptions.hostProcess", own, detail))
-        count += bool(whole if own is None else own)
+        count += bool(pod_level if own is None else own)
     if not count:
         return errors
     if count != len(containers):
@@ -97,7 +97,7 @@ def validate_host_processes(path: str, spec: Object) -> Errors:
 
 
 def validate_system(path: str, spec: Object) -> Errors:
-    """What the pod's operating system does not have."""
+    """Forbid the fields that the Pod's operating system does not support."""
     system = spec.get("os")
     if system is None:
         return []

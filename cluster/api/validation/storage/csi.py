@@ -1,5 +1,5 @@
 """
-CSIDriver, CSINode and CSIStorageCapacity: what storage drivers say of themselves.
+Validation of CSIDrivers, CSINodes and CSIStorageCapacities.
 
 Source: k8s.io/kubernetes, pkg/apis/storage/validation/validation.go.
 """
@@ -38,7 +38,7 @@ def driver_name(path: str, name: str) -> Errors:
 
 def validate_driver(driver: Object) -> Errors:
     spec = mapping(driver, "spec")
-    # The first path is upstream's own spelling.
+    # Upstream misspells the first field in its error path.
     required = {"attachRequired": "attachedRequired", "podInfoOnMount": "", "storageCapacity": ""}
     errors = [field_errors.required(f"spec.{told or key}") for key, told in required.items() if spec.get(key) is None]
     if (policy := spec.get("fsGroupPolicy")) is not None:
@@ -121,7 +121,7 @@ def _check_topology_keys(path: str, keys: list[Any]) -> Errors:
 
 
 def validate_node_update(new: Object, old: Object) -> Errors:
-    """A driver that is listed stays as it is, but for how many volumes it takes."""
+    """Forbid changes to a listed driver, except for its allocatable volume count."""
     errors = validate_node(new)
     before = {text(driver, "name"): driver for driver in listed(mapping(old, "spec"), "drivers")}
     for driver in listed(mapping(new, "spec"), "drivers"):

@@ -1,4 +1,4 @@
-"""Validation of PersistentVolumeClaims, and of the templates that other kinds make them from."""
+"""Validation of PersistentVolumeClaims and claim templates."""
 
 from cluster.api.internal_types import difference
 from cluster.api.validation.metadata import validate_annotations, validate_labels
@@ -35,7 +35,7 @@ def validate_claim(claim: Object) -> Errors:
 
 
 def validate_claim_template(path: str, template: Object) -> Errors:
-    """Inside a pod's ephemeral volume: of the metadata, labels and annotations alone are the author's."""
+    """Validate an ephemeral volume's claim template. Its metadata may contain only labels and annotations."""
     metadata = mapping(template, "metadata")
     errors = validate_annotations(mapping(metadata, "annotations"), f"{path}.metadata.annotations")
     errors += validate_labels(mapping(metadata, "labels"), f"{path}.metadata.labels")
@@ -75,7 +75,7 @@ def check_access_modes(path: str, modes: list[str]) -> Errors:
 
 
 def _check_data_sources(path: str, old_way: Object | None, new_way: Object | None) -> Errors:
-    """Two fields for one thing: they say the same, unless the source is in another namespace."""
+    """Require that dataSource and dataSourceRef match, unless the source is in another namespace."""
     errors: Errors = []
     if old_way is not None:
         errors += _check_data_source(f"{path}.dataSource", old_way)
@@ -105,17 +105,17 @@ def _check_data_source(path: str, source: Object) -> Errors:
 
 
 def validate_claim_update(new: Object, old: Object) -> Errors:
-    """A bound claim may grow and change its attributes class; the name of its volume is set once."""
+    """Allow a bound claim to grow and change its attributes class. The volume name can be set only once."""
     errors = validate_claim(new)
     new_spec, old_spec = mapping(new, "spec"), mapping(old, "spec")
     after, before = copy_object(new_spec), copy_object(old_spec)
     if not old_spec.get("volumeName"):
-        _take(before, after, "volumeName")
+        _copy_field(before, after, "volumeName")
     errors += _check_class(new, old, after)
     if mapping(new, "status").get("phase") == "Bound":
         if requests := mapping(mapping(after, "resources"), "requests"):
-            _take(requests, mapping(mapping(before, "resources"), "requests"), "storage")
-        _take(after, before, "volumeAttributesClassName")
+            _copy_field(requests, mapping(mapping(before, "resources"), "requests"), "storage")
+        _copy_field(after, before, "volumeAttributesClassName")
     if after != before:
         changes = difference("core.PersistentVolumeClaimSpec", before, after)
         errors.append(field_errors.forbidden("spec", f"{_FIXED}\n{changes}"))
@@ -136,7 +136,7 @@ def validate_claim_update(new: Object, old: Object) -> Errors:
 
 
 def _check_class(new: Object, old: Object, after: Object) -> Errors:
-    """A class is chosen once; from the annotation of the first versions it may move into the field."""
+    """Allow setting the storage class once, or moving it from the beta annotation to the field."""
     annotations, kept = (mapping(mapping(claim, "metadata"), "annotations") for claim in (new, old))
     chosen, before = after.get("storageClassName"), mapping(old, "spec").get("storageClassName")
     noted, now_noted = kept.get(CLASS_ANNOTATION), annotations.get(CLASS_ANNOTATION)
@@ -154,7 +154,7 @@ def _check_class(new: Object, old: Object, after: Object) -> Errors:
     return [field_errors.invalid(f"metadata.annotations[{CLASS_ANNOTATION}]", now_noted or "", "field is immutable")]
 
 
-def _take(target: Object, source: Object, key: str) -> None:
+def _copy_field(target: Object, source: Object, key: str) -> None:
     if key in source:
         target[key] = source[key]
     else:

@@ -27,16 +27,16 @@ from cluster.machinery.field_errors import FieldError
 from cluster.machinery.objects import Object
 
 _EXPANDS_WITH = "controllerExpandSecretRef"
-"""Volumes that could not grow when they were made may learn it."""
+"""The only CSI source field that may be added after creation, to enable expansion."""
 _CSI_SECRETS = ("controllerPublishSecretRef", _EXPANDS_WITH, "nodePublishSecretRef", "nodeExpandSecretRef")
 _SOURCES = (
     "hostPath", "gcePersistentDisk", "awsElasticBlockStore", "glusterfs", "flocker", "nfs", "rbd", "quobyte", "cephfs",
     "iscsi", "cinder", "fc", "flexVolume", "azureFile", "vsphereVolume", "photonPersistentDisk", "portworxVolume",
     "azureDisk", "scaleIO", "local", "storageos", "csi",
 )  # fmt: skip
-"""In upstream's order: of two sources the later one is the forbidden one."""
+"""In upstream's order: if two sources are set, the later one is reported as forbidden."""
 _OF_SECRETS = {"iscsi": ("name",), "cinder": ("namespace",), "storageos": ("namespace",)}
-"""What a volume's reference to a Secret needs that a pod's does not."""
+"""The secretRef fields that a PersistentVolume requires but an inline volume does not."""
 _RENAMED_LABELS = {
     "failure-domain.beta.kubernetes.io/zone": "topology.kubernetes.io/zone",
     "failure-domain.beta.kubernetes.io/region": "topology.kubernetes.io/region",
@@ -144,7 +144,7 @@ def _check_csi(path: str, source: Object) -> Errors:
 
 
 def validate_inline_volume(path: str, spec: Object) -> Errors:
-    """A volume that is described where it is used, without an object of its own: CSI alone."""
+    """Validate an inline volume spec, which must be a CSI volume."""
     context = "in the context of inline volumes"
     errors = [
         field_errors.forbidden(f"{path}.{key}", f"may not be specified {context}")
@@ -168,7 +168,7 @@ def validate_inline_volume(path: str, spec: Object) -> Errors:
 
 
 def validate_volume_update(new: Object, old: Object) -> Errors:
-    errors = validate_volume(new) * 2  # upstream looks twice, and clients see it as causes
+    errors = validate_volume(new) * 2  # upstream validates twice and reports each error twice
     new_spec, old_spec = mapping(new, "spec"), mapping(old, "spec")
     after, before = ({key: spec[key] for key in _SOURCES if spec.get(key)} for spec in (new_spec, old_spec))
     if mapping(before, "csi").get(_EXPANDS_WITH) is None and _EXPANDS_WITH in mapping(after, "csi"):
@@ -188,7 +188,7 @@ def validate_volume_update(new: Object, old: Object) -> Errors:
 
 
 def _check_affinity_update(new: Object | None, old: Object) -> Errors:
-    """Labels of nodes were renamed once, and volumes follow."""
+    """Allow node affinity changes only from beta node labels to their GA replacements."""
     if new == old:
         return []
     terms, before = (listed(mapping(affinity or {}, "required"), "nodeSelectorTerms") for affinity in (new, old))

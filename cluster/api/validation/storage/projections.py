@@ -9,13 +9,13 @@ from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
 
 _DOWNWARD_FIELDS = ("metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid")
-_MODE_FAULT = "must be a number between 0 and 0777 (octal), both inclusive"
+_MODE_ERROR = "must be a number between 0 and 0777 (octal), both inclusive"
 _CONFLICT = "conflicting duplicate paths"
 _MIN_TOKEN_SECONDS, _MAX_TOKEN_SECONDS = 600, 1 << 32
 
 
 def check_files(path: str, source: Object) -> Errors:
-    """Mode and items of a Secret or ConfigMap."""
+    """Validate the mode and items of a Secret or ConfigMap volume."""
     return check_items(path, source, downward=False)
 
 
@@ -27,7 +27,7 @@ def check_items(path: str, source: Object, *, downward: bool) -> Errors:
 
 
 def _mode(path: str, mode: int | None) -> Errors:
-    return [] if mode is None or 0 <= mode <= 0o777 else [field_errors.invalid(path, mode, _MODE_FAULT)]
+    return [] if mode is None or 0 <= mode <= 0o777 else [field_errors.invalid(path, mode, _MODE_ERROR)]
 
 
 def _key_to_path(path: str, item: Object) -> Errors:
@@ -37,7 +37,7 @@ def _key_to_path(path: str, item: Object) -> Errors:
 
 
 def file_path(path: str, location: str) -> Errors:
-    """Names that begin with two dots are the volume's own."""
+    """Validate a file path. Names that start with two dots are reserved for the kubelet."""
     errors = relative_path(path, location)
     if location.startswith("..") and not location.startswith("../"):
         errors.append(field_errors.invalid(path, location, "must not start with '..'"))
@@ -73,8 +73,8 @@ def validate_projected(path: str, volume: Object) -> Errors:
     return errors
 
 
-def _take(path: str, location: str, taken: set[str], value: str) -> Errors:
-    """Every file has a path of its own."""
+def _claim_path(path: str, location: str, taken: set[str], value: str) -> Errors:
+    """Record a file's path, and report a conflict if it is already used."""
     if location in taken:
         return [field_errors.invalid(path, value, _CONFLICT)]
     taken.add(location)
@@ -87,7 +87,7 @@ def _keys(volume: str, path: str, source: Object, taken: set[str]) -> Errors:
     for index, item in enumerate(listed(source, "items")):
         errors += _key_to_path(f"{path}.items[{index}]", item)
         if text(item, "path"):
-            errors += _take(volume, text(item, "path"), taken, name)
+            errors += _claim_path(volume, text(item, "path"), taken, name)
     return errors
 
 
@@ -96,7 +96,7 @@ def _downward(volume: str, path: str, source: Object, taken: set[str]) -> Errors
     for item in listed(source, "items"):
         errors += _downward_item(path, item)
         if text(item, "path"):
-            errors += _take(volume, text(item, "path"), taken, text(item, "path"))
+            errors += _claim_path(volume, text(item, "path"), taken, text(item, "path"))
     return errors
 
 
@@ -133,14 +133,14 @@ def _trust_bundle(volume: str, path: str, source: Object, taken: set[str]) -> Er
     location = text(source, "path")
     if not location:
         errors.append(field_errors.required(f"{path}.path"))
-    return errors + file_path(f"{path}.path", location) + _take(volume, location, taken, location)
+    return errors + file_path(f"{path}.path", location) + _claim_path(volume, location, taken, location)
 
 
 def _certificate(volume: str, path: str, source: Object, taken: set[str]) -> Errors:
     errors = named(f"{path}.signerName", text(source, "signerName").partition("/")[0], names.dns_subdomain)
     paths = [key for key in ("credentialBundlePath", "keyPath", "certificateChainPath") if text(source, key)]
     for key in paths:
-        errors += file_path(f"{path}.{key}", source[key]) + _take(volume, source[key], taken, source[key])
+        errors += file_path(f"{path}.{key}", source[key]) + _claim_path(volume, source[key], taken, source[key])
     if not paths:
         detail = "specify at least one of credentialBundlePath, keyPath, and certificateChainPath"
         errors.append(field_errors.required(path, detail))

@@ -74,7 +74,7 @@ def _check_topologies(path: str, topologies: list[Object]) -> Errors:
 
 
 def duplicates_of_all(path: str, values: list[str]) -> Errors:
-    """As `duplicates`, where an empty value counts as well."""
+    """Like `duplicates`, but also report repeated empty values."""
     return [
         field_errors.duplicate(f"{path}[{index}]", value)
         for index, value in enumerate(values)
@@ -135,7 +135,7 @@ def _check_attachment_status(status: Object) -> Errors:
     for key in ("attachError", "detachError"):
         fault = mapping(status, key)
         if len(text(fault, "message")) > _MESSAGE_BYTES:
-            # The limit that is told is that of the metadata, as upstream does.
+            # As upstream, the error reports the metadata limit instead of the message limit.
             errors.append(field_errors.too_long(f"status.{key}.message", _METADATA_BYTES))
         if (code := fault.get("errorCode") or 0) < 0:
             detail = f"must be between 0 and {MAX_INT32}, inclusive"

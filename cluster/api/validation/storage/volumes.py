@@ -1,7 +1,7 @@
 """
-Validation of volumes: exactly one source each, and what that source must say.
+Validation of volumes: exactly one source each, with its required fields.
 
-The same sources carry PersistentVolumes. Source: k8s.io/kubernetes, pkg/apis/core/validation, in its order.
+PersistentVolumes use the same sources. Source: k8s.io/kubernetes, pkg/apis/core/validation, in its order.
 """
 
 import re
@@ -18,22 +18,22 @@ from cluster.machinery.quantity import parse_quantity
 
 MORE_THAN_ONE = "may not specify more than 1 volume type"
 _HOST_PATH_TYPES = ("", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket")
-_PARTITION_FAULT = "must be between 1 and 255, inclusive"
-"""Upstream's words; 0, which stands for the whole disk, is taken."""
+_PARTITION_ERROR = "must be between 1 and 255, inclusive"
+"""Upstream's message. 0, which means the entire disk, is also accepted."""
 _NODE_NAMES = {
     "iqn": re.compile(r"iqn\.\d{4}-\d{2}\.([[:alnum:]-.]+)(:[^,;*&$|\s]+)$".replace("[[:alnum:]-.]", "[A-Za-z0-9.-]")),
     "eui": re.compile(r"eui.[0-9A-Fa-f]{16}"),
     "naa": re.compile(r"naa.[0-9A-Fa-f]{32}"),
 }
 _NAME_AND_PORTAL_LIMIT = 64
-_NAME_AND_PORTAL_FAULT = (
+_NAME_AND_PORTAL_ERROR = (
     "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters "
     "if iscsi.initiatorName is specified."
 )
 
 
 def validate_volumes(volumes: Sequence[Object], path: str, pod_name: str = "") -> tuple[dict[str, Object], Errors]:
-    """The volumes by name, for mounts to refer to, and the faults. Claims of ephemeral ones get the pod's name."""
+    """Return the valid volumes by name, and the errors. `pod_name` prefixes the claims of ephemeral volumes."""
     errors: Errors = []
     by_name: dict[str, Object] = {}
     made = {f"{pod_name}-{text(volume, 'name')}" for volume in volumes if pod_name and volume.get("ephemeral")}
@@ -58,7 +58,7 @@ def validate_volumes(volumes: Sequence[Object], path: str, pod_name: str = "") -
 
 
 def check_source(path: str, volume: Object, *, pod_name: str = "") -> Errors:
-    """The first source is judged, every other one is too many."""
+    """Validate the first source, and report any others as forbidden."""
     errors: Errors = []
     given = [key for key in volume if key in VOLUME_SOURCES and volume[key] is not None]
     if not given:
@@ -67,11 +67,11 @@ def check_source(path: str, volume: Object, *, pod_name: str = "") -> Errors:
         given.sort(key=list(VOLUME_SOURCES).index)
         errors = [field_errors.forbidden(f"{path}.{_TOO_MANY_AS.get(key, key)}", MORE_THAN_ONE) for key in given[1:]]
     key, source = given[0], volume[given[0]]
-    found = VOLUME_SOURCES[key](f"{path}.{_JUDGED_AS.get(key, key)}", source)
+    found = VOLUME_SOURCES[key](f"{path}.{_VALIDATED_AS.get(key, key)}", source)
     name = text(volume, "name")
     initiated = key == "iscsi" and source.get("initiatorName") is not None
     if initiated and len(f"{name}:{text(source, 'targetPortal')}") > _NAME_AND_PORTAL_LIMIT:
-        found.append(field_errors.invalid(f"{path}.name", name, _NAME_AND_PORTAL_FAULT))
+        found.append(field_errors.invalid(f"{path}.name", name, _NAME_AND_PORTAL_ERROR))
     if key == "ephemeral" and pod_name and name:
         claim = f"{pod_name}-{name}"
         found += [
@@ -108,13 +108,13 @@ def _git(path: str, source: Object) -> Errors:
 
 
 def _disk(key: str) -> Callable[[str, Object], Errors]:
-    """A cloud's disk, of which one partition may be taken."""
+    """Return a validator for a cloud disk with an optional partition."""
 
     def check(path: str, source: Object) -> Errors:
         errors = [] if text(source, key) else [field_errors.required(f"{path}.{key}")]
         partition = source.get("partition") or 0
         fits = 0 <= partition <= 255
-        return errors if fits else [*errors, field_errors.invalid(f"{path}.partition", partition, _PARTITION_FAULT)]
+        return errors if fits else [*errors, field_errors.invalid(f"{path}.partition", partition, _PARTITION_ERROR)]
 
     return check
 
@@ -246,7 +246,7 @@ def _storage_os(path: str, source: Object) -> Errors:
 
 
 def _secret_name(path: str, source: Object) -> Errors:
-    """`secretRef` may be left out, and then its namespace too where it has one."""
+    """Require a name in `secretRef` if it is set."""
     secret = source.get("secretRef")
     return [] if secret is None or text(secret, "name") else [field_errors.required(f"{path}.secretRef.name")]
 
@@ -286,8 +286,8 @@ def _downward_api(path: str, source: Object) -> Errors:
     return check_items(path, source, downward=True)
 
 
-def _demands(*keys: str) -> Callable[[str, Object], Errors]:
-    """A source of which only some fields must be there."""
+def _requires(*keys: str) -> Callable[[str, Object], Errors]:
+    """Return a validator that only checks for required fields."""
 
     def check(path: str, source: Object) -> Errors:
         return [field_errors.required(f"{path}.{key}") for key in keys if not source.get(key)]
@@ -304,30 +304,30 @@ VOLUME_SOURCES: Mapping[str, Callable[[str, Object], Errors]] = {
     "secret": _secret,
     "nfs": nfs,
     "iscsi": iscsi,
-    "glusterfs": _demands("endpoints", "path"),
+    "glusterfs": _requires("endpoints", "path"),
     "flocker": _flocker,
     "persistentVolumeClaim": _claim,
-    "rbd": _demands("monitors", "image"),
+    "rbd": _requires("monitors", "image"),
     "cinder": _cinder,
-    "cephfs": _demands("monitors"),
+    "cephfs": _requires("monitors"),
     "quobyte": _quobyte,
     "downwardAPI": _downward_api,
     "fc": fibre_channel,
     "flexVolume": _flex,
     "configMap": _config_map,
-    "azureFile": _demands("secretName", "shareName"),
-    "vsphereVolume": _demands("volumePath"),
-    "photonPersistentDisk": _demands("pdID"),
-    "portworxVolume": _demands("volumeID"),
+    "azureFile": _requires("secretName", "shareName"),
+    "vsphereVolume": _requires("volumePath"),
+    "photonPersistentDisk": _requires("pdID"),
+    "portworxVolume": _requires("volumeID"),
     "azureDisk": _azure_disk,
     "storageos": _storage_os,
     "projected": validate_projected,
-    "scaleIO": _demands("gateway", "system", "volumeName"),
+    "scaleIO": _requires("gateway", "system", "volumeName"),
     "csi": _csi,
     "ephemeral": _ephemeral,
     "image": _image,
 }
-"""In upstream's order: of two sources the later one is the forbidden one."""
-_JUDGED_AS = {"gcePersistentDisk": "persistentDisk"}
+"""In upstream's order: if two sources are set, the later one is reported as forbidden."""
+_VALIDATED_AS = {"gcePersistentDisk": "persistentDisk"}
 _TOO_MANY_AS = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}
-"""Fields that upstream's texts call by another name."""
+"""Fields that have a different name in upstream's error paths."""

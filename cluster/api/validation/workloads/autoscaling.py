@@ -30,7 +30,7 @@ _MAX_PERIOD_SECONDS, _MAX_WINDOW_SECONDS = 1800, 3600
 
 
 def validate_autoscaler(autoscaler: Object, old: Object | None = None) -> Errors:
-    """Both versions; v1 knows the CPU target alone."""
+    """Validate a v1 or v2 autoscaler. v1 has only a CPU target."""
     spec, before = mapping(autoscaler, "spec"), mapping(old or {}, "spec")
     metrics, target = listed(spec, "metrics"), mapping(spec, "scaleTargetRef")
     if (share := spec.get("targetCPUUtilizationPercentage")) is not None:
@@ -80,7 +80,7 @@ def _check_version(path: str, target: Object, *, needs_group: bool) -> Errors:
 
 
 def _check_metric(path: str, metric: Object) -> Errors:
-    """One source, and that of the metric's type; of several only the first is judged."""
+    """Require exactly one source, matching the metric's type. If there are several, only the first is validated."""
     kind = text(metric, "type")
     errors: Errors = []
     if not kind:
@@ -147,7 +147,7 @@ def _check_target(path: str, target: Object) -> Errors:
 
 
 def _check_unions(path: str, target: Object, source: str) -> Errors:
-    """Which of the target's amounts a source wants."""
+    """Check that the target sets the fields that its metric source requires."""
     value, average, utilization = (
         target.get(key) is not None for key in ("value", "averageValue", "averageUtilization")
     )
@@ -212,7 +212,7 @@ def _check_scaling_policy(path: str, policy: Object) -> Errors:
 
 
 def check_scale(scale: Object) -> Errors:
-    """A Scale, the view of any kind's replicas."""
+    """Validate a Scale object."""
     replicas = mapping(scale, "spec").get("replicas") or 0
     if replicas >= 0:
         return []

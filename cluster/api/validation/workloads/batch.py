@@ -48,10 +48,10 @@ _FIXED_TYPES = {"podFailurePolicy": "*batch.PodFailurePolicy", "successPolicy": 
 
 
 def validate_job(job: Object) -> Errors:
-    """The selector is the strategy's work when the client gave none: it is there by now."""
+    """Validate a Job. If the client set no selector, the registry strategy has already generated one."""
     metadata, spec = mapping(job, "metadata"), mapping(job, "spec")
     errors = _check_generated(metadata, spec)
-    errors += _check_whole_spec(spec)
+    errors += _check_spec_and_selector(spec)
     completions = spec.get("completions") or 0
     if spec.get("completionMode") == "Indexed" and completions > 0:
         last = f"{text(metadata, 'name')}-{completions - 1}"
@@ -62,7 +62,7 @@ def validate_job(job: Object) -> Errors:
 
 
 def _check_generated(metadata: Object, spec: Object) -> Errors:
-    """What the server adds to find a job's pods must be the server's."""
+    """Check that the generated selector and labels have the values that the server assigns."""
     selector = spec.get("selector")
     if spec.get("manualSelector") or selector is None:
         return []
@@ -81,7 +81,7 @@ def _check_generated(metadata: Object, spec: Object) -> Errors:
     return errors
 
 
-def _check_whole_spec(spec: Object) -> Errors:
+def _check_spec_and_selector(spec: Object) -> Errors:
     errors = _check_job_spec("spec", spec)
     selector = spec.get("selector")
     if selector is None:
@@ -169,7 +169,7 @@ def _check_restart_policy(path: str, spec: Object) -> Errors:
 
 
 def _may_change_template(old: Object) -> bool:
-    """While the Job waits, a queue may still decide where its Pods run and what they get."""
+    """Return whether the Job is suspended and idle, so that its scheduling directives and resources may change."""
     spec, status = mapping(old, "spec"), mapping(old, "status")
     waits = any(
         text(condition, "type") == "Suspended" and text(condition, "status") == "True"
@@ -179,26 +179,26 @@ def _may_change_template(old: Object) -> bool:
 
 
 def _with_directives(template: Object, wanted: Object) -> Object:
-    """`template` with what a queue may still decide."""
+    """Return `template` with the mutable scheduling directives copied from `wanted`."""
     made = copy_object(template)
     spec, wanted_spec = made.setdefault("spec", {}), mapping(wanted, "spec")
     for key in ("nodeSelector", "tolerations", "schedulingGates"):
-        _take(spec, wanted_spec, key)
-    _take(made.setdefault("metadata", {}), mapping(wanted, "metadata"), "labels")
-    _take(made["metadata"], mapping(wanted, "metadata"), "annotations")
+        _copy_field(spec, wanted_spec, key)
+    _copy_field(made.setdefault("metadata", {}), mapping(wanted, "metadata"), "labels")
+    _copy_field(made["metadata"], mapping(wanted, "metadata"), "annotations")
     affinity = dict(mapping(spec, "affinity"))
-    _take(affinity, mapping(wanted_spec, "affinity"), "nodeAffinity")
-    _take(spec, {"affinity": affinity} if affinity or "affinity" in wanted_spec else {}, "affinity")
+    _copy_field(affinity, mapping(wanted_spec, "affinity"), "nodeAffinity")
+    _copy_field(spec, {"affinity": affinity} if affinity or "affinity" in wanted_spec else {}, "affinity")
     for key in ("containers", "initContainers"):
         after, before = listed(wanted_spec, key), listed(spec, key)
         if len(after) == len(before):
             for container, asked in zip(before, after, strict=True):
                 if container.get("name") == asked.get("name"):
-                    _take(container, asked, "resources")
+                    _copy_field(container, asked, "resources")
     return made
 
 
-def _take(target: Object, source: Object, key: str) -> None:
+def _copy_field(target: Object, source: Object, key: str) -> None:
     if key in source:
         target[key] = source[key]
     else:
@@ -207,7 +207,7 @@ def _take(target: Object, source: Object, key: str) -> None:
 
 def validate_job_update(new: Object, old: Object) -> Errors:
     new_spec, old_spec = mapping(new, "spec"), mapping(old, "spec")
-    errors = validate_job(new) + _check_whole_spec(new_spec)
+    errors = validate_job(new) + _check_spec_and_selector(new_spec)
     errors += _check_completions(new_spec, old_spec)
     selector, was = (selectors.shown(spec.get("selector")) for spec in (new_spec, old_spec))
     errors += immutable("spec.selector", selector, was)
@@ -239,7 +239,7 @@ def _check_completions(new: Object, old: Object) -> Errors:
 def validate_cron_job(cron_job: Object) -> Errors:
     errors = _check_cron_job(cron_job, None)
     name = text(mapping(cron_job, "metadata"), "name")
-    if len(name) > _NAME_LIMIT:  # the names of its jobs are its own and eleven characters more
+    if len(name) > _NAME_LIMIT:  # Job names add an 11-character suffix
         detail = f"must be no more than {_NAME_LIMIT} characters"
         errors.append(field_errors.invalid("metadata.name", name, detail))
     return errors
@@ -250,7 +250,7 @@ def validate_cron_job_update(new: Object, old: Object) -> Errors:
 
 
 def _check_cron_job(cron_job: Object, old: Object | None) -> Errors:
-    """`old` is the present spec; what it has long had may stay."""
+    """Validate a CronJob. Values that are unchanged from the `old` spec are tolerated."""
     spec = mapping(cron_job, "spec")
     schedule, zone = text(spec, "schedule"), spec.get("timeZone")
     errors = _check_schedule(schedule, zone, old) if schedule else [field_errors.required("spec.schedule")]

@@ -6,7 +6,7 @@ Source: k8s.io/kubernetes, pkg/apis/policy/validation.
 
 from cluster.api.internal_types import shown
 from cluster.api.validation.conditions import validate_conditions
-from cluster.api.validation.rules import Errors, mapping, not_negative, not_over_all, one_of, percent_or_number
+from cluster.api.validation.rules import Errors, at_most_100_percent, mapping, not_negative, one_of, percent_or_number
 from cluster.api.validation.selectors import validate_selector
 from cluster.machinery import field_errors
 from cluster.machinery.objects import Object
@@ -23,7 +23,7 @@ def validate_disruption_budget(budget: Object) -> Errors:
         errors.append(field_errors.invalid("spec", value, "minAvailable and maxUnavailable cannot be both set"))
     for key, bound in (("minAvailable", least), ("maxUnavailable", most)):
         if bound is not None:
-            errors += percent_or_number(f"spec.{key}", bound) + not_over_all(f"spec.{key}", bound)
+            errors += percent_or_number(f"spec.{key}", bound) + at_most_100_percent(f"spec.{key}", bound)
     errors += validate_selector("spec.selector", spec.get("selector"))
     if (policy := spec.get("unhealthyPodEvictionPolicy")) is not None:
         errors += one_of("spec.unhealthyPodEvictionPolicy", policy, ("AlwaysAllow", "IfHealthyBudget"))

@@ -1,4 +1,4 @@
-"""Validation of when a Job has failed and when it has succeeded, and of the lists of indexes that say so."""
+"""Validation of a Job's Pod failure policy and success policy, and of their index lists."""
 
 from cluster.api.validation.rules import Errors, listed, mapping, named, not_negative, one_of, text
 from cluster.machinery import field_errors, names
@@ -10,7 +10,7 @@ _MAX_RULES, _MAX_EXIT_CODES, _MAX_CONDITIONS, _MAX_INDEXES = 20, 255, 20, 64 * 1
 
 
 def _among(path: str, value: str, supported: tuple[str, ...]) -> Errors:
-    """An enumeration whose absence is told with all that it can be."""
+    """Validate an enum. The error for a missing value lists the valid values."""
     if value:
         return one_of(path, value, supported)
     return [field_errors.required(path, "valid values: [" + " ".join(f'"{name}"' for name in supported) + "]")]
@@ -118,7 +118,7 @@ def _check_success_rule(path: str, rule: Object, completions: int) -> Errors:
 
 
 def parse_indexes(given: str, completions: int) -> list[tuple[int, int]]:
-    """`1,3-5` as intervals. Raises ValueError in upstream's words."""
+    """Parse `1,3-5` into intervals. Raises ValueError with upstream's message."""
     found: list[tuple[int, int]] = []
     for part in given.split(",") if given else ():
         ends = part.split("-")

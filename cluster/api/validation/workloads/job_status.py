@@ -1,4 +1,4 @@
-"""Validation of what a Job's controller reports, which may not be ours: a finished Job stays as it ended."""
+"""Validation of Job status updates, which may come from an external controller. A finished Job must not change."""
 
 from cluster.api.internal_types import shown
 from cluster.api.validation.rules import IMMUTABLE, Errors, listed, mapping, not_negative, text
@@ -10,11 +10,11 @@ _FINAL = ("Complete", "Failed")
 
 
 def validate_job_status(new: Object, old: Object) -> Errors:
-    return _Judge(new, old).errors()
+    return _StatusValidator(new, old).errors()
 
 
-class _Judge:
-    """One write to a Job's status. Most rules hold only for what the write changes."""
+class _StatusValidator:
+    """Validates one status update. Most rules apply only to the fields that it changes."""
 
     def __init__(self, new: Object, old: Object) -> None:
         self._new, self._old, self._spec = mapping(new, "status"), mapping(old, "status"), mapping(new, "spec")

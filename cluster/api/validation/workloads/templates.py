@@ -1,4 +1,4 @@
-"""What every workload demands of its selector and its pod template."""
+"""Validation of selectors and Pod templates, shared by all workloads."""
 
 from cluster.api.validation.rules import Errors, mapping, text
 from cluster.api.validation.selectors import in_order, is_empty, validate_selector
@@ -9,7 +9,7 @@ MISMATCH = "`selector` does not match template `labels`"
 
 
 def selector_matches(selector: Object | None, labels: Object) -> bool:
-    """None selects nothing."""
+    """Return whether the selector matches the labels. None matches nothing."""
     if selector is None:
         return False
     if any(labels.get(key) != value for key, value in (selector.get("matchLabels") or {}).items()):
@@ -34,9 +34,9 @@ def validate_workload_selector(
     spec: Object, what: str, unusable: str = "invalid label selector"
 ) -> tuple[bool, Errors]:
     """
-    A selector must be there, select something, and not everything.
+    Require a valid, non-empty selector.
 
-    Returns whether it can be asked at all, and the faults. `what` names the kind in the message.
+    Returns whether the selector can be evaluated, and the errors. `what` is the kind's name in the message.
     """
     selector = spec.get("selector")
     if selector is None:
@@ -53,15 +53,15 @@ def validate_workload_selector(
 
 
 def check_labels(spec: Object) -> Errors:
-    """The template's pods must be found by the workload's own selector."""
+    """Require that the workload's selector matches its template's labels."""
     labels = mapping(mapping(spec, "template"), "metadata").get("labels")
     if selector_matches(spec.get("selector"), labels or {}):
         return []
     return [field_errors.invalid("spec.template.metadata.labels", labels, MISMATCH)]
 
 
-def check_endless(template: Object, kind: str) -> Errors:
-    """Pods that run for ever."""
+def check_long_running(template: Object, kind: str) -> Errors:
+    """Require a template for long-running Pods: restartPolicy Always and no deadline."""
     spec = mapping(template, "spec")
     policy = text(spec, "restartPolicy")
     errors: Errors = []

@@ -1,4 +1,4 @@
-"""Validation of what controllers report of their workloads: numbers that agree with each other."""
+"""Validation of workload status updates: replica counts must be consistent."""
 
 from collections.abc import Mapping, Sequence
 
@@ -60,7 +60,7 @@ _PARTS: Mapping[str, Sequence[str]] = {
     "ReplicationController": ("fullyLabeledReplicas", "readyReplicas", "availableReplicas"),
     "StatefulSet": ("readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas"),
 }
-"""Counts that are part of all replicas."""
+"""The counts that must not exceed `replicas`."""
 
 
 def validate_workload_status(new: Object, old: Object) -> Errors:

@@ -11,18 +11,23 @@ from cluster.api.validation.rules import (
     IMMUTABLE,
     Errors,
     as_count,
+    at_most_100_percent,
     immutable,
     listed,
     mapping,
     named,
     not_negative,
-    not_over_all,
     percent_or_number,
     text,
 )
 from cluster.api.validation.selectors import in_order, is_empty, validate_selector
 from cluster.api.validation.storage.persistent_claims import validate_claim_spec
-from cluster.api.validation.workloads.templates import MISMATCH, check_endless, check_labels, validate_workload_selector
+from cluster.api.validation.workloads.templates import (
+    MISMATCH,
+    check_labels,
+    check_long_running,
+    validate_workload_selector,
+)
 from cluster.machinery import field_errors, names
 from cluster.machinery.objects import Object
 
@@ -58,7 +63,7 @@ def _check_replica_template(spec: Object) -> Errors:
         return errors
     template = mapping(spec, "template")
     errors += check_labels(spec) + validate_template("spec.template", template)
-    return errors + check_endless(template, "ReplicaSet")
+    return errors + check_long_running(template, "ReplicaSet")
 
 
 def _check_strategy(strategy: Object) -> Errors:
@@ -83,7 +88,7 @@ def _check_rolling_update(path: str, rolling: Object) -> Errors:
     if not as_count(unavailable) and not as_count(surge):
         detail = "may not be 0 when `maxSurge` is 0"
         errors.append(field_errors.invalid(f"{path}.maxUnavailable", unavailable, detail))
-    return errors + not_over_all(f"{path}.maxUnavailable", unavailable)
+    return errors + at_most_100_percent(f"{path}.maxUnavailable", unavailable)
 
 
 def validate_deployment_update(new: Object, old: Object) -> Errors:
@@ -120,7 +125,7 @@ def validate_replication_controller(controller: Object) -> Errors:
     if any((labels or {}).get(key) != value for key, value in selector.items()):
         errors.append(field_errors.invalid("spec.template.metadata.labels", labels, MISMATCH))
     errors += validate_template("spec.template", template)
-    return errors + check_endless(template, "ReplicationController")
+    return errors + check_long_running(template, "ReplicationController")
 
 
 def validate_stateful_set(stateful_set: Object) -> Errors:
@@ -143,8 +148,8 @@ def _check_stateful_spec(spec: Object) -> Errors:
     return errors + _check_retention("spec.persistentVolumeClaimRetentionPolicy", spec)
 
 
-def _check_stateful_pods(spec: Object, *, new: bool, judge_template: bool = True) -> Errors:
-    """Numbers, selector and template. A set that has lived with a faulty service name or template goes on living."""
+def _check_stateful_pods(spec: Object, *, new: bool, validate_pod_template: bool = True) -> Errors:
+    """Validate counts, selector and template. An existing invalid service name or template is tolerated."""
     errors = not_negative("spec.replicas", spec.get("replicas"))
     errors += not_negative("spec.minReadySeconds", spec.get("minReadySeconds"))
     errors += not_negative("spec.ordinals.start", mapping(spec, "ordinals").get("start"))
@@ -155,14 +160,14 @@ def _check_stateful_pods(spec: Object, *, new: bool, judge_template: bool = True
     if usable:
         template = _with_claims(spec)
         errors += check_labels(spec)
-        if judge_template:
+        if validate_pod_template:
             errors += validate_template("spec.template", template)
         errors += validate_template_metadata("spec.template", template)
-    return errors + check_endless(mapping(spec, "template"), "StatefulSet")
+    return errors + check_long_running(mapping(spec, "template"), "StatefulSet")
 
 
 def _with_claims(spec: Object) -> Object:
-    """The template as its pods will be: with a volume for each claim, and without the names that they get."""
+    """Return the template as the controller will use it: with a volume per claim, and no hostname or subdomain."""
     template = mapping(spec, "template")
     pod = {key: value for key, value in mapping(template, "spec").items() if key not in ("hostname", "subdomain")}
     claims = [text(mapping(claim, "metadata"), "name") for claim in listed(spec, "volumeClaimTemplates")]
@@ -197,7 +202,7 @@ def _check_stateful_rolling(path: str, rolling: Object) -> Errors:
         errors += percent_or_number(f"{path}.maxUnavailable", unavailable)
         if not as_count(unavailable):
             errors.append(field_errors.invalid(f"{path}.maxUnavailable", unavailable, "cannot be 0"))
-        errors += not_over_all(f"{path}.maxUnavailable", unavailable)
+        errors += at_most_100_percent(f"{path}.maxUnavailable", unavailable)
     return errors
 
 
@@ -217,7 +222,7 @@ def validate_stateful_set_update(new: Object, old: Object) -> Errors:
     sound = new_spec.get("template") == old_spec.get("template") or not (
         _check_stateful_spec(old_spec) + _check_stateful_pods(old_spec, new=False)
     )
-    errors = _check_stateful_spec(new_spec) + _check_stateful_pods(new_spec, new=False, judge_template=sound)
+    errors = _check_stateful_spec(new_spec) + _check_stateful_pods(new_spec, new=False, validate_pod_template=sound)
     if _fixed(new_spec) != _fixed(old_spec):
         errors.append(field_errors.forbidden("spec", _STATEFUL_SET_FIXED))
     return errors
@@ -236,7 +241,7 @@ def validate_daemon_set(daemon_set: Object) -> Errors:
         errors.append(
             field_errors.invalid("spec.selector", in_order(selector), "empty selector is invalid for daemonset")
         )
-    errors += validate_template("spec.template", template) + check_endless(template, "DaemonSet")
+    errors += validate_template("spec.template", template) + check_long_running(template, "DaemonSet")
     errors += not_negative("spec.minReadySeconds", spec.get("minReadySeconds"))
     errors += _check_daemon_strategy("spec.updateStrategy", mapping(spec, "updateStrategy"))
     return errors + not_negative("spec.revisionHistoryLimit", spec.get("revisionHistoryLimit"))
@@ -257,11 +262,13 @@ def _check_daemon_strategy(path: str, strategy: Object) -> Errors:
 
 
 def _check_daemon_rolling(path: str, rolling: Object) -> Errors:
-    """Either some pods are missing for a while or some are there twice, never both and never neither."""
+    """Require that exactly one of maxUnavailable and maxSurge is non-zero."""
     unavailable, surge = rolling.get("maxUnavailable"), rolling.get("maxSurge")
     errors = percent_or_number(f"{path}.maxUnavailable", unavailable)
     errors += percent_or_number(f"{path}.maxSurge", surge)
-    errors += not_over_all(f"{path}.maxUnavailable", unavailable) + not_over_all(f"{path}.maxSurge", surge)
+    errors += at_most_100_percent(f"{path}.maxUnavailable", unavailable) + at_most_100_percent(
+        f"{path}.maxSurge", surge
+    )
     if as_count(unavailable) and as_count(surge):
         detail = "may not be set when maxUnavailable is non-zero"
         errors.append(field_errors.invalid(f"{path}.maxSurge", surge, detail))
@@ -284,7 +291,7 @@ def validate_controller_revision(revision: Object) -> Errors:
 
 
 def validate_controller_revision_update(new: Object, old: Object) -> Errors:
-    """Also when nothing but the form of the data's text changes, which its type tells."""
+    """Require unchanged data. A change of its JSON type also counts as a change."""
     errors, data, before = not_negative("revision", new.get("revision")), new.get("data"), old.get("data")
     if type(data) is not type(before) or data != before:
         errors.append(field_errors.invalid("data", data, IMMUTABLE))

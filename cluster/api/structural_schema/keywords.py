@@ -1,5 +1,5 @@
 """
-Which words of JSON schema a definition may use, and how they go together, wherever they stand.
+Validate the JSON Schema keywords of a CRD and their combinations, at every level of the schema.
 
 Source: k8s.io/apiextensions-apiserver, pkg/apis/apiextensions/validation.
 """
@@ -28,23 +28,23 @@ _AT_ROOT = {
     "items": "Items", "properties": "Properties", "externalDocs": "ExternalDocs", "example": "Example",
     "x-kubernetes-preserve-unknown-fields": "XPreserveUnknownFields", "x-kubernetes-validations": "XValidations",
 }  # fmt: skip
-"""What a schema with a status of its own may say at its root."""
+"""The keywords allowed at the root of a schema when the status subresource is enabled."""
 
 PathCheck = Callable[[Schema, str], bool]
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
-    """What holds for a part because of where it stands."""
+class _Context:
+    """The restrictions that follow from a subschema's position."""
 
     root: bool = False
     inside_metadata: bool = False
     no_defaults: str = ""
-    """Why there may be no default."""
+    """The reason why defaults are forbidden here, if they are."""
 
 
 def check_root(schema: Schema, path: str) -> list[FieldError]:
-    """What is left of a schema whose status has an address of its own must not lose its meaning."""
+    """Check that the root schema stays meaningful when the status is validated separately as a subresource."""
     if (kind := schema.get("type")) and kind != "object":
         detail = 'only "object" is allowed as the type at the root of the schema if the status subresource is enabled'
         return [field_errors.invalid(f"{path}.type", kind, detail)]
@@ -55,11 +55,11 @@ def check_root(schema: Schema, path: str) -> list[FieldError]:
     return []
 
 
-def check_words(schema: Schema, path: str, path_is_valid: PathCheck) -> list[FieldError]:
-    return list(_check(schema, path, _Place(root=True), path_is_valid))
+def check_keywords(schema: Schema, path: str, path_is_valid: PathCheck) -> list[FieldError]:
+    return list(_check(schema, path, _Context(root=True), path_is_valid))
 
 
-def _check(schema: Any, path: str, place: _Place, path_is_valid: PathCheck) -> Iterator[FieldError]:
+def _check(schema: Any, path: str, place: _Context, path_is_valid: PathCheck) -> Iterator[FieldError]:
     if not isinstance(schema, Mapping):
         return
     yield from _check_support(schema, path, place)
@@ -80,14 +80,14 @@ def _check(schema: Any, path: str, place: _Place, path_is_valid: PathCheck) -> I
     yield from _check_rules(schema, path, path_is_valid)
 
 
-def _check_support(schema: Schema, path: str, place: _Place) -> Iterator[FieldError]:
+def _check_support(schema: Schema, path: str, place: _Context) -> Iterator[FieldError]:
     if (kind := schema.get("type")) and kind not in TYPES:
         yield field_errors.not_supported(f"{path}.type", kind, TYPES)
     if place.no_defaults and schema.get("default") is not None:
         yield field_errors.forbidden(f"{path}.default", f"must not be set {place.no_defaults}")
-    for word in _UNSUPPORTED:
-        if schema.get(word) not in (None, "", {}):
-            yield field_errors.forbidden(f"{path}.{word}", f"{word} is not supported")
+    for keyword in _UNSUPPORTED:
+        if schema.get(keyword) not in (None, "", {}):
+            yield field_errors.forbidden(f"{path}.{keyword}", f"{keyword} is not supported")
     if kind == "null":
         detail = "type cannot be set to null, use nullable as an alternative"
         yield field_errors.forbidden(f"{path}.type", detail)
@@ -99,8 +99,8 @@ def _check_support(schema: Schema, path: str, place: _Place) -> Iterator[FieldEr
         )
 
 
-def _inner(schema: Schema, path: str, place: _Place) -> Iterator[tuple[Any, str, _Place]]:
-    """The schemas inside of this one, and where they stand."""
+def _inner(schema: Schema, path: str, place: _Context) -> Iterator[tuple[Any, str, _Context]]:
+    """Yield the direct subschemas with their paths and contexts."""
     below = replace(place, root=False)
     rest = below
     if place.inside_metadata:
@@ -113,9 +113,9 @@ def _inner(schema: Schema, path: str, place: _Place) -> Iterator[tuple[Any, str,
             at = replace(at, no_defaults=f"in top-level {name}") if place.root else at
         yield part, f"{path}.properties[{name}]", at
     yield schema.get("not"), f"{path}.not", below
-    for word in COMBINERS:
-        for index, part in enumerate(schema.get(word) or ()):
-            yield part, f"{path}.{word}[{index}]", below
+    for keyword in COMBINERS:
+        for index, part in enumerate(schema.get(keyword) or ()):
+            yield part, f"{path}.{keyword}[{index}]", below
     items = schema.get("items")
     if isinstance(items, list):
         for index, part in enumerate(items):
@@ -191,7 +191,7 @@ def _check_map_keys(schema: Schema, path: str) -> Iterator[FieldError]:
 
 
 def _check_nullable_items(schema: Schema, path: str) -> Iterator[FieldError]:
-    """What tells entries apart is there in each of them."""
+    """Check that set items and list-map keys are always present and not nullable."""
     found, items = schema.get(_LIST_TYPE), _items(schema)
     if found not in ("set", "map") or items is None:
         return
@@ -212,7 +212,7 @@ def _check_nullable_items(schema: Schema, path: str) -> Iterator[FieldError]:
 
 
 def _check_rules(schema: Schema, path: str, path_is_valid: PathCheck) -> Iterator[FieldError]:
-    """All of a rule but its expressions."""
+    """Validate the fields of each rule, without compiling its expressions."""
     for index, entry in enumerate(schema.get(RULES) or ()):
         place = f"{path}.{RULES}[{index}]"
         rule, message = entry.get("rule") or "", entry.get("message") or ""
