@@ -14,7 +14,7 @@ from typing import Any
 
 import grpc
 
-from cluster.kubelet.csi.driver import Ability
+from cluster.kubelet.csi.driver import NodeCapability
 from cluster.kubelet.generated import csi_pb2 as csi, dra_pb2 as registration
 from cluster.kubelet.volumes.mounts import bind, is_mount_point, unmount
 
@@ -32,7 +32,7 @@ async def _nothing(_: str) -> None:
 class DirectoryDriver:
     root: Path
     """The kubelet's directory."""
-    abilities: tuple[Ability, ...] = (Ability.STAGE, Ability.EXPAND)
+    abilities: tuple[NodeCapability, ...] = (NodeCapability.STAGE, NodeCapability.EXPAND)
     mounts: bool = True
     """False only notes what it would mount: for tests that are not root."""
     hook: Hook = _nothing

@@ -12,7 +12,7 @@ OLD_CLASS = "kubernetes.io/ingress.class"
 IS_DEFAULT = "ingressclass.kubernetes.io/is-default-class"
 
 
-def is_ours(ingress: Object, classes: Mapping[str, Object]) -> bool:
+def is_managed_ingress(ingress: Object, classes: Mapping[str, Object]) -> bool:
     """Return whether Hanse manages the Ingress's class or, if it has none, the default class."""
     annotations = ingress["metadata"].get("annotations") or {}
     named = (ingress.get("spec") or {}).get("ingressClassName") or annotations.get(OLD_CLASS)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 
 from cluster.api import resources
-from cluster.api.ingress_classes import is_ours
+from cluster.api.ingress_classes import is_managed_ingress
 from cluster.client.events import EventRecorder
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
@@ -63,7 +63,7 @@ class IngressSource:
 
     def managed(self) -> list[Object]:
         classes = {each["metadata"]["name"]: each for each in self.classes.list()}
-        return [each for each in self.ingresses.list() if is_ours(each, classes)]
+        return [each for each in self.ingresses.list() if is_managed_ingress(each, classes)]
 
     def traffic(self) -> tuple[Traffic, list[Note]]:
         read = {key_of(each): self._read_one(each) for each in self.managed()}

@@ -1,7 +1,7 @@
 """
-The kubelet: which pods this node runs, one worker each, and the loops around them.
+The kubelet: runs one worker per pod on this node, and the background loops.
 
-`Kubelet.run` is started by __main__.py and ends only by cancelling. Containers live on when it ends.
+`Kubelet.run` runs until cancelled. Containers keep running when the kubelet exits.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from cluster.kubelet.csi.service import CsiService
 from cluster.kubelet.images.credential_provider_config import load_providers
 from cluster.kubelet.images.credential_providers import CredentialProviders
 from cluster.kubelet.images.manager import ImagePuller
-from cluster.kubelet.node.certificates import CertificateKeeper
+from cluster.kubelet.node.certificates import CertificateManager
 from cluster.kubelet.node.eviction import EvictionLoop, pressure_refusal
 from cluster.kubelet.node.garbage_collection import ImageCollector, rotate_logs
 from cluster.kubelet.node.machine_info import read_machine
@@ -56,9 +56,9 @@ log = logging.getLogger(__name__)
 
 STATIC_SECONDS = 5.0
 HOUSEKEEPING_SECONDS = 10.0
-"""Upstream looks at the sizes of logs as often."""
+"""The same interval at which upstream checks log sizes."""
 IMAGE_TURNS = 30
-"""Images are looked at every so many housekeeping turns: five minutes, as upstream."""
+"""Image garbage collection runs every this many housekeeping rounds: five minutes, as upstream."""
 
 
 class Kubelet:
@@ -81,7 +81,7 @@ class Kubelet:
         if client is not None and objects is not None:
             self._csi = CsiService(Path(settings.root_dir), settings.node_name, client, objects, self._warn_of_volume)
             csi_volumes = self._csi.volumes
-        self.devices = DevicePlugins(Path(settings.root_dir) / "device-plugins", self._pods_not_over)
+        self.devices = DevicePlugins(Path(settings.root_dir) / "device-plugins", self._active_pod_uids)
         self.node = NodeContext(
             settings=settings,
             runtime=runtime,
@@ -94,13 +94,13 @@ class Kubelet:
             volumes=Volumes(settings.pods_dir, objects, self._warn_of_volume, csi_volumes),
             devices=self.devices,
             claims=DynamicResources(
-                client, settings.node_name, Path(settings.root_dir) / "hanse_claims.json", self._pods_not_over
+                client, settings.node_name, Path(settings.root_dir) / "hanse_claims.json", self._active_pod_uids
             ),
             exclusive=ExclusiveResources(
                 managers_for(settings),
                 settings.topology_policy,
                 settings.topology_scope,
-                self._pods_not_over,
+                self._active_pod_uids,
                 self.devices.hints,
             ),
             handlers=Handlers(runtime),
@@ -112,20 +112,20 @@ class Kubelet:
             allocatable=amounts(allocatable(self.machine, settings)),
             services=self._known_services,
             runtime_status=lambda: self.registration.runtime,
-            room_changed=lambda: self._resizes.poke(),
-            network_fault=lambda: self.registration.network_fault,
+            on_resources_freed=lambda: self._resizes.poke(),
+            network_error=lambda: self.registration.network_error,
         )
         self.local_volumes = LocalDirectories(Path(settings.local_volumes_dir), self.node.volumes.is_mounted)
         self.registration.devices = self.devices.room
         self._images = ImageCollector(runtime, settings)
         self.eviction = EvictionLoop(
-            settings, self.machine.memory_bytes, runtime, self.workers, self._free_all_images, self._tell_of_node
+            settings, self.machine.memory_bytes, runtime, self.workers, self._free_all_images, self._record_node_event
         )
         self.registration.pressures = lambda: self.eviction.conditions
         self._admission = PodAdmission(
             node=self.registration.known_node,
-            ask_node=self.registration.refresh,
-            others=lambda pod: [w.pod for w in self.workers.values() if w.takes_room and w.uid != uid_of(pod)],
+            fetch_node=self.registration.refresh,
+            others=lambda pod: [w.pod for w in self.workers.values() if w.holds_resources and w.uid != uid_of(pod)],
             abilities=self._abilities,
             pressure=lambda pod: self.shutdown.refusal() or pressure_refusal(pod, self.eviction.conditions),
             devices=self.devices,
@@ -151,7 +151,7 @@ class Kubelet:
                 self._tasks = tasks
                 tasks.create_task(self.registration.run(), name="registration")
                 tasks.create_task(self.watch.run(), name="runtime watch")
-                tasks.create_task(self._keep_house(), name="housekeeping")
+                tasks.create_task(self._housekeeping(), name="housekeeping")
                 tasks.create_task(self._refresh_volumes(), name="volume refresh")
                 tasks.create_task(self.eviction.run(), name="eviction")
                 tasks.create_task(self.node.statuses.run(), name="pod statuses")
@@ -168,39 +168,39 @@ class Kubelet:
                     tasks.create_task(self._read_static_pods(), name="static pods")
                 if self._recorder is not None and self._services is not None and self._pods is not None:
                     tasks.create_task(self._recorder.run(), name="events")
-                    tasks.create_task(self._keep_certificates(), name="certificates")
+                    tasks.create_task(self._rotate_certificates(), name="certificates")
                     tasks.create_task(self._services.run(), name="services")
                     tasks.create_task(self._watch_pods(self._pods, self._services), name="pods")
         finally:
             await self.node.handlers.close()
 
     async def end_pods(self) -> None:
-        """The machine goes down. Returns when no pod runs any more, or the time for it is over."""
+        """Terminate all pods for a node shutdown. Return when none runs or the grace period has expired."""
         self.registration.shutting_down = True
         await self.shutdown.end_pods()
 
-    async def _keep_certificates(self) -> None:
+    async def _rotate_certificates(self) -> None:
         if self.client is not None:
             await self.registration.registered.wait()
-            keeper = CertificateKeeper(self.settings, self.client, self.node.recorder, self.node.host_ips)
-            await keeper.run()
+            manager = CertificateManager(self.settings, self.client, self.node.recorder, self.node.host_ips)
+            await manager.run()
 
     async def _watch_pods(self, pods: Informer, services: Informer) -> None:
-        """Pods are taken only by a node that is in the API: admission needs its labels."""
+        """Watch pods once the Node is registered, because admission needs its labels."""
         await self.registration.registered.wait()
         await services.wait_synced()
         async with asyncio.TaskGroup() as group:
             group.create_task(pods.run(), name="pod informer")
             await pods.wait_synced()
-            self.watch.poke()  # only now is it known what the runtime holds too much
+            self.watch.poke()  # orphans can be identified only now
 
     @property
-    def knows_its_pods(self) -> bool:
-        """Every source has been read once: what is not known by now is an orphan."""
+    def sources_ready(self) -> bool:
+        """Whether every pod source has been read once, so that any unknown pod is an orphan."""
         return self._static_read and (self._pods is None or self._pods.has_synced)
 
-    def _pods_not_over(self) -> set[str] | None:
-        if not self.knows_its_pods:
+    def _active_pod_uids(self) -> set[str] | None:
+        if not self.sources_ready:
             return None
         return {uid for uid, worker in self.workers.items() if not is_terminal({"status": worker.last_status})}
 
@@ -216,7 +216,7 @@ class Kubelet:
         mirror = self._pods.get(key_of(pod)) if self._pods is not None else None
         return mirror if mirror is not None and is_mirror(mirror) else None
 
-    # --- pods come and go ----------------------------------------------------------------------------------
+    # --- pod events ---
 
     def _pod_added(self, pod: Object) -> None:
         if is_mirror(pod):
@@ -245,7 +245,7 @@ class Kubelet:
     def _start_worker(self, pod: Object) -> None:
         if self._tasks is None:
             return
-        worker = PodWorker(self.node, pod, self._admission.judge)
+        worker = PodWorker(self.node, pod, self._admission.admit)
         self.workers[uid_of(pod)] = worker
         name = f"pod {pod['metadata']['namespace']}/{pod['metadata']['name']}"
         self._tasks.create_task(self._run_worker(worker), name=name)
@@ -268,7 +268,7 @@ class Kubelet:
         for worker in self.workers.values():
             worker.wake()
 
-    # --- the runtime's side --------------------------------------------------------------------------------
+    # --- runtime events ---
 
     def _runtime_changed(self, uid: str) -> None:
         worker = self.workers.get(uid)
@@ -276,7 +276,7 @@ class Kubelet:
             worker.wake()
 
     def _runtime_seen(self, uids: set[str]) -> None:
-        if not self.knows_its_pods or self._tasks is None:
+        if not self.sources_ready or self._tasks is None:
             return
         for uid in uids - self.workers.keys() - self._orphans:
             self._orphans.add(uid)
@@ -286,13 +286,13 @@ class Kubelet:
         try:
             await remove_orphan(self.node, uid)
         except (RuntimeFault, VolumeFault, OSError) as error:
-            log.warning("remains of pod %s are tried again later: %s", uid, error)
+            log.warning("cannot clean up orphaned pod %s, will retry: %s", uid, error)
         finally:
             self._orphans.discard(uid)
 
     # --- loops ---------------------------------------------------------------------------------------------
 
-    async def _keep_house(self) -> None:
+    async def _housekeeping(self) -> None:
         turn = 0
         while True:
             await asyncio.sleep(HOUSEKEEPING_SECONDS)
@@ -303,21 +303,21 @@ class Kubelet:
                     await worker.prune()
                 alive = {run.log_path for worker in self.workers.values() for run in worker.observed.containers}
                 await asyncio.to_thread(remove_dead_links, self.settings.log_dir, alive)
-                if self.knows_its_pods:
+                if self.sources_ready:
                     self._runtime_seen(await asyncio.to_thread(pods_on_disk, self.settings.pods_dir))
                     if self._csi is not None:
                         await self._csi.sweep()
                 if turn % IMAGE_TURNS == 0:
                     await self._free_images()
             except (RuntimeFault, OSError) as error:
-                log.warning("housekeeping is tried again later: %s", error)
+                log.warning("housekeeping failed, will retry: %s", error)
 
     async def _free_images(self) -> None:
-        """When the disk is nearly full. Raises RuntimeFault."""
+        """Remove unused images if the disk is nearly full. Raises RuntimeFault."""
         await self._images.collect(self._used_images())
 
     async def _free_all_images(self) -> None:
-        """Raises RuntimeFault."""
+        """Remove all unused images. Raises RuntimeFault."""
         await self._images.remove_unused(self._used_images())
 
     def _used_images(self) -> set[str]:
@@ -327,8 +327,8 @@ class Kubelet:
     def _warn_of_volume(self, pod: Object, reason: str, message: str) -> None:
         self.node.recorder.record(pod, "Warning", reason, message)
 
-    def _tell_of_node(self, reason: str, message: str) -> None:
-        name = self.settings.node_name  # stands for the uid too: `kubectl describe node` looks for it
+    def _record_node_event(self, reason: str, message: str) -> None:
+        name = self.settings.node_name  # also used as the UID, which `kubectl describe node` expects
         node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "uid": name}}
         self.node.recorder.record(node, "Warning", reason, message)
 
@@ -339,7 +339,7 @@ class Kubelet:
                 try:
                     await worker.refresh_volumes()
                 except (ApiError, VolumeFault, OSError, ValueError) as error:
-                    log.warning("volumes of pod %s are not refreshed: %s", worker.uid, error)
+                    log.warning("cannot refresh the volumes of pod %s: %s", worker.uid, error)
 
     # --- static pods ---------------------------------------------------------------------------------------
 
@@ -351,24 +351,24 @@ class Kubelet:
                 if uid in self.workers:
                     self.workers[uid].remove()
             self._static = found
-            # The pod that a changed file replaces ends first: both would want the same ports and paths.
+            # When a manifest changes, the old pod must stop first, because both use the same ports and paths.
             ending = {key_of(w.pod) for uid, w in self.workers.items() if is_static(w.pod) and uid not in found}
             for uid in found.keys() - self.workers.keys():
                 if key_of(found[uid]) not in ending:
                     self._start_worker(found[uid])
             self._static_read = True
-            await self._keep_mirrors()
+            await self._sync_mirror_pods()
             await asyncio.sleep(STATIC_SECONDS)
 
     def _check_mirror(self, mirror: Object) -> None:
-        """A mirror that came late is told its pod's status."""
+        """Report the static pod's status again when its mirror pod appears."""
         uid = mirror["metadata"]["annotations"][CONFIG_MIRROR_ANNOTATION]
         worker = self.workers.get(uid)
         if worker is not None:
             worker.report_again()
 
-    async def _keep_mirrors(self) -> None:
-        """Every static pod has a mirror with its hash in the API, and no mirror is left over."""
+    async def _sync_mirror_pods(self) -> None:
+        """Ensure that every static pod has a mirror pod with its hash, and delete stale mirror pods."""
         if self.client is None or self._pods is None or not self._pods.has_synced:
             return
         node_uid = ((self.registration.node or {}).get("metadata") or {}).get("uid", "")
@@ -383,9 +383,9 @@ class Kubelet:
                 try:
                     await self.client.create(resources.PODS, mirror_of(pod, node_uid))
                 except AlreadyExists:
-                    log.warning("static pod %s has no mirror: its name is taken in the API", key_of(pod))
+                    log.warning("cannot create the mirror pod of %s: a pod with that name exists", key_of(pod))
         except ApiError as error:
-            log.warning("mirror pods are tried again later: %s", error)
+            log.warning("cannot sync mirror pods, will retry: %s", error)
 
     async def _delete_mirror(self, client: ApiClient, mirror: Object) -> None:
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": uid_of(mirror)}}
@@ -393,4 +393,4 @@ class Kubelet:
         try:
             await client.delete(resources.PODS, name, namespace=namespace, options=options)
         except NotFound:
-            log.debug("mirror pod %s/%s was gone", namespace, name)
+            log.debug("mirror pod %s/%s was already deleted", namespace, name)

@@ -15,7 +15,7 @@ from cluster.client.kubeconfig import load_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node import certificates
-from cluster.kubelet.node.certificates import CertificateKeeper
+from cluster.kubelet.node.certificates import CertificateManager
 from cluster.kubelet.pods.worker_context import NoRecorder
 from cluster.machinery.kubeconfig import credential_files
 from cluster.pki.authority import load_authority, make_authority
@@ -133,7 +133,7 @@ async def test_all_four_are_renewed_again_and_again_and_no_request_fails(
                 seen[name][info.serial] = info.content
 
         look()
-        keeper = CertificateKeeper(settings, clients["kubelet-client"], NoRecorder(), (ADDRESS,))
+        keeper = CertificateManager(settings, clients["kubelet-client"], NoRecorder(), (ADDRESS,))
         keeping = asyncio.create_task(keeper.run())
         requests = 0
         try:

@@ -30,6 +30,6 @@ ROUTES = (HTTP_ROUTES, GRPC_ROUTES, TLS_ROUTES, TCP_ROUTES)
 ALL = (GATEWAY_CLASSES, GATEWAYS, REFERENCE_GRANTS, BACKEND_TLS_POLICIES, *ROUTES)
 
 
-def our_classes(classes: Iterable[Object]) -> frozenset[str]:
+def managed_class_names(classes: Iterable[Object]) -> frozenset[str]:
     """Return the names of the GatewayClasses that Hanse manages."""
     return frozenset(one["metadata"]["name"] for one in classes if one["spec"]["controllerName"] == CONTROLLER)

@@ -76,7 +76,7 @@ def by_access_modes(claim: Object, volumes: Iterable[Object]) -> list[list[Objec
     return [groups[modes] for modes in sorted(groups, key=lambda modes: (len(modes), sorted(modes)))]
 
 
-def volume_misfit(volume: Object, claim: Object) -> str:
+def volume_mismatch(volume: Object, claim: Object) -> str:
     """Return upstream's message for why a claim cannot bind the volume it names, or an empty string."""
     if volume["metadata"].get("deletionTimestamp"):
         return f'the volume is marked for deletion "{volume["metadata"]["name"]}"'

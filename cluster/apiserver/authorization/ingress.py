@@ -8,8 +8,8 @@ The Node authorizer delegates to this one; cluster.ingress.secrets is the client
 from collections.abc import Iterator
 
 from cluster.api import resources
-from cluster.api.gateway_api.kinds import GATEWAY_CLASSES, GATEWAYS, our_classes
-from cluster.api.ingress_classes import is_ours
+from cluster.api.gateway_api.kinds import GATEWAY_CLASSES, GATEWAYS, managed_class_names
+from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import USER
 from cluster.api.resources import Resource
 from cluster.apiserver.requests import Attributes, Decision, ObjectReader, UserInfo
@@ -47,10 +47,10 @@ class IngressAuthorizer:
             found = {DEFAULT_CERTIFICATE}
             classes = {one["metadata"]["name"]: one for one in self._reader.list(CLASSES)}
             for ingress in self._reader.list(INGRESSES):
-                if is_ours(ingress, classes):
+                if is_managed_ingress(ingress, classes):
                     found.update(_ingress_secrets(ingress))
             if min(versions) >= 0:
-                managed = our_classes(self._reader.list(GATEWAY_CLASSES))
+                managed = managed_class_names(self._reader.list(GATEWAY_CLASSES))
                 for gateway in self._reader.list(GATEWAYS):
                     if gateway["spec"]["gatewayClassName"] in managed:
                         found.update(_gateway_secrets(gateway))

@@ -12,7 +12,7 @@ import time
 
 from cluster.api import resources
 from cluster.api.gateway_api import kinds
-from cluster.api.ingress_classes import is_ours
+from cluster.api.ingress_classes import is_managed_ingress
 from cluster.api.ingress_names import GATEWAY_SERVICE_LABEL, SERVICE
 from cluster.api.resources import Resource
 from cluster.client.controller import Controller, Requeue
@@ -70,7 +70,9 @@ class IngressCleanupController:
         """Remove the status and Services that the ingress wrote. Idempotent. Raises ApiError."""
         classes = {one["metadata"]["name"]: one for one in (await self._client.list(CLASSES))["items"]}
         for ingress in (await self._client.list(INGRESSES))["items"]:
-            if is_ours(ingress, classes) and ((ingress.get("status") or {}).get("loadBalancer") or {}).get("ingress"):
+            if is_managed_ingress(ingress, classes) and ((ingress.get("status") or {}).get("loadBalancer") or {}).get(
+                "ingress"
+            ):
                 await self._write(INGRESSES, ingress, {"loadBalancer": {"ingress": None}})
         for service in self._services.list():
             if GATEWAY_SERVICE_LABEL in (service["metadata"].get("labels") or {}):
@@ -78,7 +80,7 @@ class IngressCleanupController:
                     key = key_of(service)
                     await self._client.delete(resources.SERVICES, key.name, namespace=key.namespace)
         gateway_classes = await self._items(kinds.GATEWAY_CLASSES)
-        managed = kinds.our_classes(gateway_classes)
+        managed = kinds.managed_class_names(gateway_classes)
         for one in gateway_classes:
             if one["metadata"]["name"] in managed:
                 await self._write(

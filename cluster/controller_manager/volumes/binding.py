@@ -1,5 +1,5 @@
 """
-What becomes of a claim, and of a volume, by what is known of both. Pure; binder.py carries it out.
+Plan the next step for a PersistentVolumeClaim or PersistentVolume. Pure; binder.py applies the plan.
 
 Source: kube-controller-manager, pkg/controller/volume/persistentvolume/pv_controller.go.
 """
@@ -16,14 +16,14 @@ from cluster.api.storage.matching import (
     find_matching_volume,
     is_claimed,
     is_claimed_by,
-    volume_misfit,
+    volume_mismatch,
 )
 from cluster.machinery.objects import Object
 
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """An Event to tell."""
+    """An Event to record."""
 
     type: str
     reason: str
@@ -32,60 +32,60 @@ class Note:
 
 @dataclass(frozen=True, slots=True)
 class ClaimStep:
-    """What to do about a claim; fields that are empty ask for nothing."""
+    """The next step for a claim. Empty fields require no action."""
 
     bind: Object | None = None
-    """The volume that is to be its own: everything that is not written yet, in order."""
+    """The volume to bind to the claim."""
     phase: str = ""
     note: Note | None = None
     class_name: str = ""
-    """The default class, for a claim that names none."""
+    """The default class to assign to a claim that has none."""
     provisioner: str = ""
-    """Who is asked to make a volume."""
+    """The provisioner that should create a volume."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Surroundings:
-    """What a claim is judged by."""
+class BindingContext:
+    """The cluster state needed to plan a claim's next step."""
 
     volume: Callable[[str], Object | None]
-    """By name."""
+    """Looks up a volume by name."""
     candidates: Callable[[], Iterable[Object]]
-    """Volumes of nobody, and those that name this claim."""
+    """Lists unclaimed volumes and volumes whose claimRef names this claim."""
     classes: Mapping[str, Object]
     waiting_pods: Callable[[], Sequence[str]] = tuple
-    """Names of those that use the claim and have no Node yet."""
+    """Lists the names of unscheduled Pods that use the claim."""
     taken: Container[str] = ()
-    """Names of volumes that other claims are about to get."""
+    """Names of volumes that are being bound to other claims."""
 
 
-def plan_claim(claim: Object, around: Surroundings) -> ClaimStep:
+def plan_claim(claim: Object, context: BindingContext) -> ClaimStep:
     if annotation(claim, annotations.BIND_COMPLETED) is not None:
-        return _plan_bound(claim, around)
+        return _plan_bound(claim, context)
     if claim["spec"].get("volumeName"):
-        return _plan_named(claim, around)
-    storage_class = around.classes.get(class_of_claim(claim))
+        return _plan_named(claim, context)
+    storage_class = context.classes.get(class_of_claim(claim))
     late = binds_late(storage_class)
-    for group in by_access_modes(claim, around.candidates()):
-        found = find_matching_volume(claim, group, excluded=around.taken, late_binding=late)
+    for group in by_access_modes(claim, context.candidates()):
+        found = find_matching_volume(claim, group, excluded=context.taken, late_binding=late)
         if found is not None:
             return ClaimStep(bind=found)
-    if not has_chosen_class(claim) and (default := default_class(around.classes.values())) is not None:
+    if not has_chosen_class(claim) and (default := default_class(context.classes.values())) is not None:
         return ClaimStep(class_name=str(default["metadata"]["name"]))
     if late and annotation(claim, annotations.SELECTED_NODE) is None:
-        return ClaimStep(phase="Pending", note=_waits_for(around.waiting_pods()))
+        return ClaimStep(phase="Pending", note=_waits_for(context.waiting_pods()))
     if class_of_claim(claim):
         return _plan_provisioning(class_of_claim(claim), storage_class)
     none = "no persistent volumes available for this claim and no storage class is set"
     return ClaimStep(phase="Pending", note=Note("Normal", "FailedBinding", none))
 
 
-def _plan_bound(claim: Object, around: Surroundings) -> ClaimStep:
+def _plan_bound(claim: Object, context: BindingContext) -> ClaimStep:
     name = claim["spec"].get("volumeName")
     if not name:
         lost = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"
         return ClaimStep(phase="Lost", note=Note("Warning", "ClaimLost", lost))
-    volume = around.volume(name)
+    volume = context.volume(name)
     if volume is None:
         lost = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
         return ClaimStep(phase="Lost", note=Note("Warning", "ClaimLost", lost))
@@ -95,10 +95,10 @@ def _plan_bound(claim: Object, around: Surroundings) -> ClaimStep:
     return ClaimStep(phase="Lost", note=Note("Warning", "ClaimMisbound", twice))
 
 
-def _plan_named(claim: Object, around: Surroundings) -> ClaimStep:
-    """Its author chose the volume."""
+def _plan_named(claim: Object, context: BindingContext) -> ClaimStep:
+    """Plan for a claim that names a specific volume."""
     name = str(claim["spec"]["volumeName"])
-    volume = around.volume(name)
+    volume = context.volume(name)
     if volume is None:
         return ClaimStep(phase="Pending")
     if is_claimed(volume):
@@ -106,7 +106,7 @@ def _plan_named(claim: Object, around: Surroundings) -> ClaimStep:
             return ClaimStep(bind=volume)
         other = f'volume "{name}" already bound to a different claim.'
         return ClaimStep(phase="Pending", note=Note("Warning", "FailedBinding", other))
-    if misfit := volume_misfit(volume, claim):
+    if misfit := volume_mismatch(volume, claim):
         why = f'Cannot bind to requested volume "{name}": {misfit}'
         return ClaimStep(phase="Pending", note=Note("Warning", "VolumeMismatch", why))
     return ClaimStep(bind=volume)
@@ -129,7 +129,7 @@ def _plan_provisioning(class_name: str, storage_class: Object | None) -> ClaimSt
     if provisioner.startswith("kubernetes.io/"):
         why = f"no volume plugin matched name: {provisioner}"
         if provisioner == NO_PROVISIONER:
-            why += "; volumes of this class are made by hand, and none that is free fits the claim"
+            why += "; volumes of this class are created manually, and no available volume matches the claim"
         return ClaimStep(phase="Pending", note=Note("Warning", "ProvisioningFailed", why))
     waiting = (
         f"Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the "
@@ -141,22 +141,22 @@ def _plan_provisioning(class_name: str, storage_class: Object | None) -> ClaimSt
 
 @dataclass(frozen=True, slots=True)
 class VolumeStep:
-    """What to do about a volume; fields that are empty ask for nothing."""
+    """The next step for a volume. Empty fields require no action."""
 
     phase: str = ""
     note: Note | None = None
-    """Told with the phase when that changes."""
+    """Recorded when the phase changes."""
     unbind: bool = False
-    look_at_claim: bool = False
-    """The next step is the claim's."""
+    requeue_claim: bool = False
+    """The claim must be reconciled next."""
     misfit: bool = False
-    """The claim that it is kept for wants another volumeMode."""
+    """The claim in the claimRef requests a different volumeMode."""
     moved_to: str = ""
-    """A driver that is to be named on it before all else."""
+    """The CSI driver to record in the migrated-to annotation before any other step."""
 
 
 def plan_volume(volume: Object, claim: Object | None) -> VolumeStep:
-    """`claim` is the one that it is bound to by uid; None when that is gone for certain."""
+    """Plan a volume's next step. `claim` is the claim bound by UID, or None if it is confirmed deleted."""
     if (driver := moved_to(volume)) and annotation(volume, annotations.MIGRATED_TO) != driver:
         return VolumeStep(moved_to=driver)
     holder = volume["spec"].get("claimRef")
@@ -167,7 +167,7 @@ def plan_volume(volume: Object, claim: Object | None) -> VolumeStep:
     chosen = claim["spec"].get("volumeName")
     if not chosen:
         fits = volume_mode(claim) == volume_mode(volume)
-        return VolumeStep(look_at_claim=fits, misfit=not fits)
+        return VolumeStep(requeue_claim=fits, misfit=not fits)
     if chosen == volume["metadata"]["name"]:
         return VolumeStep(phase="Bound")
     provisioned = annotation(volume, annotations.PROVISIONED_BY) is not None
@@ -177,7 +177,7 @@ def plan_volume(volume: Object, claim: Object | None) -> VolumeStep:
 
 
 def _plan_released(volume: Object) -> VolumeStep:
-    """What its policy asks for. Who made a volume deletes it, and the object with it."""
+    """Plan for a released volume by its reclaim policy. Its provisioner deletes the storage and the object."""
     policy = volume["spec"].get("persistentVolumeReclaimPolicy")
     failure: Note | None = None
     if annotation(volume, annotations.MIGRATED_TO):
@@ -190,7 +190,7 @@ def _plan_released(volume: Object) -> VolumeStep:
         failure = Note("Warning", "VolumeFailedRecycle", "No recycler plugin found for the volume!")
     phase = (volume.get("status") or {}).get("phase")
     if phase not in ("Released", "Failed"):
-        return VolumeStep(phase="Released")  # its event brings the volume back, to be reclaimed
+        return VolumeStep(phase="Released")  # the update requeues the volume for reclaiming
     return VolumeStep(phase="Failed", note=failure) if failure is not None else VolumeStep()
 
 

@@ -212,7 +212,7 @@ class GatewaySource:
 
     def _statuses(self, now: str) -> Iterable[tuple[Object, Object]]:
         classes = list(self._kinds.list(kinds.GATEWAY_CLASSES))
-        managed = kinds.our_classes(classes)
+        managed = kinds.managed_class_names(classes)
         for one in classes:
             if one["metadata"]["name"] in managed:
                 yield one, class_status(one, now)

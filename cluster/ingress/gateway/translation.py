@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from cluster.api.gateway_api.kinds import our_classes
+from cluster.api.gateway_api.kinds import managed_class_names
 from cluster.ingress.gateway.attachment import Attachment, attachments
 from cluster.ingress.gateway.backends import RESOLVED
 from cluster.ingress.gateway.conditions import Condition
@@ -80,7 +80,7 @@ class Translation:
 
 
 def translate(snapshot: Snapshot) -> Translation:
-    managed_classes = our_classes(snapshot.classes)
+    managed_classes = managed_class_names(snapshot.classes)
     gateways = {key_of(one): one for one in snapshot.gateways if one["spec"]["gatewayClassName"] in managed_classes}
     listeners = {key: listeners_of(gateway, snapshot) for key, gateway in gateways.items()}
     routes = tuple(_translated_routes(snapshot, listeners))

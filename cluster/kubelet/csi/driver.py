@@ -1,5 +1,5 @@
 """
-One CSI driver on this node: the calls of its service `csi.v1.Node`.
+Client for the `csi.v1.Node` service of one CSI driver.
 
 Source: upstream pkg/volume/csi/csi_client.go.
 """
@@ -25,8 +25,8 @@ _UNDECIDED = ("CANCELLED", "DEADLINE_EXCEEDED", "UNAVAILABLE", "RESOURCE_EXHAUST
 Parsed = TypeVar("Parsed", bound=Message)
 
 
-class Ability(IntEnum):
-    """What a driver may tell that it can."""
+class NodeCapability(IntEnum):
+    """The node service capabilities that a driver can report."""
 
     STAGE = 1
     STATISTICS = 2
@@ -37,14 +37,14 @@ class Ability(IntEnum):
 
 
 class CsiFault(VolumeFault):
-    """A driver did not do what it was asked. Remedy: in its message, or its log; the call is repeated."""
+    """A CSI call failed. The kubelet retries it."""
 
     def __init__(self, message: str, *, is_final: bool, code: str = "") -> None:
         super().__init__(message)
         self.is_final = is_final
-        """The driver surely does nothing any more; else it may be at it still."""
+        """Whether the operation has definitely ended. Otherwise the driver may still be working on it."""
         self.is_infeasible = code in _INFEASIBLE
-        """Another try would end the same."""
+        """Whether a retry would fail the same way."""
         self.is_unknown = code == _NOT_FOUND
         """The driver has no such volume."""
 
@@ -53,51 +53,52 @@ class CsiDriver:
     def __init__(self, name: str, endpoint: str) -> None:
         self.name, self.endpoint = name, endpoint
         self._channel = Channel(f"unix://{endpoint}")
-        self._abilities: frozenset[int] | None = None
+        self._capabilities: frozenset[int] | None = None
         self._busy: dict[str, asyncio.Task[bytes]] = {}
 
     async def close(self) -> None:
         await self._channel.close()
 
     async def info(self) -> api.InfoResponse:
-        """Raises CsiFault."""
-        return await self._answer("NodeGetInfo", b"", api.InfoResponse)
+        """Call NodeGetInfo. Raises CsiFault."""
+        return await self._query("NodeGetInfo", b"", api.InfoResponse)
 
-    async def can(self, ability: Ability) -> bool:
-        """Raises CsiFault."""
-        if self._abilities is None:
-            told = await self._answer("NodeGetCapabilities", b"", api.CapabilitiesResponse)
-            self._abilities = frozenset(one.rpc.type for one in told.capabilities)
-        return ability in self._abilities
+    async def can(self, ability: NodeCapability) -> bool:
+        """Return whether the driver has a capability. Raises CsiFault."""
+        if self._capabilities is None:
+            told = await self._query("NodeGetCapabilities", b"", api.CapabilitiesResponse)
+            self._capabilities = frozenset(one.rpc.type for one in told.capabilities)
+        return ability in self._capabilities
 
     async def stage(self, request: api.StageRequest) -> None:
-        """Raises CsiFault."""
+        """Call NodeStageVolume. Raises CsiFault."""
         await self._call("NodeStageVolume", request.volume_id, request)
 
     async def unstage(self, volume_id: str, staging_path: str) -> None:
-        """Raises CsiFault."""
+        """Call NodeUnstageVolume. Raises CsiFault."""
         request = api.UnstageRequest(volume_id=volume_id, staging_target_path=staging_path)
         await self._call("NodeUnstageVolume", volume_id, request)
 
     async def publish(self, request: api.PublishRequest) -> None:
-        """Raises CsiFault."""
+        """Call NodePublishVolume. Raises CsiFault."""
         await self._call("NodePublishVolume", request.volume_id, request)
 
     async def unpublish(self, volume_id: str, target_path: str) -> None:
-        """Raises CsiFault."""
+        """Call NodeUnpublishVolume. Raises CsiFault."""
         request = api.UnpublishRequest(volume_id=volume_id, target_path=target_path)
         await self._call("NodeUnpublishVolume", volume_id, request)
 
     async def expand(self, request: api.ExpandRequest) -> int:
-        """Returns the volume's bytes, 0 when the driver does not say. Raises CsiFault."""
+        """Call NodeExpandVolume and return the new size in bytes, or 0 if not reported. Raises CsiFault."""
         method = "NodeExpandVolume"
         answer = await self._call(method, request.volume_id, request)
         return int(self._parsed(method, answer, api.ExpandResponse).capacity_bytes)
 
     async def _call(self, method: str, volume: str, request: Message) -> bytes:
         """
-        One call of a volume after the other. A driver goes on though nobody waits any more, and what undoes its work
-        must not overtake it.
+        Call the driver, one call per volume at a time.
+
+        A driver continues a call after the caller is cancelled, and the call that undoes it must not overtake it.
         """
         while (busy := self._busy.get(volume)) is not None:
             await asyncio.wait({busy})
@@ -108,16 +109,16 @@ class CsiDriver:
     def _ended(self, volume: str, task: asyncio.Task[bytes]) -> None:
         del self._busy[volume]
         if not task.cancelled():
-            task.exception()  # looked at: perhaps nobody else will
+            task.exception()  # mark as retrieved, because the caller may have been cancelled
 
-    async def _answer(self, method: str, request: bytes, kind: type[Parsed]) -> Parsed:
+    async def _query(self, method: str, request: bytes, kind: type[Parsed]) -> Parsed:
         return self._parsed(method, await self._sent(method, request), kind)
 
     def _parsed(self, method: str, answer: bytes, kind: type[Parsed]) -> Parsed:
         try:
             return kind.FromString(answer)
         except DecodeError as error:
-            raise CsiFault(f"driver {self.name} answers {method} with nonsense: {error}", is_final=True) from error
+            raise CsiFault(f"driver {self.name} sent an invalid {method} response: {error}", is_final=True) from error
 
     async def _sent(self, method: str, request: bytes) -> bytes:
         try:
@@ -128,5 +129,5 @@ class CsiDriver:
 
 
 def _camel(code: str) -> str:
-    """`DEADLINE_EXCEEDED` as upstream's messages have it."""
+    """Convert a gRPC code such as `DEADLINE_EXCEEDED` to upstream's form, `DeadlineExceeded`."""
     return "".join(word.capitalize() for word in code.split("_"))

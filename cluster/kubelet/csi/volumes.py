@@ -1,8 +1,9 @@
 """
-Volumes of CSI drivers for pods: staged once on the node, published for each pod, and both undone in turn.
+Set up and tear down CSI volumes: staged once per node and published once per pod.
 
-Each step is written to disk before the driver is asked (records.py): whoever is killed in between leaves a record, and
-the same steps done again, which drivers have to bear, lead to the same end. One volume has one step at a time.
+Each step is recorded on disk before the driver is called (records.py). CSI calls are idempotent, so a kubelet that was
+killed can repeat them. Only one step runs per volume at a time.
+
 Source: upstream pkg/volume/csi/csi_attacher.go, csi_mounter.go, csi_block.go.
 """
 
@@ -18,14 +19,14 @@ from pathlib import Path
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.kubelet.csi.attachments import AttachFault, Attachments
-from cluster.kubelet.csi.driver import Ability, CsiDriver, CsiFault
+from cluster.kubelet.csi.driver import CsiDriver, CsiFault, NodeCapability
 from cluster.kubelet.csi.drivers import CsiDrivers
-from cluster.kubelet.csi.expansion import bytes_to_reach, give_turn_back, tell_claim
+from cluster.kubelet.csi.expansion import bytes_to_reach, mark_expanded, mark_infeasible
 from cluster.kubelet.csi.records import Record, Records
 from cluster.kubelet.csi.requests import (
     CsiSource,
     capability,
-    kubelet_gives_group,
+    kubelet_applies_fs_group,
     of_claim,
     pod_facts,
     token_facts,
@@ -56,19 +57,19 @@ class CsiVolumes:
     ) -> None:
         self._records, self._drivers, self._attachments = records, drivers, attachments
         self._client, self._objects, self._warn = client, objects, warn
-        self._turns: weakref.WeakValueDictionary[tuple[str, str], asyncio.Lock] = weakref.WeakValueDictionary()
+        self._locks: weakref.WeakValueDictionary[tuple[str, str], asyncio.Lock] = weakref.WeakValueDictionary()
         self._staged: set[tuple[str, str]] = set()
-        """What this kubelet saw staged; what an earlier one did is done again."""
+        """Volumes staged by this process. Those staged by an earlier process are staged again."""
         self._published: dict[tuple[str, str], dict[str, str]] = {}
-        """By pod and name of the volume: what its driver was told of the attachment."""
+        """(pod UID, volume name) -> publish context of the attachment."""
 
-    def _turn(self, volume: tuple[str, str]) -> asyncio.Lock:
-        return self._turns.setdefault(volume, asyncio.Lock())
+    def _lock_for(self, volume: tuple[str, str]) -> asyncio.Lock:
+        return self._locks.setdefault(volume, asyncio.Lock())
 
     # --- for a pod -----------------------------------------------------------------------------------------
 
     async def claimed(self, pod: Object, bound: BoundVolume, *, again: bool = False) -> Volume:
-        """`set_up` for a claim, which may have grown. Raises VolumeFault, ApiError, OSError."""
+        """Set up a claim's volume and expand it if needed. Raises VolumeFault, ApiError or OSError."""
         source = of_claim(bound)
         volume = await self.set_up(pod, source, again=again)
         if (wanted := bytes_to_reach(bound)) and not source.read_only:
@@ -77,22 +78,20 @@ class CsiVolumes:
             except CsiFault as fault:
                 self._warn(pod, "VolumeResizeFailed", str(MountFault("NodeExpandVolume", bound.name, fault)))
                 if fault.is_infeasible:
-                    await give_turn_back(self._client, bound, str(fault))
+                    await mark_infeasible(self._client, bound, str(fault))
             else:
-                await tell_claim(self._client, bound)
+                await mark_expanded(self._client, bound)
         return volume
 
     async def set_up(self, pod: Object, source: CsiSource, *, again: bool = False) -> Volume:
         """
-        Safe to call again.
+        Stage and publish a volume. Idempotent. Raises VolumeFault, ApiError or OSError.
 
-        Args:
-            again: the driver is told of a volume that the pod has: where it asked for that, so that tokens stay fresh.
-
-        Raises VolumeFault, ApiError, OSError.
+        With `again`, an already published volume is republished if the CSIDriver sets requiresRepublish, which
+        refreshes its tokens.
         """
         driver, uid = self._drivers.get(source.driver), uid_of(pod)
-        rules = await self._rules(source)
+        rules = await self._driver_spec(source)
         needs_attachment = not source.is_ephemeral and rules.get("attachRequired") is not False
         record = Record(
             source.driver,
@@ -103,7 +102,7 @@ class CsiVolumes:
             is_block=source.is_block,
             is_attached=needs_attachment,
         )
-        async with self._turn(record.volume):
+        async with self._lock_for(record.volume):
             known = self._published.get((uid, source.name))
             if known is None or (again and rules.get("requiresRepublish")):
                 self._published[uid, source.name] = await self._mount(driver, source, record, pod, rules, known)
@@ -125,44 +124,44 @@ class CsiVolumes:
         rules: Object,
         context: dict[str, str] | None,
     ) -> dict[str, str]:
-        """`context`: what is known of the attachment; returned, for the next time."""
+        """Attach, stage and publish. `context` is the publish context if already known; it is returned for reuse."""
         before = await asyncio.to_thread(self._records.read, self._records.folder(record), record.uid)
         if before is None:
             await asyncio.to_thread(self._records.write, record)
         if context is None:
             context = await self._attached(source, rules) if record.is_attached else {}
-        asked = dataclasses.replace(record, is_asked=True, group=before.group if before is not None else "")
-        was_asked = before is not None and before.is_asked
-        if not was_asked:
+        asked = dataclasses.replace(record, driver_called=True, group=before.group if before is not None else "")
+        was_called = before is not None and before.driver_called
+        if not was_called:
             await asyncio.to_thread(self._records.write, asked)
         try:
             await self._stage(driver, source, asked, context, pod)
             await self._publish(driver, source, asked, context, pod, rules)
         except CsiFault as fault:
-            if fault.is_final and not was_asked:
+            if fault.is_final and not was_called:
                 await asyncio.to_thread(self._records.write, record)
             raise
-        await self._give(driver, source, asked, pod, rules)
+        await self._apply_fs_group(driver, source, asked, pod, rules)
         return context
 
     async def _attached(self, source: CsiSource, rules: Object) -> dict[str, str]:
-        """Returns what the driver is to know of it. Raises VolumeFault, ApiError."""
+        """Wait for the attachment and return its publish context. Raises VolumeFault or ApiError."""
         try:
             return await self._attachments.ready(source.driver, source.handle)
         except AttachFault as fault:
             if not fault.is_full or not rules.get("nodeAllocatableUpdatePeriodSeconds"):
                 raise
-            await self._drivers.ask_limit(source.driver)  # before the scheduler chooses a node for the next pod
+            await self._drivers.refresh_limit(source.driver)  # before the scheduler places the next pod
             raise NodeFull(f"Node has reached its volume attachment limit, rejecting pod. {fault}") from fault
 
     async def tear_down(self, uid: str) -> None:
-        """Raises VolumeFault, OSError: try again later."""
+        """Unpublish and unstage a pod's volumes. Raises VolumeFault or OSError, and can be retried."""
         for record in await asyncio.to_thread(lambda: list(self._records.of_pod(uid))):
-            async with self._turn(record.volume):
-                if record.is_asked:
+            async with self._lock_for(record.volume):
+                if record.driver_called:
                     try:
                         driver, target = self._drivers.get(record.driver), self._records.target(record)
-                        await _undone(driver.unpublish(record.handle, str(target)), target)
+                        await _undo(driver.unpublish(record.handle, str(target)), target)
                     except CsiFault as fault:
                         raise MountFault("UnmountVolume.TearDown", record.name, fault) from fault
                 await asyncio.to_thread(self._records.remove, record)
@@ -172,23 +171,23 @@ class CsiVolumes:
 
     async def sweep(self) -> None:
         """
-        Unstage what no pod has: a kubelet was killed before it came to that. Only once all pods are known.
+        Unstage volumes that no pod uses, left over by a kubelet that was killed.
 
-        Raises VolumeFault, OSError.
+        Call only after all pods are known. Raises VolumeFault or OSError.
         """
         staged_here, used = await asyncio.to_thread(
             lambda: (list(self._records.staged()), {record.volume for record in self._records.of_pods()})
         )
         for staged in [one for one in staged_here if one.volume not in used]:
-            async with self._turn(staged.volume):
+            async with self._lock_for(staged.volume):
                 await self._unstage(staged)
 
-    # --- steps, in the volume's turn -----------------------------------------------------------------------
+    # --- steps that run under the volume's lock ---
 
     async def _stage(
         self, driver: CsiDriver, source: CsiSource, record: Record, context: Mapping[str, str], pod: Object
     ) -> None:
-        if source.is_ephemeral or record.volume in self._staged or not await driver.can(Ability.STAGE):
+        if source.is_ephemeral or record.volume in self._staged or not await driver.can(NodeCapability.STAGE):
             return
         staged = dataclasses.replace(record, uid="", group="")
         path = self._records.staging(staged)
@@ -241,12 +240,12 @@ class CsiVolumes:
             await asyncio.to_thread(self._records.link_device, record)
 
     async def _expand(self, pod: Object, source: CsiSource, volume: Volume, wanted: int) -> None:
-        """Nothing to do for a driver that does all of it from afar."""
+        """Expand the volume on the node, unless the driver needs only controller-side expansion."""
         driver = self._drivers.get(source.driver)
-        if not await driver.can(Ability.EXPAND):
+        if not await driver.can(NodeCapability.EXPAND):
             return
         record = Record(source.driver, source.handle, source.name, uid_of(pod), is_block=source.is_block)
-        async with self._turn(record.volume):
+        async with self._lock_for(record.volume):
             await driver.expand(
                 api.ExpandRequest(
                     volume_id=source.handle,
@@ -259,12 +258,12 @@ class CsiVolumes:
             )
 
     async def _staging_path(self, driver: CsiDriver, record: Record) -> str:
-        """As the driver is told; empty where nothing is staged."""
-        is_staged = not record.is_ephemeral and await driver.can(Ability.STAGE)
+        """Return the staging path for requests, or an empty string if the volume is not staged."""
+        is_staged = not record.is_ephemeral and await driver.can(NodeCapability.STAGE)
         return str(self._records.staging(record)) if is_staged else ""
 
     async def _unstage(self, record: Record) -> None:
-        """Unless another pod has it."""
+        """Unstage the volume unless another pod uses it."""
         volumes = await asyncio.to_thread(lambda: {other.volume for other in self._records.of_pods()})
         if record.volume in volumes:
             return
@@ -273,7 +272,7 @@ class CsiVolumes:
         if staged is not None:
             try:
                 driver, path = self._drivers.get(staged.driver), self._records.staging(staged)
-                await _undone(driver.unstage(staged.handle, str(path)), path)
+                await _undo(driver.unstage(staged.handle, str(path)), path)
             except CsiFault as fault:
                 raise MountFault("UnmountDevice", staged.name, fault) from fault
             self._staged.discard(staged.volume)
@@ -281,23 +280,25 @@ class CsiVolumes:
         if record.is_attached:
             await self._attachments.release(record.driver, record.handle)
 
-    async def _give(self, driver: CsiDriver, source: CsiSource, record: Record, pod: Object, rules: Object) -> None:
-        """To the pod's fsGroup, where the driver leaves that to us."""
+    async def _apply_fs_group(
+        self, driver: CsiDriver, source: CsiSource, record: Record, pod: Object, rules: Object
+    ) -> None:
+        """Apply the pod's fsGroup, unless the driver does that itself."""
         context = pod["spec"].get("securityContext") or {}
         group, policy = context.get("fsGroup"), rules.get("fsGroupPolicy") or ""
-        if group is None or record.group == str(group) or not kubelet_gives_group(source, policy):
+        if group is None or record.group == str(group) or not kubelet_applies_fs_group(source, policy):
             return
-        if await driver.can(Ability.MOUNT_GROUP):
+        if await driver.can(NodeCapability.MOUNT_GROUP):
             return
         where = f"{record.uid}/volumes/kubernetes.io~csi/{record.name}/mount"
         change = context.get("fsGroupChangePolicy") or ""
         await give_watched(self._records.target(record), int(group), change, partial(self._warn, pod), where)
         await asyncio.to_thread(self._records.write, dataclasses.replace(record, group=str(group)))
 
-    # --- what drivers are told -----------------------------------------------------------------------------
+    # --- request fields ---
 
-    async def _rules(self, source: CsiSource) -> Object:
-        """The CSIDriver's spec; empty without one. Raises VolumeFault, ApiError."""
+    async def _driver_spec(self, source: CsiSource) -> Object:
+        """Return the CSIDriver's spec, or an empty one if it does not exist. Raises VolumeFault or ApiError."""
         found = await self._objects.get(Reference(DRIVER_OBJECTS, "", source.driver))
         mode = "Ephemeral" if source.is_ephemeral else "Persistent"
         if found is None:
@@ -313,11 +314,11 @@ class CsiVolumes:
 
     async def _capability(self, driver: CsiDriver, source: CsiSource, pod: Object) -> api.Capability:
         group = (pod["spec"].get("securityContext") or {}).get("fsGroup")
-        given = "" if group is None or not await driver.can(Ability.MOUNT_GROUP) else str(group)
-        return capability(source, fine_modes=await driver.can(Ability.SINGLE_NODE_MULTI_WRITER), group=given)
+        given = "" if group is None or not await driver.can(NodeCapability.MOUNT_GROUP) else str(group)
+        return capability(source, fine_modes=await driver.can(NodeCapability.SINGLE_NODE_MULTI_WRITER), group=given)
 
     async def _secret(self, named: tuple[str, str] | None) -> dict[str, str]:
-        """Raises VolumeFault, ApiError."""
+        """Return the decoded data of a Secret. Raises VolumeFault or ApiError."""
         if named is None:
             return {}
         found = await self._objects.get(Reference(resources.SECRETS, *named))
@@ -326,15 +327,17 @@ class CsiVolumes:
         return {key: base64.b64decode(value).decode() for key, value in (found.get("data") or {}).items()}
 
     async def _tokens(self, pod: Object, rules: Object) -> dict[str, str]:
-        """Raises ApiError."""
+        """Request the service account tokens that the driver needs. Raises ApiError."""
         asked = rules.get("tokenRequests") or ()
         return token_facts({one.get("audience") or "": await self._objects.token_status(pod, one) for one in asked})
 
 
-async def _undone(call: Awaitable[None], place: Path) -> None:
+async def _undo(call: Awaitable[None], place: Path) -> None:
     """
-    Also when its driver has forgotten the volume, and nothing of it is left at `place`: a kubelet that was killed did
-    not note that it had asked. Raises CsiFault.
+    Await an unpublish or unstage call. Raises CsiFault.
+
+    NOT_FOUND counts as success if nothing is mounted at `place`, because a killed kubelet may already have made the
+    call.
     """
     try:
         await call

@@ -1,10 +1,11 @@
 """
-The certificates of this node: renewed before they end, without a restart, and told of when they are not.
+Renew this node's certificates before they expire, without a restart, and warn about those that are not renewed.
 
-Each is asked for by a CertificateSigningRequest as whom it names: the kubelet's own two, and those of its
-neighbours, which lie beside them. Everybody reads the files again by themselves. What else lies there, a member of
-etcd's for instance, is others' to renew; here it is only looked at. Source: upstream, pkg/kubelet/certificate and
-client-go's certificate manager. Who approves: controller manager.
+The kubelet's two certificates and those of the node's other services are each renewed by a CertificateSigningRequest
+under their own identity, which the controller manager approves. The services reload the files themselves. Other
+certificates in the directory, such as etcd's, are only monitored.
+
+Source: upstream pkg/kubelet/certificate and client-go's certificate manager.
 """
 
 import asyncio
@@ -32,60 +33,64 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-LOOK_SECONDS = 60.0
-"""Between looks at the files: the operator replaces them too."""
+CHECK_INTERVAL = 60.0
+"""Interval between checks of the files, which an operator may also replace."""
 FIRST_PAUSE, LAST_PAUSE = 5.0, 60.0
-"""Seconds after a renewal that failed; each pause is twice the one before."""
-TELL_AGAIN = dt.timedelta(hours=1)
-"""How long an Event lasts."""
-NEIGHBOURS = ("kube-proxy", "cluster-dns", "cluster-ingress")
-"""Other services of a node that have certificates of their own, in the folder of the kubelet's."""
+"""Initial and maximum delay in seconds after a failed renewal. The delay doubles each time."""
+WARNING_INTERVAL = dt.timedelta(hours=1)
+"""Interval between repeated warnings, equal to the lifetime of an Event."""
+NODE_SERVICES = ("kube-proxy", "cluster-dns", "cluster-ingress")
+"""Other node services whose certificates are in the kubelet's certificate directory."""
 
-ENDS = Gauge("hanse_certificate_expiration_timestamp_seconds", "When each certificate here ends.", ("certificate",))
+EXPIRY = Gauge("hanse_certificate_expiration_timestamp_seconds", "Expiry time of each certificate.", ("certificate",))
 ERRORS = Counter("kubelet_certificate_manager_client_expiration_renew_errors", "Renewals that failed.")
 
 
 class NotRenewedError(Exception):
-    """The cluster refused, or answered with what cannot be used. Remedy: what the message says; it is asked again."""
+    """The request was denied or the issued certificate is unusable. The renewal is retried."""
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
-    """One certificate that is renewed here."""
+class ManagedCertificate:
+    """A certificate that the kubelet renews."""
 
     name: str
     files: PairFiles
     serves: bool = False
-    is_made_here: bool = False
-    """Nobody gave the kubelet one, so it began with one that it signed itself."""
+    is_generated: bool = False
+    """Whether no certificate was configured, so that the kubelet started with a self-signed one."""
 
 
-def kept_here(settings: KubeletSettings, client: ApiClient, addresses: Sequence[str]) -> list[Kept]:
-    """What the settings say that the kubelet renews, as far as it is there."""
+def managed_certificates(
+    settings: KubeletSettings, client: ApiClient, addresses: Sequence[str]
+) -> list[ManagedCertificate]:
+    """Return the existing certificates that the settings enable rotation for."""
     found = []
     own, key = client.config.cert_file, client.config.key_file
     if settings.rotate_certificates and own and key:
-        found.append(Kept(own.stem, PairFiles(own, key)))
-        beside = [(name, PairFiles.at(own.with_name(name))) for name in NEIGHBOURS]
-        found += [Kept(name, files) for name, files in beside if files.certificate.exists()]
+        found.append(ManagedCertificate(own.stem, PairFiles(own, key)))
+        others = [(name, PairFiles.at(own.with_name(name))) for name in NODE_SERVICES]
+        found += [ManagedCertificate(name, files) for name, files in others if files.certificate.exists()]
     if settings.rotate_server_certificate:
         certificate, key = serving_pair(settings, addresses)
-        found.append(Kept(certificate.stem, PairFiles(certificate, key), True, not settings.tls_cert_file))
+        found.append(
+            ManagedCertificate(certificate.stem, PairFiles(certificate, key), True, not settings.tls_cert_file)
+        )
     return found
 
 
 def finish_renewals(settings: KubeletSettings) -> None:
-    """Complete what a host did not live to complete, before services read files that do not fit. Raises OSError."""
+    """Complete renewals interrupted by a crash, before services load a mismatched pair. Raises OSError."""
     pairs = [PairFiles(Path(settings.tls_cert_file), Path(settings.tls_key_file))] if settings.tls_cert_file else []
     config = load_kubeconfig(settings.kubeconfig) if settings.kubeconfig else None
     if config and config.cert_file and config.key_file:
         pairs.append(PairFiles(config.cert_file, config.key_file))
-        pairs += [PairFiles.at(config.cert_file.with_name(name)) for name in NEIGHBOURS]
+        pairs += [PairFiles.at(config.cert_file.with_name(name)) for name in NODE_SERVICES]
     for pair in pairs:
         pair.finish()
 
 
-class CertificateKeeper:
+class CertificateManager:
     def __init__(
         self,
         settings: KubeletSettings,
@@ -97,49 +102,49 @@ class CertificateKeeper:
     ) -> None:
         """
         Args:
-            settings: Name the node, and say what is renewed.
-            client: With the kubelet's certificate.
+            settings: The node name and the rotation settings.
+            client: Authenticates with the kubelet's certificate.
             recorder: For Events about the Node.
-            addresses: The node's own, for which it serves.
-            now: The clock, aware.
+            addresses: The node's IPs, for the serving certificate.
+            now: Returns the current timezone-aware time.
         """
         self._settings, self._client, self._recorder, self._now = settings, client, recorder, now
         self._addresses = addresses
         self._pauses: dict[str, float] = {}
-        self._told: dict[str, dt.datetime] = {}
+        self._warned_at: dict[str, dt.datetime] = {}
 
     async def run(self) -> None:
-        """Until cancelled."""
-        kept = kept_here(self._settings, self._client, self._addresses)
+        """Run until cancelled."""
+        kept = managed_certificates(self._settings, self._client, self._addresses)
         while True:
-            waits = [await self.look(one) for one in kept]
+            waits = [await self.check(one) for one in kept]
             self.warn()
-            await asyncio.sleep(min([*waits, LOOK_SECONDS]))
+            await asyncio.sleep(min([*waits, CHECK_INTERVAL]))
 
-    async def look(self, one: Kept) -> float:
-        """Renew it if it is time; returns the seconds until the next look."""
+    async def check(self, one: ManagedCertificate) -> float:
+        """Renew the certificate if it is due. Return the seconds until the next check."""
         try:
             one.files.finish()
             former = one.files.certificate.read_bytes()
             life = read_validity(former)
             wait = (life.renew_at - self._now()).total_seconds()
-            if wait > 0 and not (one.is_made_here and self._is_self_signed(former)):
+            if wait > 0 and not (one.is_generated and self._is_self_signed(former)):
                 return wait
             if await self._renew(one, former):
-                log.info("certificate %s is renewed; the former would have ended at %s", one.name, life.not_after)
+                log.info("renewed certificate %s; the previous one expires at %s", one.name, life.not_after)
             self._pauses.pop(one.name, None)
         except (NotRenewedError, ApiError, OSError, ValueError) as error:
             ERRORS.inc()
             pause = self._pauses.get(one.name, FIRST_PAUSE)
             self._pauses[one.name] = min(2 * pause, LAST_PAUSE)
             why = str(error) or type(error).__name__
-            log.warning("certificate %s is not renewed, trying again in %g s: %s", one.name, pause, why)
+            log.warning("cannot renew certificate %s, retrying in %g s: %s", one.name, pause, why)
             return pause
         return 0.0
 
-    async def _renew(self, one: Kept, former: bytes) -> bool:
-        """Ask as whom the certificate names. Returns whether the answer was put in place."""
-        # Only here: the library for certificates costs 9 MB, and most kubelets are restarted before they need it.
+    async def _renew(self, one: ManagedCertificate, former: bytes) -> bool:
+        """Request a new certificate under the same identity. Return whether it was installed."""
+        # Imported lazily: the cryptography library uses 9 MB, and most kubelets restart before they need it.
         from cluster.client.certificate_requests import DeniedError, ask_for_certificate
         from cluster.pki.inspect import inspect_certificate, is_issued_by
         from cluster.pki.issue import Usage
@@ -158,9 +163,9 @@ class CertificateKeeper:
             except DeniedError as error:
                 raise NotRenewedError(str(error)) from error
             except TimeoutError as error:
-                raise NotRenewedError("nobody approved or signed the request in time") from error
+                raise NotRenewedError("timed out waiting for the request to be approved and signed") from error
         if not is_issued_by(pair.certificate_pem, self._authorities()):
-            raise NotRenewedError("the CA that signed the answer is not trusted here")
+            raise NotRenewedError("the new certificate was signed by an untrusted CA")
         return one.files.install(pair.certificate_pem, pair.key_pem, instead_of=former)
 
     def _serving_content(self) -> "CertificateContent":
@@ -181,7 +186,7 @@ class CertificateKeeper:
         return config.ca_data or (config.ca_file.read_bytes() if config.ca_file else b"")
 
     def warn(self) -> None:
-        """Measure every certificate in the folder, and tell of each that nobody renewed, once an hour."""
+        """Export the expiry of every certificate in the directory, and warn hourly about those not renewed."""
         own, now = self._client.config.cert_file, self._now()
         if own is None:
             return
@@ -192,13 +197,15 @@ class CertificateKeeper:
             except (OSError, ValueError) as error:
                 log.warning("%s cannot be read: %s", path, error)
                 continue
-            ENDS.set(life.not_after.timestamp(), name)
+            EXPIRY.set(life.not_after.timestamp(), name)
             days = life.warning(now)
-            if days and now - self._told.get(name, now - TELL_AGAIN) >= TELL_AGAIN:
-                self._told[name] = now
-                self._tell(f"Certificate {name} was not renewed and ends at {life.not_after:%Y-%m-%d %H:%M}Z", days)
+            if days and now - self._warned_at.get(name, now - WARNING_INTERVAL) >= WARNING_INTERVAL:
+                self._warned_at[name] = now
+                self._record_warning(
+                    f"Certificate {name} was not renewed and expires at {life.not_after:%Y-%m-%d %H:%M}Z", days
+                )
 
-    def _tell(self, what: str, days: int) -> None:
+    def _record_warning(self, what: str, days: int) -> None:
         message = f"{what}, in less than {days} days; run `provision certs rotate --due`."
         log.warning("%s", message)
         name = self._settings.node_name

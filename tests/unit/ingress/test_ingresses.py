@@ -2,7 +2,7 @@ from typing import Any
 
 import pytest
 
-from cluster.api.ingress_classes import CONTROLLER, is_ours
+from cluster.api.ingress_classes import CONTROLLER, is_managed_ingress
 from cluster.ingress.ingresses import merge_ingresses, read_ingress
 from cluster.ingress.merging import Note
 from cluster.ingress.routes import Certificate, Host, ServicePort, Traffic
@@ -135,4 +135,4 @@ def test_classes(spec: dict[str, Any], annotations: dict[str, str], ours: bool) 
         "mine": {"metadata": {"name": "mine", "annotations": default}, "spec": {"controller": CONTROLLER}},
         "theirs": {"metadata": {"name": "theirs"}, "spec": {"controller": "example.com/other"}},
     }
-    assert is_ours({"metadata": {"annotations": annotations}, "spec": spec}, classes) is ours
+    assert is_managed_ingress({"metadata": {"annotations": annotations}, "spec": spec}, classes) is ours

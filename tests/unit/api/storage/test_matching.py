@@ -11,7 +11,7 @@ from cluster.api.storage.matching import (
     by_access_modes,
     find_matching_volume,
     is_claimed_by,
-    volume_misfit,
+    volume_mismatch,
     volume_reaches_node,
 )
 from cluster.machinery.objects import Object
@@ -104,7 +104,7 @@ def test_volumes_that_offer_the_least_come_first() -> None:
     ],
 )
 def test_why_a_named_volume_does_not_do(wanted: Object, offered: Object, why: str) -> None:
-    assert volume_misfit(offered, wanted) == why
+    assert volume_mismatch(offered, wanted) == why
 
 
 def test_a_volume_is_the_claims_by_name_and_by_uid_where_one_is_set() -> None:

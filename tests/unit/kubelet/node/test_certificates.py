@@ -8,7 +8,7 @@ import pytest
 from cluster.client.kubeconfig import ClientConfig
 from cluster.client.rest import ApiClient
 from cluster.kubelet.configuration import KubeletSettings, from_configuration
-from cluster.kubelet.node.certificates import ENDS, NEIGHBOURS, CertificateKeeper, kept_here
+from cluster.kubelet.node.certificates import EXPIRY, NODE_SERVICES, CertificateManager, managed_certificates
 from cluster.machinery.objects import Object
 from cluster.pki.authority import make_authority
 from cluster.pki.catalogue import CERTIFICATES, Renewal
@@ -45,7 +45,7 @@ def client(tmp_path: pathlib.Path) -> ApiClient:
 def test_neighbours_are_what_nodes_renew_beside_the_kubelets_own() -> None:
     asked_for = {entry.path for entry in CERTIFICATES if entry.renewal is Renewal.REQUEST}
 
-    assert asked_for == {"kubelet-client", "kubelet-server", *NEIGHBOURS}
+    assert asked_for == {"kubelet-client", "kubelet-server", *NODE_SERVICES}
 
 
 def test_the_configuration_says_what_is_renewed(client: ApiClient) -> None:
@@ -53,7 +53,7 @@ def test_the_configuration_says_what_is_renewed(client: ApiClient) -> None:
 
     def names(**configuration: bool) -> list[str]:
         given = from_configuration({**served, **configuration})
-        return [one.name for one in kept_here(KubeletSettings(node_name="n1", **given), client, ())]
+        return [one.name for one in managed_certificates(KubeletSettings(node_name="n1", **given), client, ())]
 
     assert names() == []
     assert names(rotateCertificates=True) == ["kubelet-client", "kube-proxy"]
@@ -62,10 +62,10 @@ def test_the_configuration_says_what_is_renewed(client: ApiClient) -> None:
 
 def test_what_nobody_renewed_is_told_once_an_hour_and_measured(client: ApiClient) -> None:
     told, clock = Told(), [NOW + dt.timedelta(days=59)]
-    keeper = CertificateKeeper(KubeletSettings(node_name="n1"), client, told, (), now=lambda: clock[0])
+    keeper = CertificateManager(KubeletSettings(node_name="n1"), client, told, (), now=lambda: clock[0])
     keeper.warn()
     assert told.events == []
-    assert ENDS.value("etcd/server") == (NOW + dt.timedelta(days=90)).timestamp()
+    assert EXPIRY.value("etcd/server") == (NOW + dt.timedelta(days=90)).timestamp()
 
     clock[0] = NOW + dt.timedelta(days=78)
     keeper.warn()
