@@ -10,8 +10,8 @@ HERE = Path(__file__).parent
 
 
 def build() -> Path:
-    """Write generated/*_pb2.py; returns their folder. Raises RuntimeError when the compiler refuses a file."""
-    from grpc_tools import protoc  # heavy, and absent on hosts
+    """Write generated/*_pb2.py and return the directory. Raises RuntimeError if protoc fails."""
+    from grpc_tools import protoc  # slow to import, and not installed on hosts
 
     target = HERE / "generated"
     target.mkdir(exist_ok=True)

@@ -30,7 +30,7 @@ from cluster.kubelet.pods.accessors import CONFIG_MIRROR_ANNOTATION, is_mirror, 
 from cluster.kubelet.pods.admission import PodAdmission
 from cluster.kubelet.pods.api_objects import ApiObjects
 from cluster.kubelet.pods.orphans import pods_on_disk, remove_orphan
-from cluster.kubelet.pods.predicates import NodeAbilities
+from cluster.kubelet.pods.predicates import NodeCapabilities
 from cluster.kubelet.pods.static_pods import mirror_of, read_directory
 from cluster.kubelet.pods.status_manager import StatusWriter
 from cluster.kubelet.pods.worker import PodWorker
@@ -116,7 +116,7 @@ class Kubelet:
             network_error=lambda: self.registration.network_error,
         )
         self.local_volumes = LocalDirectories(Path(settings.local_volumes_dir), self.node.volumes.is_mounted)
-        self.registration.devices = self.devices.room
+        self.registration.devices = self.devices.capacity
         self._images = ImageCollector(runtime, settings)
         self.eviction = EvictionLoop(
             settings, self.machine.memory_bytes, runtime, self.workers, self._free_all_images, self._record_node_event
@@ -126,7 +126,7 @@ class Kubelet:
             node=self.registration.known_node,
             fetch_node=self.registration.refresh,
             others=lambda pod: [w.pod for w in self.workers.values() if w.holds_resources and w.uid != uid_of(pod)],
-            abilities=self._abilities,
+            capabilities=self._abilities,
             pressure=lambda pod: self.shutdown.refusal() or pressure_refusal(pod, self.eviction.conditions),
             devices=self.devices,
             exclusive=self.node.exclusive,
@@ -250,9 +250,9 @@ class Kubelet:
         name = f"pod {pod['metadata']['namespace']}/{pod['metadata']['name']}"
         self._tasks.create_task(self._run_worker(worker), name=name)
 
-    def _abilities(self) -> NodeAbilities:
+    def _abilities(self) -> NodeCapabilities:
         runtime = self.registration.runtime
-        return NodeAbilities(
+        return NodeCapabilities(
             self.settings.allowed_unsafe_sysctls, runtime.supplemental_groups_policy, self.machine.apparmor
         )
 

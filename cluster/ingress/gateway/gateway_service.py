@@ -32,7 +32,7 @@ def service_name(gateway: Object) -> str:
     return f"{name[: _LONGEST_NAME - 9]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
 
-def doorways(services: Iterable[Object]) -> dict[Key, ServiceBinding]:
+def bindings(services: Iterable[Object]) -> dict[Key, ServiceBinding]:
     """Return the addresses and port mappings of Gateway Services, keyed by Gateway."""
     found = {}
     for service in services:
@@ -71,7 +71,7 @@ def _free_port(taken: set[int]) -> int:
     return port
 
 
-def _service(gateway: Object, places: Mapping[int, int]) -> Object:
+def _service(gateway: Object, target_ports: Mapping[int, int]) -> Object:
     metadata, spec = gateway["metadata"], gateway["spec"]
     infrastructure = spec.get("infrastructure") or {}
     name = metadata["name"]
@@ -103,7 +103,7 @@ def _service(gateway: Object, places: Mapping[int, int]) -> Object:
             "externalTrafficPolicy": "Local",
             "ports": [
                 {"name": f"port-{port}", "port": port, "targetPort": place, "protocol": "TCP"}
-                for port, place in places.items()
+                for port, place in target_ports.items()
             ],
             **({"loadBalancerIP": address} if address else {}),
         },
@@ -133,8 +133,8 @@ def stale_services(services: Iterable[Object], gateways: Collection[Key]) -> lis
     """
     found = []
     for service in services:
-        bindings = doorways([service])
-        if bindings and next(iter(bindings)) not in gateways:
+        owned = bindings([service])
+        if owned and next(iter(found_bindings)) not in gateways:
             found.append(service)
     return found
 

@@ -29,5 +29,5 @@ class Snapshot:
     secret: Callable[[Key], Object | None] = lambda key: None
     labels: Callable[[str], Mapping[str, str]] = lambda namespace: {}
     """Returns the labels of a namespace."""
-    doorways: Mapping[Key, ServiceBinding] = field(default_factory=dict)
+    bindings: Mapping[Key, ServiceBinding] = field(default_factory=dict)
     """Keyed by Gateway. A Gateway without an entry is not reachable yet."""

@@ -20,9 +20,9 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.client.served_kinds import ServedKinds
 from cluster.ingress.gateway.gateway_service import (
+    bindings,
     desired_services,
     differs,
-    doorways,
     slice_of_node,
     stale_services,
 )
@@ -151,7 +151,7 @@ class GatewaySource:
                 service=shared_state.services.get,
                 secret=shared_state.secret,
                 labels=self._labels,
-                doorways=doorways(shared_state.services.list()),
+                bindings=bindings(shared_state.services.list()),
             )
         )
         if not shared_state.secrets_known():
@@ -188,7 +188,7 @@ class GatewaySource:
     def _services(self) -> Iterator[Write]:
         services = self._shared.services
         present = services.list()
-        for wanted in desired_services(self._translation.gateways, doorways(present)):
+        for wanted in desired_services(self._translation.gateways, bindings(present)):
             key = key_of(wanted)
             have = services.get(key)
             if have is None:
@@ -200,7 +200,7 @@ class GatewaySource:
                 yield partial(self._client.patch, resources.SERVICES, key.name, change, namespace=key.namespace)
         gateways = {key_of(one) for one in self._kinds.list(kinds.GATEWAYS)}
         for service in stale_services(present, {key_of(one.gateway) for one in self._translation.gateways}):
-            if next(iter(doorways([service]))) in gateways:  # the Gateway now has another class
+            if next(iter(bindings([service]))) in gateways:  # the Gateway now has another class
                 key = key_of(service)
                 yield partial(self._client.delete, resources.SERVICES, key.name, namespace=key.namespace)
 
@@ -233,7 +233,7 @@ class GatewaySource:
         wanted = (
             slice_of_node(service, self._node.name, address, ready)
             for service in self._shared.services.list()
-            if doorways([service])
+            if bindings([service])
             for address in addresses_for_service(service, self._node.addresses)
         )
         await write_all(partial(offer, self._client, self._shared.slices, one) for one in wanted)

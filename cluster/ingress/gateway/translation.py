@@ -94,7 +94,7 @@ def translate(snapshot: Snapshot) -> Translation:
         TranslatedGateway(
             gateway,
             listeners[key],
-            snapshot.doorways.get(key),
+            snapshot.bindings.get(key),
             {listener.name: counted[listener.table] for listener in listeners[key]},
         )
         for key, gateway in gateways.items()

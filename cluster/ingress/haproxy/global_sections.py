@@ -37,9 +37,9 @@ class HaproxySettings:
         return f"unix@{self.socket.with_name('mirror.sock')}"
 
 
-def global_lines(haproxy_settings: HaproxySettings, programs: Collection[str], client_auth: bool) -> Iterator[str]:
+def global_lines(settings: HaproxySettings, programs: Collection[str], client_auth: bool) -> Iterator[str]:
     yield "global"
-    yield f"  stats socket {haproxy_settings.socket} mode 600 level admin"
+    yield f"  stats socket {settings.socket} mode 600 level admin"
     yield "  hard-stop-after 1h"
     yield "  tune.bufsize 32768"
     yield "  tune.ssl.default-dh-param 2048"
@@ -48,14 +48,14 @@ def global_lines(haproxy_settings: HaproxySettings, programs: Collection[str], c
     yield "  ssl-default-bind-options ssl-min-ver TLSv1.2"
     if AUTHORIZE not in programs:  # no HTTPS client is needed; loading the host's CAs takes 75% of a reload
         yield "  httpclient.ssl.verify none"
-    if haproxy_settings.user:
-        yield f"  user {haproxy_settings.user}"
+    if settings.user:
+        yield f"  user {settings.user}"
     yield from (f"  lua-load {HERE}/{name}" for name in programs)
     if MIRROR in programs:
-        yield f"  set-var proc.mirror str({haproxy_settings.mirror_socket})"
-    if AUTHORIZE in programs and haproxy_settings.name_server:
+        yield f"  set-var proc.mirror str({settings.mirror_socket})"
+    if AUTHORIZE in programs and settings.name_server:
         yield "resolvers default"
-        yield f"  nameserver cluster {haproxy_settings.name_server}:53"
+        yield f"  nameserver cluster {settings.name_server}:53"
     yield from (
         "defaults",
         "  mode http",
@@ -72,14 +72,14 @@ def global_lines(haproxy_settings: HaproxySettings, programs: Collection[str], c
         "  retries 3",
         "  retry-on conn-failure empty-response",
     )
-    if haproxy_settings.metrics_port:
+    if settings.metrics_port:
         yield "frontend metrics"
-        yield f"  bind 127.0.0.1:{haproxy_settings.metrics_port}"
+        yield f"  bind 127.0.0.1:{settings.metrics_port}"
         yield "  http-request use-service prometheus-exporter if { path /metrics }"
         yield "  http-request return status 200 content-type text/plain string ok if { path /healthz }"
     if MIRROR in programs:
         yield "frontend mirror"
-        yield f"  bind {haproxy_settings.mirror_socket} mode 600{f' user {places.user}' if haproxy_settings.user else ''}"
+        yield f"  bind {settings.mirror_socket} mode 600{f' user {settings.user}' if settings.user else ''}"
         yield "  http-request set-var(txn.to) req.hdr(x-hanse-mirror)"
         yield "  http-request del-header x-hanse-mirror"
         yield "  use_backend %[var(txn.to)]"

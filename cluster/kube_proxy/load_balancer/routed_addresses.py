@@ -88,10 +88,10 @@ def _link(*arguments: str) -> None:
         )
 
 
-def _change(held: Iterable[str], ours: Iterable[str]) -> None:
-    for address in sorted(set(held) ^ set(ours)):
+def _change(held: Iterable[str], desired: Iterable[str]) -> None:
+    for address in sorted(set(held) ^ set(desired)):
         there = VirtualAddress(ip_interface(f"{address}/{family_of(address).bits}"), DEVICE)
-        if address in set(ours):
+        if address in set(desired):
             put(there)
             log.info("advertising %s over BGP", address)
         else:

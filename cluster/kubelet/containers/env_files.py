@@ -1,7 +1,7 @@
 """
-Variables from a file in a volume (`valueFrom.fileKeyRef`): `NAME='value'` a line, or over several lines.
+Read environment variables from a file in a volume (`valueFrom.fileKeyRef`).
 
-`parse` is pure. Source: upstream pkg/kubelet/util/env.
+Each entry is `NAME='value'` and may span several lines. Source: upstream pkg/kubelet/util/env.
 """
 
 import os
@@ -21,7 +21,7 @@ _EMPTY = re.compile(r"[ \t][^\n]*(?:\n|\Z)|(?:\n|\Z)")
 
 
 def parse(text: str) -> dict[str, str]:
-    """The first value of each name counts. Raises ValueError with the line that is wrong."""
+    """Parse an env file. The first value of a name wins. Raises ValueError with the invalid line's number."""
     found: dict[str, str] = {}
     at = 0
     while at < len(text):
@@ -46,7 +46,7 @@ def file_references(container: Object) -> Iterator[Object]:
 
 
 def read_files(container: Object, volumes: Mapping[str, Path]) -> dict[tuple[str, str], dict[str, str]]:
-    """(volume, path) -> its variables. Blocking. Raises MissingReference."""
+    """Read the container's env files, keyed by (volume, path). Blocking. Raises MissingReference."""
     found: dict[tuple[str, str], dict[str, str]] = {}
     for reference in file_references(container):
         volume, path = reference["volumeName"], reference["path"]
@@ -60,7 +60,7 @@ def read_files(container: Object, volumes: Mapping[str, Path]) -> dict[tuple[str
 
 
 def _read(volume: Path, path: str) -> str:
-    """A container may have put a link there: nothing outside the volume is read."""
+    """Read a file without following symlinks out of the volume, which a container may have created."""
     base, parts = resolve_below(volume, path)
     if not base.joinpath(*parts).is_file():
         raise OSError("no such file")

@@ -1,8 +1,8 @@
 """
-The environment of a container: env, envFrom, $(VAR) expansion, downward API, service variables. Pure.
+Build a container's environment: env, envFrom, $(VAR) expansion, downward API and Service variables. No I/O.
 
-What it needs from the API is handed in; a missing thing raises `MissingReference`, and the container waits
-with reason CreateContainerConfigError, as upstream's does.
+The caller supplies the API objects. A missing one raises `MissingReference`, and the container waits with reason
+CreateContainerConfigError, as upstream.
 """
 
 import base64
@@ -20,18 +20,18 @@ _REFERENCE = re.compile(r"\$(\$|\([^)]*\)?)?")
 
 
 class MissingReference(Exception):
-    """A ConfigMap, Secret, key or field that the pod names does not exist. Remedy: make it; the pod is tried again."""
+    """A ConfigMap, Secret, key or field that the pod refers to does not exist. The start is retried."""
 
 
 @dataclass(frozen=True, slots=True)
 class PodFacts:
-    """What the downward API tells beyond the Pod object."""
+    """Downward API values that are not in the Pod object."""
 
     host_ips: tuple[str, ...]
     pod_ips: tuple[str, ...]
     node_name: str
     node_allocatable: Mapping[str, int]
-    """Millicores and bytes: an absent limit means all of the node."""
+    """In millicores and bytes. Used in place of a missing limit."""
 
 
 Lookup = Callable[[str], Object | None]
@@ -43,7 +43,7 @@ Files = Mapping[tuple[str, str], Mapping[str, str]]
 
 
 def expand(text: str, variables: Mapping[str, str]) -> str:
-    """Replace $(NAME); $$ is a dollar; what is unknown stays as it is written."""
+    """Expand $(NAME) references. $$ is a literal dollar sign, and unknown names are left unchanged."""
 
     def replace(match: re.Match[str]) -> str:
         body = match.group(1)
@@ -59,7 +59,7 @@ def expand(text: str, variables: Mapping[str, str]) -> str:
 
 
 def field_value(pod: Object, path: str, facts: PodFacts) -> str:
-    """The downward API's fieldRef. Raises MissingReference for a path it does not know."""
+    """Resolve a downward API fieldRef. Raises MissingReference for an unsupported path."""
     metadata, spec = pod["metadata"], pod["spec"]
     match = re.fullmatch(r"metadata\.(labels|annotations)\['([^']+)'\]", path)
     if match:
@@ -87,7 +87,7 @@ def field_value(pod: Object, path: str, facts: PodFacts) -> str:
 
 
 def format_map(values: Mapping[str, str]) -> str:
-    """`key="value"` a line, sorted, quotes and newlines escaped."""
+    """Format a map as sorted `key="value"` lines, escaping quotes and newlines."""
     lines = []
     for key in sorted(values):
         escaped = values[key].replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n").replace("\t", "\\t")
@@ -96,7 +96,7 @@ def format_map(values: Mapping[str, str]) -> str:
 
 
 def resource_value(pod: Object, reference: Mapping[str, str], container: Object, facts: PodFacts) -> str:
-    """The downward API's resourceFieldRef, divided and rounded up as asked."""
+    """Resolve a downward API resourceFieldRef, divided by its divisor and rounded up."""
     named = reference.get("containerName")
     if named:
         found = find_container(pod, named)
@@ -144,7 +144,7 @@ def _value_from(
     secrets: Lookup,
     files: Files,
 ) -> str | None:
-    """One env entry's valueFrom; None leaves the variable out (an optional key that does not exist)."""
+    """Resolve one valueFrom. Return None for a missing optional key, which omits the variable."""
     if reference := source.get("fieldRef"):
         return field_value(pod, reference["fieldPath"], facts)
     if reference := source.get("resourceFieldRef"):
@@ -171,7 +171,7 @@ def _value_from(
         if not text and not reference.get("optional"):
             raise MissingReference(f'environment variable key "{reference["key"]}" not found in {reference["path"]}')
         return text or None
-    raise MissingReference("env entry has a valueFrom that names no source")
+    raise MissingReference("env entry has a valueFrom without a source")
 
 
 def container_environment(
@@ -185,10 +185,9 @@ def container_environment(
     files: Files = MappingProxyType({}),
 ) -> dict[str, str]:
     """
-    All variables of a container, in the order upstream gives them precedence: services, envFrom, env.
+    Return all variables of a container. As upstream, env overrides envFrom, which overrides Service variables.
 
-    Raises:
-        MissingReference: something the pod names does not exist.
+    Raises MissingReference if something that the pod refers to does not exist.
     """
     from_sources: dict[str, str] = {}
     for source in container.get("envFrom") or ():
@@ -213,10 +212,10 @@ def _variable_name(text: str) -> str:
 
 def service_variables(services: Iterable[Object], namespace: str, *, links: bool) -> dict[str, str]:
     """
-    REDIS_SERVICE_HOST and friends.
+    Return the Service variables, such as REDIS_SERVICE_HOST.
 
-    The API's own Service (default/kubernetes) is always told; those of the pod's namespace only when the pod
-    has enableServiceLinks. Headless Services have none.
+    The default/kubernetes Service is always included, and Services in the pod's namespace only with enableServiceLinks.
+    Headless Services have no variables.
     """
     chosen: dict[str, Object] = {}
     for service in services:

@@ -1,14 +1,14 @@
 """
-Actions on a container that the API describes: HTTP, TCP, gRPC, a command, a pause. For probes and lifecycle hooks.
+Run the actions of probes and lifecycle hooks: HTTP, TCP, gRPC, exec and sleep.
 
-Every function raises `HandlerFailed` with the text that the event shows; time is the caller's (asyncio.timeout).
+Failures raise `HandlerFailed` with the message for the Event. The caller enforces timeouts.
 """
 
 import asyncio
 from collections.abc import Callable, Sequence
 
 from cluster.kubelet.containers.environment import expand
-from cluster.kubelet.containers.http_get import HttpFailed, HttpGet, PlainAnswer
+from cluster.kubelet.containers.http_get import HttpFailed, HttpGet, PlainHttpResponse
 from cluster.kubelet.runtime.interface import ContainerRuntime, RuntimeFault
 from cluster.machinery.objects import Object
 from cluster.net.connection_errors import dial
@@ -19,21 +19,21 @@ MAX_OUTPUT = 10 * 1024
 
 
 class HandlerFailed(Exception):
-    """The action failed. Remedy: the workload's; the kubelet restarts or unreadies the container."""
+    """The probe or hook action failed."""
 
 
-class NotAsked(HandlerFailed):
-    """The action could not even be tried."""
+class HandlerNotRun(HandlerFailed):
+    """The action could not be attempted, so its result is unknown."""
 
 
 def resolve_port(container: Object, port: int | str) -> int:
-    """A number, or the name of one of the container's ports. Raises NotAsked."""
+    """Resolve a port number or the name of a container port. Raises HandlerNotRun."""
     if isinstance(port, int) or str(port).isdigit():
         return int(port)
     for named in container.get("ports") or ():
         if named.get("name") == port:
             return int(named["containerPort"])
-    raise NotAsked(f"couldn't find port: {port} of container {container['name']}")
+    raise HandlerNotRun(f"couldn't find port: {port} of container {container['name']}")
 
 
 class Handlers:
@@ -45,14 +45,14 @@ class Handlers:
 
     async def probe(self, probe: Object, container: Object, container_id: str, pod_ip: str, seconds: int) -> str:
         """
-        One try; returns a warning, empty for none. `seconds` limits a command in the runtime.
+        Run a probe once and return a warning, or an empty string. `seconds` is the timeout for exec probes.
 
-        A command sees the variables that the container's spec gives a plain value.
+        Exec commands are expanded with the variables that have a literal value in the container spec.
         """
         if command := probe.get("exec"):
             plain = {e["name"]: str(e.get("value") or "") for e in container.get("env") or () if not e.get("valueFrom")}
-            words = [expand(word, plain) for word in command.get("command") or ()]
-            await self._command(container_id, words, seconds)
+            arguments = [expand(word, plain) for word in command.get("command") or ()]
+            await self._command(container_id, arguments, seconds)
         elif http := probe.get("httpGet"):
             return await self._http_probe(http, container, pod_ip)
         elif tcp := probe.get("tcpSocket"):
@@ -60,7 +60,7 @@ class Handlers:
         elif grpc := probe.get("grpc"):
             await self._grpc(pod_ip, int(grpc["port"]), grpc.get("service") or "")
         else:
-            raise HandlerFailed("the probe names no action")
+            raise HandlerFailed("the probe specifies no action")
         return ""
 
     async def hook(
@@ -72,7 +72,7 @@ class Handlers:
         seconds: int,
         warn: Callable[[str, str], None],
     ) -> None:
-        """postStart or preStop. An HTTP server may answer what it likes; `warn` takes an Event's reason and message."""
+        """Run a postStart or preStop hook. Any HTTP status is a success. `warn` takes an Event reason and message."""
         if command := hook.get("exec"):
             await self._command(container_id, command.get("command") or (), seconds)
         elif http := hook.get("httpGet"):
@@ -80,12 +80,12 @@ class Handlers:
         elif pause := hook.get("sleep"):
             await asyncio.sleep(float(pause["seconds"]))
         else:
-            raise HandlerFailed("the hook names no action")
+            raise HandlerFailed("the hook specifies no action")
 
     async def _http_probe(self, http: Object, container: Object, pod_ip: str) -> str:
         port = resolve_port(container, http["port"])
         try:
-            answer = await self._http.get(http, pod_ip, port, "probe", leave_host=False)
+            answer = await self._http.get(http, pod_ip, port, "probe", follow_other_hosts=False)
         except HttpFailed as failure:
             raise HandlerFailed(str(failure)) from failure
         if 300 <= answer.status < 400:
@@ -98,11 +98,11 @@ class Handlers:
         port = resolve_port(container, http["port"])
         try:
             try:
-                await self._http.get(http, pod_ip, port, "lifecycle", leave_host=True)
-            except PlainAnswer:
+                await self._http.get(http, pod_ip, port, "lifecycle", follow_other_hosts=True)
+            except PlainHttpResponse:
                 plain = [h for h in http.get("httpHeaders") or () if h["name"].lower() != "authorization"]
                 again = {**http, "scheme": "HTTP", "httpHeaders": plain}
-                await self._http.get(again, pod_ip, port, "lifecycle", leave_host=True)
+                await self._http.get(again, pod_ip, port, "lifecycle", follow_other_hosts=True)
                 where = f"{http.get('host') or pod_ip}:{port}"
                 text = f"request to HTTPS lifecycle hook {where} got HTTP response, retry with HTTP succeeded"
                 warn("LifecycleHTTPFallback", text)
@@ -115,7 +115,7 @@ class Handlers:
         except RuntimeFault as error:
             if error.code == "DEADLINE_EXCEEDED":
                 raise HandlerFailed(f"command timed out: {error.message}") from error
-            raise NotAsked(error.message) from error
+            raise HandlerNotRun(error.message) from error
         if result.exit_code:
             output = (result.stdout + result.stderr)[:MAX_OUTPUT].decode(errors="replace")
             raise HandlerFailed(output or f"command exited with {result.exit_code}")

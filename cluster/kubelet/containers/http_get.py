@@ -1,5 +1,5 @@
 """
-The httpGet of probes and lifecycle hooks. Nobody's certificate is checked: the question is whether a pod answers.
+The httpGet action of probes and lifecycle hooks. Certificates are not verified.
 
 Source: upstream pkg/probe/http.
 """
@@ -20,14 +20,14 @@ MAX_REDIRECTS = 10
 
 
 class HttpFailed(Exception):
-    """No answer. Remedy: the workload's."""
+    """The request got no HTTP response."""
 
 
-class PlainAnswer(HttpFailed):
-    """The server speaks HTTP where HTTPS was asked for."""
+class PlainHttpResponse(HttpFailed):
+    """The server responded with plain HTTP to an HTTPS request."""
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     status: int
     body: str
 
@@ -40,7 +40,7 @@ def address(http: Object, pod_ip: str, port: int) -> URL:
 
 
 def headers_of(http: Object, purpose: str) -> CIMultiDict[str]:
-    """Those that the spec gives, and ours where it gives none. An empty Accept leaves it out."""
+    """Return the spec's headers plus defaults. An empty Accept value omits that header."""
     given = CIMultiDict((h["name"], str(h.get("value") or "")) for h in http.get("httpHeaders") or ())
     given.setdefault("User-Agent", f"kube-{purpose}/{KUBERNETES_MINOR}")
     if not given.setdefault("Accept", "*/*"):
@@ -49,31 +49,31 @@ def headers_of(http: Object, purpose: str) -> CIMultiDict[str]:
 
 
 class HttpGet:
-    """One session for all; connections are not kept."""
+    """An HTTP client shared by all probes and hooks. Connections are not reused."""
 
     def __init__(self) -> None:
         self._session: aiohttp.ClientSession | None = None
-        self._trusting = ssl.create_default_context()
-        self._trusting.check_hostname = False
-        self._trusting.verify_mode = ssl.CERT_NONE
+        self._unverified_tls = ssl.create_default_context()
+        self._unverified_tls.check_hostname = False
+        self._unverified_tls.verify_mode = ssl.CERT_NONE
 
     async def close(self) -> None:
         if self._session is not None:
             await self._session.close()
 
-    async def get(self, http: Object, pod_ip: str, port: int, purpose: str, *, leave_host: bool) -> Answer:
+    async def get(self, http: Object, pod_ip: str, port: int, purpose: str, *, follow_other_hosts: bool) -> Response:
         """
-        The answer after all redirects. One to another host is followed only with `leave_host`.
+        Return the response after redirects. Redirects to other hosts need `follow_other_hosts`.
 
-        Raises HttpFailed, PlainAnswer.
+        Raises HttpFailed or PlainHttpResponse.
         """
         start = url = address(http, pod_ip, port)
         headers = headers_of(http, purpose)
         for _ in range(MAX_REDIRECTS):
             status, location, body = await self._once(url, headers)
             following = url.join(URL(location)) if location and status in (301, 302, 303, 307, 308) else None
-            if following is None or (following.host != start.host and not leave_host):
-                return Answer(status, body)
+            if following is None or (following.host != start.host and not follow_other_hosts):
+                return Response(status, body)
             url = following
         raise HttpFailed(f'Get "{url}": stopped after {MAX_REDIRECTS} redirects')
 
@@ -85,12 +85,14 @@ class HttpGet:
                 connector=connector, skip_auto_headers=skipped, cookie_jar=aiohttp.DummyCookieJar()
             )
         try:
-            async with self._session.get(url, headers=headers, ssl=self._trusting, allow_redirects=False) as answer:
+            async with self._session.get(
+                url, headers=headers, ssl=self._unverified_tls, allow_redirects=False
+            ) as answer:
                 body = await answer.content.read(MAX_BODY)
                 return answer.status, answer.headers.get("Location", ""), body.decode(errors="replace")
         except aiohttp.ClientConnectorSSLError as error:
             if "WRONG_VERSION_NUMBER" in str(error):
-                raise PlainAnswer(f'Get "{url}": http: server gave HTTP response to HTTPS client') from error
+                raise PlainHttpResponse(f'Get "{url}": http: server gave HTTP response to HTTPS client') from error
             raise HttpFailed(f'Get "{url}": {error}') from error
         except aiohttp.ClientConnectorError as error:
             raise HttpFailed(f'Get "{url}": {dial(url.host or "", url.port or 0, error.os_error)}') from error

@@ -1,7 +1,7 @@
 """
-/var/log/containers: a link to every container's log, named so that a log shipper knows pod, namespace and container.
+Maintain /var/log/containers: one symlink per container log, named after pod, namespace and container.
 
-Beside the directory of pod logs. Fluent Bit, Promtail and their kind read here. Blocking.
+Log shippers such as Fluent Bit and Promtail read this directory. All functions block.
 """
 
 import logging
@@ -20,7 +20,7 @@ def links_dir(log_dir: str) -> Path:
 
 
 def link_log(log_dir: str, pod: Object, container: str, container_id: str, target: Path) -> None:
-    """A log that cannot be linked is told and still there."""
+    """Create the symlink for a container's log. A failure is only logged."""
     metadata = pod["metadata"]
     stem = f"{metadata['name']}_{metadata['namespace']}_{container}"
     tail = f"-{container_id}.log"
@@ -30,11 +30,11 @@ def link_log(log_dir: str, pod: Object, container: str, container_id: str, targe
         link.unlink(missing_ok=True)
         link.symlink_to(target)
     except OSError as error:
-        log.warning("log shippers do not find %s: %s", target, error)
+        log.warning("cannot link %s for log shippers: %s", target, error)
 
 
 def remove_dead_links(log_dir: str, alive: Collection[str]) -> None:
-    """Of logs that are gone. `alive` are paths of logs in use: in the middle of a rotation those seem gone too."""
+    """Remove dangling symlinks, except to the `alive` logs, which are briefly missing during rotation."""
     directory = links_dir(log_dir)
     for link in directory.glob("*.log") if directory.is_dir() else ():
         if link.is_symlink() and not link.exists() and str(link.readlink()) not in alive:

@@ -1,7 +1,7 @@
 """
-Which run of a container `kubectl logs` means, and why there is none: by the status that people see. Pure.
+Select the container instance for `kubectl logs` from the pod's status. No I/O.
 
-Source of the texts: upstream pkg/kubelet/kubelet_pods.go, validateContainerLogStatus.
+Error messages are from upstream pkg/kubelet/kubelet_pods.go, validateContainerLogStatus.
 """
 
 from cluster.machinery.objects import Object
@@ -13,21 +13,21 @@ _WAITING = {
 
 
 class NoLog(Exception):
-    """There is nothing to show. Remedy: what the message says of the container."""
+    """The container has no log to show. The message gives the reason."""
 
 
 def logged_run(status: Object, pod: str, container: str, *, previous: bool) -> str:
-    """The container id. `previous` is the run that lastState tells of. Raises NoLog."""
-    who = f'container "{container}" in pod "{pod}"'
+    """Return the container ID, that of lastState if `previous` is set. Raises NoLog."""
+    subject = f'container "{container}" in pod "{pod}"'
     fields = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
     entry = next((s for field in fields for s in status.get(field) or () if s["name"] == container), None)
     if entry is None:
-        raise NoLog(f"{who} is not available")
+        raise NoLog(f"{subject} is not available")
     state = entry.get("state") or {}
     over, last = state.get("terminated") or {}, (entry.get("lastState") or {}).get("terminated") or {}
     if previous:
         if not last.get("containerID"):
-            raise NoLog(f"previous terminated {who} not found")
+            raise NoLog(f"previous terminated {subject} not found")
         return _id(last)
     if "running" in state:
         return _id(entry)
@@ -35,12 +35,12 @@ def logged_run(status: Object, pod: str, container: str, *, previous: bool) -> s
         if ended.get("containerID"):
             return _id(ended)
     if over or last:
-        raise NoLog(f"{who} is terminated")
+        raise NoLog(f"{subject} is terminated")
     waiting = state.get("waiting")
     if waiting is None:
-        raise NoLog(f"{who} is waiting to start - no logs yet")
+        raise NoLog(f"{subject} is waiting to start - no logs yet")
     reason = waiting.get("reason", "")
-    raise NoLog(f"{who} is waiting to start: {_WAITING.get(reason, reason)}")
+    raise NoLog(f"{subject} is waiting to start: {_WAITING.get(reason, reason)}")
 
 
 def _id(entry: Object) -> str:

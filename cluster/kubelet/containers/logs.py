@@ -1,7 +1,7 @@
 """
-Reads container logs as the runtime writes them: `TIME stdout|stderr F|P text`, a line each.
+Read container logs in the CRI format: one `TIME stdout|stderr F|P text` entry per line.
 
-Source: the CRI's log format; options are those of pods/log.
+The options are those of the pods/log subresource.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ class LogOptions:
     limit_bytes: int | None = None
     since: datetime | None = None
     stream: str = ""
-    """stdout or stderr alone; empty for both."""
+    """`stdout` or `stderr`; empty for both."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,11 +34,11 @@ class LogLine:
     time: str
     stream: str
     text: bytes
-    """With its newline when the line is whole, without for a part of a long line."""
+    """Ends with a newline unless it is a partial line."""
 
 
 def parse_line(raw: bytes) -> LogLine | None:
-    """None for a line that is not in the format: it is left out."""
+    """Parse one log entry. Return None if it is malformed."""
     parts = raw.rstrip(b"\n").split(b" ", 3)
     if len(parts) < 3 or parts[1] not in (b"stdout", b"stderr"):
         return None
@@ -48,7 +48,7 @@ def parse_line(raw: bytes) -> LogLine | None:
 
 
 def parse_time(text: str) -> datetime:
-    """RFC 3339 with nanoseconds, cut to microseconds."""
+    """Parse an RFC 3339 time, truncating nanoseconds to microseconds."""
     head, dot, tail = text.partition(".")
     if dot:
         digits = tail.rstrip("Zz").partition("+")[0].partition("-")[0]
@@ -58,7 +58,7 @@ def parse_time(text: str) -> datetime:
 
 
 def tail_offset(file: BinaryIO, lines: int, end: int) -> int:
-    """Where the last `lines` lines before `end` begin. Blocking."""
+    """Return the offset of the last `lines` lines before `end`. Blocking."""
     if lines <= 0:
         return end
     position, found = end, 0
@@ -78,7 +78,7 @@ def tail_offset(file: BinaryIO, lines: int, end: int) -> int:
 
 
 async def open_log(path: Path) -> BinaryIO:
-    """In the middle of a rotation the name is gone for a moment: wait for it. Raises FileNotFoundError."""
+    """Open a log, retrying because it is briefly missing during rotation. Raises FileNotFoundError."""
     for _ in range(ROTATION_TRIES):
         with contextlib.suppress(FileNotFoundError):
             return path.open("rb")
@@ -88,10 +88,10 @@ async def open_log(path: Path) -> BinaryIO:
 
 async def read_log(path: Path, options: LogOptions, is_running: Callable[[], bool]) -> AsyncIterator[bytes]:
     """
-    The log as `kubectl logs` shows it.
+    Yield the log as `kubectl logs` shows it. Raises FileNotFoundError.
 
-    Follows a rotation: when another file appears under the name, it goes on there. Ends when the container
-    does (`is_running`); without `follow`, where the file ended when it was asked for. Raises FileNotFoundError.
+    With `follow`, continue across rotations until `is_running` returns False. Otherwise stop at the size that the file
+    had when the request started.
     """
     left = options.limit_bytes
     file = await open_log(path)
@@ -112,7 +112,7 @@ async def read_log(path: Path, options: LogOptions, is_running: Callable[[], boo
                     file, rest, replaced = await open_log(path), b"", False
                     continue
                 if _is_replaced(file.fileno(), path):
-                    replaced = True  # what was written between our read and the rotation is still to be read
+                    replaced = True  # first read what was written just before the rotation
                     continue
                 if ending:
                     return

@@ -1,7 +1,7 @@
 """
-Startup, liveness and readiness probes of one pod's containers: one task a probed container.
+Run the startup, liveness and readiness probes of one pod, with one task per probed container.
 
-The worker reads `findings()` and is woken when they change.
+The pod worker reads `results()` and is woken when they change.
 """
 
 import asyncio
@@ -10,9 +10,9 @@ import logging
 import time
 from collections.abc import Callable
 
-from cluster.kubelet.containers.handlers import HandlerFailed, Handlers, NotAsked
+from cluster.kubelet.containers.handlers import HandlerFailed, HandlerNotRun, Handlers
 from cluster.kubelet.pods.accessors import PodContainer, all_containers
-from cluster.kubelet.pods.plan import Observation, ProbeFindings
+from cluster.kubelet.pods.plan import Observation, ProbeResults
 from cluster.kubelet.runtime.interface import Container, ContainerState
 from cluster.machinery.objects import Object
 
@@ -35,11 +35,11 @@ class PodProbes:
         self._failed: dict[str, str] = {}
         self._is_ending = False
 
-    def findings(self) -> ProbeFindings:
-        return ProbeFindings(frozenset(self._started), frozenset(self._ready), dict(self._failed))
+    def results(self) -> ProbeResults:
+        return ProbeResults(frozenset(self._started), frozenset(self._ready), dict(self._failed))
 
     def follow(self, pod: Object, observed: Observation) -> None:
-        """Probe what runs, stop probing what does not."""
+        """Start probing running containers and stop probing the others."""
         running = {c.id: c for c in observed.containers if c.state is ContainerState.RUNNING}
         for gone in self._tasks.keys() - running.keys():
             self._tasks.pop(gone).cancel()
@@ -55,7 +55,7 @@ class PodProbes:
                 self._started.add(run.id)
                 self._ready.add(run.id)
                 continue
-            # A kubelet that was restarted goes on from what it had reported of the same container.
+            # After a kubelet restart, resume from the status that was last reported for the container.
             was_started, was_ready = before.get(run.id, (False, False))
             if was_started or not item.spec.get("startupProbe"):
                 self._started.add(run.id)
@@ -73,21 +73,21 @@ class PodProbes:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def only_readiness(self) -> None:
-        """The pod is ending: whether it still serves matters, whether it lives or has started does not."""
+        """Stop startup and liveness probes, because the pod is terminating. Readiness probes continue."""
         self._is_ending = True
         self._failed.clear()
 
     def unready(self) -> None:
-        """Nothing runs any more."""
+        """Mark all containers as not ready, because none is running."""
         self._ready.clear()
         self._failed.clear()
 
     async def _probe(self, item: PodContainer, run: Container, ip: str) -> None:
         try:
             await self._probe_in_turn(item, run, ip)
-        except* Exception as unforeseen:
-            # Nobody awaits this task: without a word the container would stay unprobed and nobody knew why.
-            log.exception("container %s is not probed any more", item.name, exc_info=unforeseen)
+        except* Exception as errors:
+            # Nothing awaits this task, so log the error or probing would stop silently.
+            log.exception("probing of container %s stopped unexpectedly", item.name, exc_info=errors)
 
     async def _probe_in_turn(self, item: PodContainer, run: Container, ip: str) -> None:
         spec = item.spec
@@ -152,19 +152,19 @@ class PodProbes:
             await asyncio.sleep(_period(probe))
 
     async def _once(self, kind: str, probe: Object, item: PodContainer, run: Container, ip: str) -> bool | None:
-        """One try. None when nobody could ask: that says nothing of the container."""
+        """Run a probe once. Return None if it could not be run, which counts as neither success nor failure."""
         seconds = int(probe.get("timeoutSeconds") or 1)
         try:
-            # The runtime ends a command by itself; the second on top lets it say so.
+            # The runtime enforces the exec timeout itself. The extra second lets it report that.
             async with asyncio.timeout(seconds + (1 if probe.get("exec") else 0)):
                 warning = await self._handlers.probe(probe, item.spec, run.id, ip, seconds)
             if warning:
                 self._record(item.name, "Warning", "ProbeWarning", f"{kind} probe warning: {warning}")
         except TimeoutError:
-            message = f"{kind} probe failed: context deadline exceeded: no answer within {seconds} s"
+            message = f"{kind} probe failed: context deadline exceeded: no response within {seconds} s"
             self._record(item.name, "Warning", "Unhealthy", message)
             return False
-        except NotAsked as error:
+        except HandlerNotRun as error:
             text = f"{kind} probe errored and resulted in unknown state: {error}"
             self._record(item.name, "Warning", "Unhealthy", text)
             return None
@@ -175,7 +175,7 @@ class PodProbes:
 
 
 def _reported(pod: Object) -> dict[str, tuple[bool, bool]]:
-    """Container id -> (started, ready) as the API has it."""
+    """Return container ID -> (started, ready) from the pod's status."""
     status = pod.get("status") or {}
     return {
         str(entry["containerID"]).rpartition("//")[2]: (bool(entry.get("started")), bool(entry.get("ready")))

@@ -1,5 +1,5 @@
 """
-From a Pod to what the runtime is asked for: sandbox and container specs. Pure.
+Convert a Pod into sandbox and container specs for the runtime. No I/O.
 
 Source: upstream kuberuntime, generatePodSandboxConfig, generateContainerConfig and security_context.go.
 """
@@ -21,7 +21,7 @@ from cluster.kubelet.pods.accessors import (
     uses_host_network,
 )
 from cluster.kubelet.pods.sysctls import normalized
-from cluster.kubelet.resources.device_allocation import GivenDevices
+from cluster.kubelet.resources.device_allocation import ContainerDevices
 from cluster.kubelet.resources.requests_and_limits import container_resources
 from cluster.kubelet.runtime.interface import (
     CONTAINER_NAME_LABEL,
@@ -59,7 +59,7 @@ READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysr
 
 
 class ConfigurationError(Exception):
-    """The container cannot be configured as asked: CreateContainerConfigError. Remedy: change the pod or the image."""
+    """The container's configuration is invalid. Reported as CreateContainerConfigError."""
 
 
 def pod_labels(pod: Object) -> dict[str, str]:
@@ -120,7 +120,7 @@ def supplemental_groups(pod: Object, volume_groups: Sequence[int] = ()) -> tuple
 
 @dataclass(frozen=True, slots=True)
 class NodeView:
-    """What specs need to know of the node."""
+    """The node properties that specs depend on."""
 
     log_root: str
     cluster_domain: str
@@ -131,12 +131,12 @@ class NodeView:
 
 @dataclass(frozen=True, slots=True)
 class Isolation:
-    """How a pod is kept apart from the host."""
+    """The runtime handler and user namespace of a pod."""
 
     handler: str = ""
-    """Of its RuntimeClass; empty for the runtime's default."""
+    """The RuntimeClass handler; empty for the runtime's default."""
     users: IdRange | None = None
-    """Of its user namespace."""
+    """The ID range of the pod's user namespace."""
 
 
 def _selinux(context: Object) -> Mapping[str, str]:
@@ -177,7 +177,7 @@ def sandbox_spec(
 def security(
     pod: Object, container: Object, image: Image, node: NodeView, users: IdRange | None = None, target_id: str = ""
 ) -> ContainerSecurity:
-    """Raises ConfigurationError when runAsNonRoot forbids the image's user."""
+    """Build the container's security settings. Raises ConfigurationError if runAsNonRoot is violated."""
     outer = pod["spec"].get("securityContext") or {}
     own = container.get("securityContext") or {}
 
@@ -222,12 +222,12 @@ def security(
 
 def _check_non_root(user: int | None, username: str, set_by_pod: bool, who: str) -> None:
     if user == 0:
-        whose = (
+        violation = (
             "container's runAsUser breaks non-root policy"
             if set_by_pod
             else ("container has runAsNonRoot and image will run as root")
         )
-        raise ConfigurationError(f"{whose} {who}")
+        raise ConfigurationError(f"{violation} {who}")
     if user is None and username:
         raise ConfigurationError(
             f"container has runAsNonRoot and image has non-numeric user ({username}),"
@@ -237,22 +237,22 @@ def _check_non_root(user: int | None, username: str, set_by_pod: bool, who: str)
 
 @dataclass(frozen=True, slots=True)
 class ContainerInputs:
-    """What a container's spec is made of beside the Pod: gathered by the worker."""
+    """The inputs of a container spec other than the Pod, gathered by the worker."""
 
     attempt: int
     restart_count: int
     image: Image
     env: Mapping[str, str]
     mounts: tuple[Mount, ...]
-    given: GivenDevices = field(default_factory=GivenDevices)
+    given: ContainerDevices = field(default_factory=ContainerDevices)
     target_id: str = ""
     users: IdRange | None = None
     placement: tuple[str, str] = ("", "")
-    """CPUs and NUMA nodes that it is kept to."""
+    """The CPUs and NUMA nodes that the container is pinned to."""
 
 
 def container_spec(pod: Object, item: PodContainer, inputs: ContainerInputs, node: NodeView) -> ContainerSpec:
-    """Raises ConfigurationError."""
+    """Build the runtime spec of a container. Raises ConfigurationError."""
     container = item.spec
     annotations = {
         HASH_ANNOTATION: container_hash(container),

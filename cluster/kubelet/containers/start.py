@@ -1,7 +1,7 @@
 """
-Starting one container of a pod: image, environment, mounts, create, start, postStart.
+Start one container of a pod: image, environment, mounts, create, start and postStart hook.
 
-Called by pods/worker.py. Ends with the container running or with `StartFailed`, whose reason the status shows.
+The result is a running container or `StartFailed`, whose reason appears in the container status.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ from cluster.kubelet.pods.accessors import (
 from cluster.kubelet.pods.api_objects import Reference
 from cluster.kubelet.pods.plan import Observation, Start
 from cluster.kubelet.pods.worker_context import NodeContext
-from cluster.kubelet.resources.device_allocation import DevicesUnavailable, GivenDevices
+from cluster.kubelet.resources.device_allocation import ContainerDevices, DevicesUnavailable
 from cluster.kubelet.resources.resource_claims import DevicesMissing
 from cluster.kubelet.runtime.interface import ContainerSpec, ContainerState, Mount, RuntimeFault, SandboxSpec
 from cluster.kubelet.volumes.container_mounts import container_devices, container_mounts
@@ -54,24 +54,24 @@ from cluster.process.cancellation import finished
 log = logging.getLogger(__name__)
 
 RETRY_SECONDS = 10.0
-"""How soon a container that could not be configured or made is tried again."""
+"""Delay before retrying a container that could not be configured or created."""
 
 
 class StartFailed(Exception):
     """
-    The container does not run. Its status shows reason and message.
+    The container failed to start. Its status shows the reason and message.
 
-    Tried again after `again_in` seconds; None for one that did run: then the crash back-off decides.
+    `retry_in` is the retry delay in seconds, or None if the container did run and the crash backoff applies.
     """
 
-    def __init__(self, reason: str, message: str, again_in: float | None = RETRY_SECONDS) -> None:
+    def __init__(self, reason: str, message: str, retry_in: float | None = RETRY_SECONDS) -> None:
         super().__init__(message)
-        self.reason, self.message, self.again_in = reason, message, again_in
+        self.reason, self.message, self.retry_in = reason, message, retry_in
 
 
 @dataclass(frozen=True, slots=True)
-class PodGround:
-    """What the containers of one pod stand on: made once a pass."""
+class PodResources:
+    """The sandbox, volumes and API objects that a pod's containers share. Built once per sync."""
 
     sandbox_id: str
     sandbox: SandboxSpec
@@ -82,24 +82,24 @@ class PodGround:
 
 
 def field_path(start: Start) -> str:
-    """`spec.containers{web}`: how an event names its container."""
+    """Return the fieldPath by which an Event refers to the container, such as `spec.containers{web}`."""
     field = {ContainerKind.APP: "containers", ContainerKind.EPHEMERAL: "ephemeralContainers"}
     return f"spec.{field.get(start.container.kind, 'initContainers')}{{{start.container.name}}}"
 
 
 class ContainerStart:
-    def __init__(self, node: NodeContext, pod: Object, ground: PodGround) -> None:
-        self.node, self.pod, self.ground = node, pod, ground
+    def __init__(self, node: NodeContext, pod: Object, pod_resources: PodResources) -> None:
+        self.node, self.pod, self.pod_resources = node, pod, pod_resources
 
     def _event(self, start: Start, kind: str, reason: str, message: str) -> None:
         self.node.recorder.record(self.pod, kind, reason, message, field_path=field_path(start))
 
     async def run(self, start: Start, observed: Observation) -> None:
-        """Raises StartFailed; RuntimeFault when the runtime is not there at all."""
+        """Start the container. Raises StartFailed, or RuntimeFault if the runtime is unavailable."""
         container = start.container.spec
         namespace = self.pod["metadata"]["namespace"]
         secrets = [
-            self.ground.snapshot.get(Reference(resources.SECRETS, namespace, s["name"]))
+            self.pod_resources.snapshot.get(Reference(resources.SECRETS, namespace, s["name"]))
             for s in self.pod["spec"].get("imagePullSecrets") or ()
             if s.get("name")
         ]
@@ -112,9 +112,11 @@ class ContainerStart:
                 partial(self.node.credentials.logins, self.pod),
             )
             images = await self._image_volumes(start, secrets)
-            files = await asyncio.to_thread(read_files, container, {n: v.path for n, v in self.ground.volumes.items()})
+            files = await asyncio.to_thread(
+                read_files, container, {n: v.path for n, v in self.pod_resources.volumes.items()}
+            )
             given = await self._devices(start)
-            disks = await asyncio.to_thread(container_devices, container, self.ground.volumes)
+            disks = await asyncio.to_thread(container_devices, container, self.pod_resources.volumes)
             given = dataclasses.replace(given, devices=(*given.devices, *disks))
             env = {**given.env, **self._environment(container, files)}
             attempt = start.attempt or await asyncio.to_thread(self._attempt_by_logs, start.container.name)
@@ -127,12 +129,12 @@ class ContainerStart:
                 mounts=(*given.mounts, *mounts),
                 given=given,
                 target_id=self._target(container, observed),
-                users=self.ground.sandbox.namespaces.users,
+                users=self.pod_resources.sandbox.namespaces.users,
                 placement=self.node.exclusive.placement(uid_of(self.pod), start.container.name),
             )
             spec = container_spec(self.pod, start.container, inputs, self.node.view)
         except ImageFault as error:
-            raise StartFailed(error.reason, error.message, error.again_in or RETRY_SECONDS) from error
+            raise StartFailed(error.reason, error.message, error.retry_in or RETRY_SECONDS) from error
         except (
             MissingReference, ConfigurationError, VolumeFault, DevicesUnavailable, DevicesMissing, OSError, ValueError
         ) as error:  # fmt: skip
@@ -140,10 +142,10 @@ class ContainerStart:
             raise StartFailed("CreateContainerConfigError", str(error)) from error
         await self._create(start, spec)
 
-    async def _devices(self, start: Start) -> GivenDevices:
-        """Raises DevicesUnavailable, DevicesMissing."""
+    async def _devices(self, start: Start) -> ContainerDevices:
+        """Return the container's devices. Raises DevicesUnavailable or DevicesMissing."""
         plugins = self.node.devices
-        given = await plugins.given(self.pod, start.container.name) if plugins is not None else GivenDevices()
+        given = await plugins.given(self.pod, start.container.name) if plugins is not None else ContainerDevices()
         claimed = self.node.claims.given(self.pod, start.container.spec)
         return dataclasses.replace(given, cdi=(*given.cdi, *claimed)) if claimed else given
 
@@ -159,10 +161,12 @@ class ContainerStart:
             await self._post_start(start, hook, container_id)
 
     async def _run(self, start: Start, spec: ContainerSpec) -> str:
-        """Returns the id of the running container. Raises StartFailed."""
+        """Create and start the container and return its ID. Raises StartFailed."""
         runtime = self.node.runtime
         try:
-            container_id = await runtime.create_container(self.ground.sandbox_id, spec, self.ground.sandbox)
+            container_id = await runtime.create_container(
+                self.pod_resources.sandbox_id, spec, self.pod_resources.sandbox
+            )
         except RuntimeFault as error:
             self._event(start, "Warning", "Failed", f"Error: {error.message}")
             raise StartFailed("CreateContainerError", error.message) from error
@@ -176,12 +180,12 @@ class ContainerStart:
         return container_id
 
     async def _retry_after(self, container_id: str) -> float | None:
-        """A runtime that notes the failed start as an end leaves it to the crash back-off."""
+        """Return the retry delay, or None if the runtime recorded an exit, so that the crash backoff applies."""
         run = await self.node.runtime.container_status(container_id)
         return None if run is not None and run.state is ContainerState.EXITED else RETRY_SECONDS
 
     async def _post_start(self, start: Start, hook: Object, container_id: str) -> None:
-        ip = self.ground.ips[0] if self.ground.ips else "127.0.0.1"
+        ip = self.pod_resources.ips[0] if self.pod_resources.ips else "127.0.0.1"
         name = start.container.name
 
         def warn(reason: str, message: str) -> None:
@@ -190,7 +194,7 @@ class ContainerStart:
         try:
             await self.node.handlers.hook(hook, start.container.spec, container_id, ip, 0, warn)
         except HandlerFailed as failure:
-            # What a hook says may hold secrets, and Events are read by many: the pod's status has it.
+            # Hook output may contain secrets and Events are widely readable, so only the pod status includes it.
             warn("FailedPostStartHook", "PostStartHook failed")
             run = await self.node.runtime.container_status(container_id)
             if run is not None:
@@ -207,7 +211,7 @@ class ContainerStart:
             raise StartFailed("PostStartHookError", text, None) from failure
 
     def _target(self, container: Object, observed: Observation) -> str:
-        """The container whose processes an ephemeral container is to see."""
+        """Return the ID of the container whose PID namespace an ephemeral container joins."""
         name = container.get("targetContainerName")
         if not name:
             return ""
@@ -225,15 +229,15 @@ class ContainerStart:
         return container_environment(
             self.pod,
             container,
-            self.ground.facts,
+            self.pod_resources.facts,
             services=service_variables(services, namespace, links=links is None or bool(links)),
-            config_maps=lambda name: self.ground.snapshot.get(Reference(resources.CONFIG_MAPS, namespace, name)),
-            secrets=lambda name: self.ground.snapshot.get(Reference(resources.SECRETS, namespace, name)),
+            config_maps=lambda name: self.pod_resources.snapshot.get(Reference(resources.CONFIG_MAPS, namespace, name)),
+            secrets=lambda name: self.pod_resources.snapshot.get(Reference(resources.SECRETS, namespace, name)),
             files=files,
         )
 
     def _attempt_by_logs(self, name: str) -> int:
-        """A runtime that lost its records must not write into the logs of earlier runs. Blocking."""
+        """Derive the attempt number from log files, so that a runtime that lost its state overwrites none. Blocking."""
         directory = Path(log_directory(self.node.settings.log_dir, self.pod)) / name
         numbers = [
             int(f.name.partition(".")[0]) for f in directory.glob("*.log*") if f.name.partition(".")[0].isdigit()
@@ -241,7 +245,7 @@ class ContainerStart:
         return max(numbers, default=-1) + 1
 
     async def _image_volumes(self, start: Start, secrets: list[Object | None]) -> dict[str, Volume]:
-        """Raises ImageFault, RuntimeFault, OSError."""
+        """Mount the container's image volumes. Raises ImageFault, RuntimeFault or OSError."""
         used = {m["name"] for m in start.container.spec.get("volumeMounts") or ()}
         return {
             volume["name"]: await mount_image(
@@ -254,28 +258,28 @@ class ContainerStart:
     def _mounts(
         self, start: Start, attempt: int, env: Mapping[str, str], images: Mapping[str, Volume]
     ) -> tuple[Mount, ...]:
-        """Volumes, /etc/hosts and the termination message file. Blocking."""
+        """Return the mounts for volumes, /etc/hosts and the termination message file. Blocking."""
         container = start.container.spec
         group = (self.pod["spec"].get("securityContext") or {}).get("fsGroup")
         pod_dir = self.node.volumes.pod_dir(uid_of(self.pod))
-        recursive = self.node.runtime_status().recursive_read_only(self.ground.sandbox.runtime_handler)
-        volumes = {**self.ground.volumes, **images}
+        recursive = self.node.runtime_status().recursive_read_only(self.pod_resources.sandbox.runtime_handler)
+        volumes = {**self.pod_resources.volumes, **images}
         mounts = list(container_mounts(container, volumes, env, group, pod_dir, recursive=recursive))
         taken = {mount.container_path for mount in mounts}
         if "/etc/hosts" not in taken:
             mounts.append(Mount("/etc/hosts", str(self._hosts_file(pod_dir))))
-        last_words = container.get("terminationMessagePath") or "/dev/termination-log"
-        if last_words not in taken:
+        message_path = container.get("terminationMessagePath") or "/dev/termination-log"
+        if message_path not in taken:
             file = pod_dir / "containers" / start.container.name / str(attempt)
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(b"")
-            file.chmod(0o666)  # any user in the container may leave last words
-            mounts.append(Mount(last_words, str(file)))
+            file.chmod(0o666)  # any user in the container may write the message
+            mounts.append(Mount(message_path, str(file)))
         return tuple(mounts)
 
     def _hosts_file(self, pod_dir: Path) -> Path:
         node_hosts = Path("/etc/hosts").read_text(errors="replace") if uses_host_network(self.pod) else ""
-        text = hosts_file(self.pod, self.ground.ips, self.node.settings.cluster_domain, node_hosts)
+        text = hosts_file(self.pod, self.pod_resources.ips, self.node.settings.cluster_domain, node_hosts)
         file = pod_dir / "etc-hosts"
         if not file.exists() or file.read_text() != text:
             file.parent.mkdir(parents=True, exist_ok=True)

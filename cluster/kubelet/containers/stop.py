@@ -23,8 +23,8 @@ from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
 
-LEAST_GRACE = 2
-"""Seconds that every container gets, whatever was asked. Source: upstream minimumGracePeriodInSeconds."""
+MIN_GRACE_PERIOD = 2
+"""Minimum grace period in seconds. Source: upstream minimumGracePeriodInSeconds."""
 
 Recorder = Callable[[str, str, str, str], None]
 """(container name, type, reason, message)."""
@@ -42,12 +42,10 @@ async def stop_container(
     turn: Callable[[], Awaitable[None]] | None = None,
 ) -> None:
     """
-    End one container. `pod` is None for an orphan: its hook then comes from the runtime's annotation.
+    Stop one container. Raises RuntimeFault.
 
-    Args:
-        turn: waited for between hook and SIGTERM, as long as the grace period lasts.
-
-    Raises RuntimeFault.
+    `pod` is None for an orphan. The preStop hook comes from the container's annotation in the runtime. `turn` is
+    awaited between the hook and SIGTERM, at most until the grace period ends.
     """
     if run.state not in (ContainerState.RUNNING, ContainerState.UNKNOWN):
         return
@@ -63,9 +61,9 @@ async def stop_container(
                     hook, spec, run.id, ip, grace, lambda reason, text: record(run.name, "Warning", reason, text)
                 )
         except TimeoutError:
-            log.warning("preStop hook of %s used up its %d s", run.name, grace)
+            log.warning("preStop hook of %s timed out after %d s", run.name, grace)
         except HandlerFailed as failure:
-            # What a hook says may hold secrets, and Events are read by many: only the log has it.
+            # Hook output may contain secrets and Events are widely readable, so only the log includes it.
             log.warning("preStop hook of %s: %s", run.name, failure)
             record(run.name, "Warning", "FailedPreStopHook", "PreStopHook failed")
     left = grace - (time.monotonic() - began)
@@ -73,13 +71,17 @@ async def stop_container(
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(left):
                 await turn()
-    await node.runtime.stop_container(run.id, max(grace - int(time.monotonic() - began), LEAST_GRACE))
+    await node.runtime.stop_container(run.id, max(grace - int(time.monotonic() - began), MIN_GRACE_PERIOD))
 
 
 async def stop_all(
     node: NodeContext, pod: Object | None, running: Sequence[Container], *, grace: int, ip: str, record: Recorder
 ) -> None:
-    """All hooks at once; then app containers, and sidecars after them in reverse order. Raises RuntimeFault."""
+    """
+    Run all preStop hooks concurrently, then stop app containers, then sidecars in reverse order.
+
+    Raises RuntimeFault.
+    """
     ended = {run.id: asyncio.Event() for run in running}
     order = [c["name"] for c in (pod or {"spec": {}})["spec"].get("initContainers") or ()]
 

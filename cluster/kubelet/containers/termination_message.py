@@ -1,6 +1,4 @@
-"""
-What a container left as its last words: the termination message file, or the end of its log.
-"""
+"""Read a container's termination message from its message file or the end of its log."""
 
 from pathlib import Path
 
@@ -10,11 +8,11 @@ from cluster.kubelet.runtime.interface import TERMINATION_PATH_ANNOTATION, TERMI
 MAX_BYTES = 4096
 LOG_LINES, LOG_BYTES = 80, 2048
 NEVER_RAN = ("ContainerCannotRun", "StartError")
-"""Such a container has no log."""
+"""Exit reasons of containers that never ran and so have no log."""
 
 
 def read_termination_message(run: Container) -> str:
-    """Blocking. An unreadable file is no message."""
+    """Return the termination message, or an empty string if the file is unreadable. Blocking."""
     path = run.annotations.get(TERMINATION_PATH_ANNOTATION)
     policy = run.annotations.get(TERMINATION_POLICY_ANNOTATION)
     text = ""
@@ -37,7 +35,7 @@ def _end_of(path: Path) -> str:
 
 
 def log_tail(path: Path) -> str:
-    """The end of a CRI log as the container wrote it."""
+    """Return the last lines of a CRI log without their prefixes."""
     try:
         with path.open("rb") as file:
             file.seek(0, 2)

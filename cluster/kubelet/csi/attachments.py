@@ -1,8 +1,8 @@
 """
-Volumes that a controller attaches to this node: what the kubelet has in use, and when it may mount.
+Report the attachable volumes that this node uses, and wait for them to be attached.
 
-The order is what keeps a volume from being taken away under a pod: the Node's status says that it is in use, then the
-kubelet reads that it is attached, then it mounts.
+The order prevents a detach while a pod uses the volume: first add it to the Node's volumesInUse, then check that it is
+attached, then mount it.
 """
 
 import asyncio
@@ -21,58 +21,58 @@ log = logging.getLogger(__name__)
 ATTACHMENTS = resources.named("volumeattachments.storage.k8s.io")
 WAIT_SECONDS = 120.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.1, 2.0
-"""A kubelet may read its attachments one by one, and watch none."""
+"""Polling delays in seconds. A kubelet may get its VolumeAttachments but not watch them."""
 CHECK_SECONDS = 5.0
 
 
 _RESOURCE_EXHAUSTED = 8
-"""As an external-attacher hands on what the driver's gRPC answered."""
+"""The gRPC status code that the external-attacher copies from the driver."""
 
 
 class AttachFault(VolumeFault):
-    """A driver did not attach a volume. Remedy: in its message; it is tried again."""
+    """The driver failed to attach a volume. The attachment is retried."""
 
     def __init__(self, message: str, *, is_full: bool) -> None:
         super().__init__(message)
         self.is_full = is_full
-        """The node has as many volumes as it takes."""
+        """Whether the node has reached its volume attachment limit."""
 
 
 class Attachments:
     def __init__(self, client: ApiClient, node_name: str, in_use: Iterable[tuple[str, str]] = ()) -> None:
-        """`in_use`: driver and handle of what an earlier kubelet left mounted."""
+        """`in_use` lists the (driver, handle) pairs that a previous kubelet process left mounted."""
         self._client, self._node = client, node_name
         self._in_use = {name_on_node(*volume) for volume in in_use}
-        self._told: list[str] | None = None
-        self._turn = asyncio.Lock()
+        self._reported: list[str] | None = None
+        self._lock = asyncio.Lock()
 
     async def run(self, known_node: Callable[[], Object | None]) -> None:
-        """Tell it again when the Node does not say so, as one that was made anew. Until cancelled."""
+        """Restore volumesInUse whenever the Node differs, for example after it was recreated. Runs until cancelled."""
         while True:
             node = known_node()
             if node is not None and sorted((node.get("status") or {}).get("volumesInUse") or ()) != self._sorted():
                 try:
-                    async with self._turn:
-                        await self._tell()
+                    async with self._lock:
+                        await self._report()
                 except ApiError as error:
-                    log.warning("which volumes are in use is told later: %s", error)
+                    log.warning("cannot update volumesInUse, will retry: %s", error)
             await asyncio.sleep(CHECK_SECONDS)
 
     async def ready(self, driver: str, handle: str) -> dict[str, str]:
         """
-        Note the volume as in use, wait until it is attached, and return what the driver is to know of that.
+        Mark the volume as in use, wait until it is attached, and return its publish context.
 
-        Raises VolumeFault, ApiError.
+        Raises VolumeFault or ApiError.
         """
-        async with self._turn:
+        async with self._lock:
             self._in_use.add(name_on_node(driver, handle))
-            if self._told != self._sorted():
-                await self._tell()
+            if self._reported != self._sorted():
+                await self._report()
         pause, fault = FIRST_PAUSE, ""
         try:
             async with asyncio.timeout(WAIT_SECONDS):
                 while True:
-                    status, fault = await self._look(driver, handle)
+                    status, fault = await self._check_attachment(driver, handle)
                     if not fault:
                         return dict(status.get("attachmentMetadata") or {})
                     error = status.get("attachError") or {}
@@ -86,21 +86,21 @@ class Attachments:
             raise VolumeFault(f"{text}: {fault}") from None
 
     async def release(self, driver: str, handle: str) -> None:
-        """It is mounted no more. Where the API does not answer it is told later."""
-        async with self._turn:
+        """Mark an unmounted volume as no longer in use. If the API is unavailable, `run` reports it later."""
+        async with self._lock:
             if (name := name_on_node(driver, handle)) in self._in_use:
                 self._in_use.discard(name)
                 try:
-                    await self._tell()
+                    await self._report()
                 except ApiError as error:
-                    log.warning("that %s is not in use is told later: %s", name, error)
+                    log.warning("cannot remove %s from volumesInUse, will retry: %s", name, error)
 
-    async def _look(self, driver: str, handle: str) -> tuple[Object, str]:
-        """The attachment's status, and why it is not there yet."""
+    async def _check_attachment(self, driver: str, handle: str) -> tuple[Object, str]:
+        """Return the VolumeAttachment's status and, if it is not attached yet, the reason."""
         name = attachment_name(handle, driver, self._node)
         try:
             attachment = await self._client.get(ATTACHMENTS, name)
-        except (NotFound, Forbidden):  # a node may read what is there for it, and hears of nothing else
+        except (NotFound, Forbidden):  # a node gets Forbidden for an attachment that does not exist
             return {}, f"there is no VolumeAttachment {name}"
         status = attachment.get("status") or {}
         if attachment["metadata"].get("deletionTimestamp"):
@@ -116,7 +116,7 @@ class Attachments:
     def _sorted(self) -> list[str]:
         return sorted(self._in_use)
 
-    async def _tell(self) -> None:
-        names, self._told = self._sorted(), None
+    async def _report(self) -> None:
+        names, self._reported = self._sorted(), None
         await self._client.patch(resources.NODES, self._node, {"status": {"volumesInUse": names}}, subresource="status")
-        self._told = names
+        self._reported = names

@@ -1,5 +1,5 @@
 """
-The CSI drivers that have registered with this kubelet (resources/plugin_registry.py calls when their sockets appear).
+The CSI drivers registered with this kubelet through resources/plugin_registry.py.
 
 Source: upstream pkg/volume/csi/csi_plugin.go.
 """
@@ -25,33 +25,33 @@ class CsiDrivers:
         self._drivers: dict[str, CsiDriver] = {}
         self._withdrawing: dict[str, asyncio.Task[None]] = {}
         self.has_any = asyncio.Event()
-        """Set with the first driver, for good."""
+        """Set when the first driver registers, and never cleared."""
 
     def get(self, name: str) -> CsiDriver:
-        """Raises CsiFault."""
+        """Return a registered driver. Raises CsiFault."""
         if name not in self._drivers:
             raise CsiFault(f"driver name {name} not found in the list of registered CSI drivers", is_final=False)
         return self._drivers[name]
 
     async def prepare(self) -> None:
-        """Tell the API that this node answers for its drivers. Returns when it knows."""
+        """Create the CSINode object, retrying until that succeeds."""
         while self._objects is not None:
             try:
                 await self._objects.prepare()
                 return
             except ApiError as error:
-                log.warning("the CSINode is made later: %s", error)
+                log.warning("cannot create the CSINode, retrying: %s", error)
             await asyncio.sleep(RETRY_SECONDS)
 
-    async def ask_limit(self, name: str) -> None:
-        """Tell schedulers how many volumes the driver takes here by now. Who does not answer is asked another time."""
+    async def refresh_limit(self, name: str) -> None:
+        """Query the driver's volume limit and update the CSINode. Failures are only logged."""
         driver = self._drivers.get(name)
         if driver is None or self._objects is None:
             return
         try:
             await self._objects.limit(name, (await driver.info()).max_volumes_per_node)
         except (CsiFault, ApiError) as error:
-            log.warning("how many volumes of %s this node takes is asked again later: %s", name, error)
+            log.warning("cannot update the volume limit of %s, will retry: %s", name, error)
 
     async def close(self) -> None:
         for task in self._withdrawing.values():
@@ -93,14 +93,14 @@ class CsiDrivers:
             return
         del self._drivers[name]
         await driver.close()
-        self._withdrawing[name] = asyncio.create_task(self._withdraw(name), name=f"CSI driver {name} goes")
+        self._withdrawing[name] = asyncio.create_task(self._withdraw(name), name=f"remove CSI driver {name}")
 
     async def _withdraw(self, name: str) -> None:
-        """No Pod shall be sent here for it. Tries until it is done."""
+        """Remove the driver from the CSINode, so that no Pod is scheduled here for it. Retries until done."""
         while self._objects is not None:
             try:
                 await self._objects.remove(name)
                 return
             except ApiError as error:
-                log.warning("that CSI driver %s has gone is told later: %s", name, error)
+                log.warning("cannot remove CSI driver %s from the CSINode, retrying: %s", name, error)
             await asyncio.sleep(RETRY_SECONDS)

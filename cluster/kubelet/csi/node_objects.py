@@ -1,5 +1,5 @@
 """
-What the API knows of this node's CSI drivers: the CSINode, and on the Node an annotation and topology labels.
+Publish this node's CSI drivers: the CSINode object, and the Node's ID annotation and topology labels.
 
 Source: upstream pkg/volume/csi/nodeinfomanager.
 """
@@ -20,44 +20,44 @@ NODE_ID = "csi.volume.kubernetes.io/nodeid"
 
 
 class TopologyCollision(Exception):
-    """A driver says where the node is, and a label says otherwise. Remedy: correct one of them."""
+    """A driver's topology conflicts with an existing Node label. One of them must be corrected."""
 
 
 class CsiNodeObjects:
     def __init__(self, client: ApiClient, node_name: str) -> None:
         self._client, self._name = client, node_name
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def prepare(self) -> None:
-        """Make the CSINode: schedulers read from it that no driver is here yet. Raises ApiError."""
+        """Create the CSINode, which shows schedulers that no driver is installed yet. Raises ApiError."""
         await self._change(lambda drivers: drivers)
 
     async def add(self, driver: str, info: api.InfoResponse) -> None:
-        """Raises ApiError, TopologyCollision."""
+        """Add a driver to the CSINode and the Node. Raises ApiError or TopologyCollision."""
         topology = dict(info.accessible_topology.segments)
         known: Object = {"name": driver, "nodeID": info.node_id, "topologyKeys": sorted(topology)}
         entry = _limited(known, info.max_volumes_per_node)
-        await self._note(driver, info.node_id, topology)
-        # Only the limit of an entry may change: one that is another by now goes first.
+        await self._update_node(driver, info.node_id, topology)
+        # Only an entry's limit is mutable, so an entry that differs otherwise is removed first.
         await self._change(lambda drivers: [d for d in drivers if d["name"] != driver or _is_same(d, entry)])
         await self._change(lambda drivers: [*(d for d in drivers if d["name"] != driver), entry])
 
-    async def limit(self, driver: str, most: int) -> None:
-        """How many volumes of the driver the node takes; 0 for any number. Raises ApiError."""
-        await self._change(lambda drivers: [_limited(d, most) if d["name"] == driver else d for d in drivers])
+    async def limit(self, driver: str, max_volumes: int) -> None:
+        """Set the driver's volume limit; 0 means unlimited. Raises ApiError."""
+        await self._change(lambda drivers: [_limited(d, max_volumes) if d["name"] == driver else d for d in drivers])
 
     async def remove(self, driver: str) -> None:
-        """Raises ApiError."""
+        """Remove a driver from the CSINode and the Node. Raises ApiError."""
         await self._change(lambda drivers: [d for d in drivers if d["name"] != driver])
-        await self._note(driver, "", {})
+        await self._update_node(driver, "", {})
 
     async def _change(self, change: Callable[[list[Object]], list[Object]]) -> None:
-        async with self._turn:
+        async with self._lock:
             while True:
                 try:
                     found = await self._client.get(CSI_NODES, self._name)
                 except NotFound:
-                    found = await self._make()
+                    found = await self._create()
                 before = (found.get("spec") or {}).get("drivers") or []
                 if (after := change(list(before))) == before:
                     return
@@ -67,7 +67,7 @@ class CsiNodeObjects:
                     continue
                 return
 
-    async def _make(self) -> Object:
+    async def _create(self) -> Object:
         node = await self._client.get(resources.NODES, self._name)
         owner = {"apiVersion": "v1", "kind": "Node", "name": self._name, "uid": node["metadata"]["uid"]}
         body = {"metadata": {"name": self._name, "ownerReferences": [owner]}, "spec": {"drivers": []}}
@@ -76,9 +76,13 @@ class CsiNodeObjects:
         except AlreadyExists:
             return await self._client.get(CSI_NODES, self._name)
 
-    async def _note(self, driver: str, node_id: str, topology: dict[str, str]) -> None:
-        """On the Node. An empty id takes the driver's note away; labels stay, since volumes may name them."""
-        async with self._turn:
+    async def _update_node(self, driver: str, node_id: str, topology: dict[str, str]) -> None:
+        """
+        Update the Node's annotation and labels.
+
+        An empty `node_id` removes the driver from the annotation. Labels stay, because volumes may refer to them.
+        """
+        async with self._lock:
             metadata = (await self._client.get(resources.NODES, self._name))["metadata"]
             labels, text = metadata.get("labels") or {}, (metadata.get("annotations") or {}).get(NODE_ID)
             for key, value in topology.items():
@@ -96,9 +100,9 @@ class CsiNodeObjects:
             await self._client.patch(resources.NODES, self._name, patch)
 
 
-def _limited(entry: Object, most: int) -> Object:
+def _limited(entry: Object, max_volumes: int) -> Object:
     kept = {field: value for field, value in entry.items() if field != "allocatable"}
-    return {**kept, "allocatable": {"count": most}} if most > 0 else kept
+    return {**kept, "allocatable": {"count": max_volumes}} if max_volumes > 0 else kept
 
 
 def _is_same(one: Object, other: Object) -> bool:

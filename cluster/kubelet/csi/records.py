@@ -1,7 +1,7 @@
 """
-What of CSI volumes is on this host, written beside them before a driver is asked for anything.
+On-disk records of this host's CSI volumes, written before any call to a driver.
 
-A kubelet that starts anew knows from these files alone what it has to undo. Layout and names as upstream's:
+A restarted kubelet needs only these files to clean up. The layout matches upstream:
     pods/UID/volumes/kubernetes.io~csi/NAME/{vol_data.json,mount}
     plugins/kubernetes.io/csi/DRIVER/SHA256/{vol_data.json,globalmount}
     plugins/kubernetes.io/csi/volumeDevices/{staging/NAME,publish/NAME/UID}
@@ -31,16 +31,16 @@ class Record:
     driver: str
     handle: str
     name: str
-    """Of the PersistentVolume; of the pod's volume where it has none."""
+    """Name of the PersistentVolume, or of the pod's volume if it is inline."""
     uid: str = ""
     is_ephemeral: bool = False
     is_block: bool = False
-    is_asked: bool = False
-    """The driver may have done something for it."""
+    driver_called: bool = False
+    """Whether the driver may have been called for this volume."""
     is_attached: bool = False
-    """It has to stay attached to the node as long as this is here."""
+    """Whether the volume must stay attached to the node while this record exists."""
     group: str = ""
-    """The fsGroup that its files were given to."""
+    """The fsGroup that has been applied to the volume's files."""
 
     @property
     def volume(self) -> tuple[str, str]:
@@ -51,7 +51,7 @@ class Records:
     def __init__(self, root_dir: Path) -> None:
         self._pods, self._plugin = root_dir / "pods", root_dir / "plugins" / "kubernetes.io" / "csi"
 
-    # --- where things are ----------------------------------------------------------------------------------
+    # --- paths ---
 
     def folder(self, record: Record) -> Path:
         if record.uid:
@@ -69,16 +69,16 @@ class Records:
         return self.folder(record) / "mount"
 
     def link_device(self, record: Record) -> None:
-        """At pods/UID/volumeDevices/kubernetes.io~csi/NAME, where others look for a pod's devices. Raises OSError."""
+        """Link the device at pods/UID/volumeDevices/kubernetes.io~csi/NAME, where tools expect it. Raises OSError."""
         link = self._pods / record.uid / "volumeDevices" / "kubernetes.io~csi" / record.name
         link.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
         if not link.is_symlink():
             link.symlink_to(self.target(record))
 
-    # --- what is there -------------------------------------------------------------------------------------
+    # --- reading and writing ---
 
     def write(self, record: Record) -> None:
-        """On the disk when it returns. Raises OSError."""
+        """Write a record atomically and durably. Raises OSError."""
         folder = self.folder(record)
         folder.mkdir(mode=0o750, parents=True, exist_ok=True)
         text = {
@@ -87,7 +87,7 @@ class Records:
             "specVolID": record.name,
             "volumeLifecycleMode": "Ephemeral" if record.is_ephemeral else "Persistent",
             "volumeMode": "Block" if record.is_block else "Filesystem",
-            "asked": str(record.is_asked).lower(),
+            "asked": str(record.driver_called).lower(),
             "attached": str(record.is_attached).lower(),
             "fsGroup": record.group,
         }
@@ -99,14 +99,14 @@ class Records:
         new.replace(folder / FILE)
 
     def read(self, folder: Path, uid: str = "") -> Record | None:
-        """None where nothing was begun. Raises OSError."""
+        """Read a record, or return None if it is missing or corrupt. Raises OSError."""
         try:
             found = orjson.loads((folder / FILE).read_bytes())
             driver, handle = found["driverName"], found["volumeHandle"]
         except FileNotFoundError:
             return None
         except (ValueError, KeyError, TypeError) as error:
-            log.warning("what is mounted in %s is not known: %r", folder, error)
+            log.warning("cannot parse the volume record in %s: %r", folder, error)
             return None
         return Record(
             driver,
@@ -121,27 +121,28 @@ class Records:
         )
 
     def of_pod(self, uid: str) -> Iterator[Record]:
-        """Raises OSError."""
+        """Yield the records of one pod. Raises OSError."""
         for file in sorted((self._pods / uid / PODS).glob(f"*/{FILE}")):
             if (record := self.read(file.parent, uid)) is not None:
                 yield record
 
     def of_pods(self) -> Iterator[Record]:
-        """Raises OSError."""
+        """Yield the records of all pods. Raises OSError."""
         for file in self._pods.glob(f"*/{PODS}/*/{FILE}"):
             if (record := self.read(file.parent, file.parts[-5])) is not None:
                 yield record
 
     def staged(self) -> Iterator[Record]:
-        """Raises OSError."""
+        """Yield the records of staged volumes. Raises OSError."""
         for file in self._plugin.glob(f"*/*/{FILE}"):
             if (record := self.read(file.parent)) is not None:
                 yield record
 
     def remove(self, record: Record) -> None:
         """
-        With the empty directory or file that a driver left. Raises OSError for one that is still mounted: only
-        drivers unmount, and a mount that was missed must not be deleted into.
+        Remove a record and the empty directory or file that the driver left.
+
+        Raises OSError if the volume is still mounted: only drivers unmount, and its data must not be deleted.
         """
         place = self.target(record) if record.uid else self.staging(record)
         if place.is_dir() and not place.is_symlink():
@@ -150,7 +151,7 @@ class Records:
             place.unlink(missing_ok=True)
         if record.is_block and record.uid:
             with contextlib.suppress(FileNotFoundError, OSError):
-                place.parent.rmdir()  # others may be in it
+                place.parent.rmdir()  # fails if other pods use the device
         folder = self.folder(record)
         for name in (f"{FILE}.new", FILE):
             (folder / name).unlink(missing_ok=True)

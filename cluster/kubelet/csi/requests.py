@@ -1,5 +1,5 @@
 """
-What a CSI driver is told about a volume: from a PersistentVolume or from a pod's own `csi` volume. Pure.
+Build CSI request fields from a PersistentVolume or a pod's inline `csi` volume. No I/O.
 
 Source: upstream pkg/volume/csi/csi_mounter.go, csi_client.go.
 """
@@ -18,7 +18,7 @@ from cluster.machinery.objects import Object
 
 _MODES = {"ReadWriteOnce": 1, "ReadOnlyMany": 3, "ReadWriteMany": 5, "ReadWriteOncePod": 1}
 _FINE_MODES = {**_MODES, "ReadWriteOnce": 7, "ReadWriteOncePod": 6}
-"""Of drivers that tell one writer on a node from several."""
+"""Access modes for drivers with the SINGLE_NODE_MULTI_WRITER capability."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class CsiSource:
     driver: str
     handle: str
     name: str
-    """Of the PersistentVolume, or of the pod's volume."""
+    """Name of the PersistentVolume, or of the pod's volume."""
     read_only: bool = False
     fs_type: str = ""
     attributes: Mapping[str, str] = field(default_factory=dict)
@@ -45,7 +45,7 @@ def of_claim(bound: BoundVolume) -> CsiSource:
 
 
 def of_volume(volume: Object, *, read_only: bool = False) -> CsiSource:
-    """Of a PersistentVolume, or of a cloud's disk that a pod names itself."""
+    """Build the source from a PersistentVolume, or from a pod's translated in-tree cloud disk."""
     spec = volume["spec"]
     csi = spec["csi"]
 
@@ -85,7 +85,7 @@ def of_pod_volume(pod: Object, volume: Object) -> CsiSource:
 
 
 def capability(source: CsiSource, *, fine_modes: bool, group: str = "") -> api.Capability:
-    """`group`: the fsGroup that the driver is to give the files to."""
+    """Build the volume capability. `group` is the fsGroup for the driver to apply."""
     mode = (_FINE_MODES if fine_modes else _MODES).get(source.access_modes[0], 0)
     access = api.Capability.AccessMode(mode=mode)
     if source.is_block:
@@ -97,7 +97,7 @@ def capability(source: CsiSource, *, fine_modes: bool, group: str = "") -> api.C
 
 
 def pod_facts(pod: Object, *, is_ephemeral: bool) -> dict[str, str]:
-    """For drivers whose CSIDriver says podInfoOnMount."""
+    """Return the volume context for drivers whose CSIDriver sets podInfoOnMount."""
     metadata = pod["metadata"]
     return {
         "csi.storage.k8s.io/pod.name": metadata["name"],
@@ -109,13 +109,13 @@ def pod_facts(pod: Object, *, is_ephemeral: bool) -> dict[str, str]:
 
 
 def token_facts(tokens: Mapping[str, Object]) -> dict[str, str]:
-    """By audience. For drivers whose CSIDriver says tokenRequests."""
+    """Return the tokens, keyed by audience, for drivers whose CSIDriver sets tokenRequests."""
     return {"csi.storage.k8s.io/serviceAccount.tokens": orjson.dumps(dict(tokens)).decode()} if tokens else {}
 
 
-def kubelet_gives_group(source: CsiSource, policy: str) -> bool:
-    """Whether the volume's files are given to the fsGroup here; `policy`: the CSIDriver's fsGroupPolicy."""
+def kubelet_applies_fs_group(source: CsiSource, policy: str) -> bool:
+    """Return whether the kubelet applies fsGroup to the volume. `policy` is the CSIDriver's fsGroupPolicy."""
     if source.read_only or source.is_block or policy == "None":
         return False
-    is_alone = any(mode in ("ReadWriteOnce", "ReadWriteOncePod") for mode in source.access_modes)
-    return policy == "File" or (bool(source.fs_type) and is_alone)
+    is_single_node = any(mode in ("ReadWriteOnce", "ReadWriteOncePod") for mode in source.access_modes)
+    return policy == "File" or (bool(source.fs_type) and is_single_node)

@@ -1,6 +1,4 @@
-"""
-The kubelet's CSI part as a whole: made once by kubelet.py, and run beside its other loops.
-"""
+"""The kubelet's CSI subsystem, created and run by kubelet.py."""
 
 import asyncio
 import logging
@@ -20,12 +18,12 @@ from cluster.machinery.objects import Object
 log = logging.getLogger(__name__)
 
 FOLDERS = ("plugins", "plugins_registry", "pods")
-"""Drivers' manifests mount them and do not make them."""
+"""Directories that driver manifests mount but do not create."""
 
 
 class CsiService:
     def __init__(self, root_dir: Path, node_name: str, client: ApiClient, objects: ApiObjects, warn: Warn) -> None:
-        """Blocking: reads what an earlier kubelet left."""
+        """Load the records of the previous kubelet process. Blocking."""
         for name in FOLDERS:
             (root_dir / name).mkdir(mode=0o750, parents=True, exist_ok=True)
         records = Records(root_dir)
@@ -37,7 +35,7 @@ class CsiService:
         self.volumes = CsiVolumes(records, self.drivers, self._attachments, client, objects, warn)
 
     async def run(self, registered: asyncio.Event, known_node: Callable[[], Object | None]) -> None:
-        """Until cancelled. `registered`: the Node is in the API."""
+        """Run until cancelled. `registered` is set once the Node exists in the API."""
         try:
             await registered.wait()
             await self.drivers.prepare()
@@ -48,8 +46,8 @@ class CsiService:
             await self.drivers.close()
 
     async def sweep(self) -> None:
-        """Take back what no pod has. Only once all pods are known."""
+        """Unstage volumes that no pod uses. Call only after all pods are known."""
         try:
             await self.volumes.sweep()
         except (VolumeFault, OSError) as error:
-            log.warning("a volume that no pod has is taken back later: %s", error)
+            log.warning("cannot unstage an unused volume, will retry: %s", error)

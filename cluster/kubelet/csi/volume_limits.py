@@ -1,8 +1,8 @@
 """
-Drivers whose CSIDriver says `nodeAllocatableUpdatePeriodSeconds` are asked as often how many volumes this node takes.
+Periodically refresh the volume limit of drivers whose CSIDriver sets `nodeAllocatableUpdatePeriodSeconds`.
 
-Others use room as well: network cards, and disks that somebody attaches by hand.
-Source: upstream pkg/volume/csi/csi_node_updater.go.
+The limit can change because network interfaces and manually attached disks also use attachment slots. Source: upstream
+pkg/volume/csi/csi_node_updater.go.
 """
 
 import asyncio
@@ -18,32 +18,32 @@ class VolumeLimits:
     def __init__(self, client: ApiClient, drivers: CsiDrivers) -> None:
         self._drivers, self._informer = drivers, Informer(client, DRIVER_OBJECTS)
         self._informer.add_handler(self._follow, lambda _, new: self._follow(new), self._forget)
-        self._rounds: dict[str, tuple[float, asyncio.Task[None]]] = {}
-        """By driver: the seconds between two questions, and who asks them."""
+        self._pollers: dict[str, tuple[float, asyncio.Task[None]]] = {}
+        """Driver name -> (period in seconds, polling task)."""
 
     async def run(self) -> None:
-        """Until cancelled. A node without drivers watches nothing."""
+        """Run until cancelled. The watch starts only when the first driver registers."""
         await self._drivers.has_any.wait()
         try:
             await self._informer.run()
         finally:
-            for _, task in self._rounds.values():
+            for _, task in self._pollers.values():
                 task.cancel()
 
     def _follow(self, driver: Object) -> None:
         name, seconds = driver["metadata"]["name"], driver["spec"].get("nodeAllocatableUpdatePeriodSeconds") or 0
-        if name in self._rounds and self._rounds[name][0] == seconds:
+        if name in self._pollers and self._pollers[name][0] == seconds:
             return
         self._forget(driver)
         if seconds:
-            task = asyncio.create_task(self._ask(name, seconds), name=f"how many volumes of {name} fit")
-            self._rounds[name] = seconds, task
+            task = asyncio.create_task(self._poll(name, seconds), name=f"volume limit of {name}")
+            self._pollers[name] = seconds, task
 
     def _forget(self, driver: Object) -> None:
-        if found := self._rounds.pop(driver["metadata"]["name"], None):
+        if found := self._pollers.pop(driver["metadata"]["name"], None):
             found[1].cancel()
 
-    async def _ask(self, name: str, seconds: float) -> None:
+    async def _poll(self, name: str, seconds: float) -> None:
         while True:
             await asyncio.sleep(seconds)
-            await self._drivers.ask_limit(name)
+            await self._drivers.refresh_limit(name)

@@ -1,5 +1,5 @@
 """
-Which plugins log in to which registries: upstream's CredentialProviderConfig, from a file or a folder of them.
+Load a CredentialProviderConfig, which maps registries to credential plugins, from a file or directory.
 
 Source: k8s.io/kubernetes, pkg/credentialprovider/plugin/config.go.
 """
@@ -23,12 +23,12 @@ _SUFFIXES = (".json", ".yaml", ".yml")
 
 @dataclass(frozen=True, slots=True)
 class TokenAttributes:
-    """A plugin that acts for the pod's service account."""
+    """Settings of a plugin that uses the pod's service account token."""
 
     audience: str
     needs_account: bool
     by_token: bool
-    """Its answers are good for one token alone."""
+    """Whether responses are cached per token instead of per service account."""
     required_annotations: tuple[str, ...] = ()
     optional_annotations: tuple[str, ...] = ()
 
@@ -39,9 +39,9 @@ class CredentialProvider:
     program: str
     api_version: str
     images: tuple[str, ...]
-    """Patterns of what it is asked for."""
+    """Patterns of the images that the plugin handles."""
     cache_seconds: float
-    """For answers that do not say how long they are good."""
+    """Cache duration for responses that specify none."""
     arguments: tuple[str, ...] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
     token: TokenAttributes | None = None
@@ -49,11 +49,9 @@ class CredentialProvider:
 
 def load_providers(config: str, programs: str) -> tuple[CredentialProvider, ...]:
     """
-    Blocking. Raises SettingsError.
+    Load and validate the providers. Blocking. Raises SettingsError.
 
-    Args:
-        config: a file, or a folder whose files count in the order of their names.
-        programs: the folder of the plugins.
+    `config` is a file, or a directory whose files are read in name order. `programs` is the plugin directory.
     """
     if not config:
         return ()
@@ -82,7 +80,7 @@ def _documents(path: Path) -> Iterator[Object]:
         except (OSError, ValueError, yaml.YAMLError) as error:
             raise SettingsError(f'unable to read file "{file}": {error}') from error
         if not isinstance(document, dict) or document.get("kind") != _KIND:
-            raise SettingsError(f"{file} is no {_KIND}")
+            raise SettingsError(f"{file} is not a {_KIND}")
         if not str(document.get("apiVersion")).startswith("kubelet.config.k8s.io/"):
             raise SettingsError(f"{file}: unexpected apiVersion: {document.get('apiVersion')}")
         yield document
@@ -91,12 +89,12 @@ def _documents(path: Path) -> Iterator[Object]:
 def _provider(given: Object, programs: Path) -> CredentialProvider:
     name = str(given.get("name") or "")
     if not name or "/" in name or " " in name or name in (".", ".."):
-        raise SettingsError(f'provider name "{name}" has to be that of a program: no path and no spaces')
+        raise SettingsError(f'provider name "{name}" must be a file name without a path or spaces')
     program = programs / name
     if not os.access(program, os.X_OK) or not program.is_file():
         raise SettingsError(f"plugin binary executable {program} did not exist")
     if given.get("apiVersion") not in VERSIONS:
-        raise SettingsError(f"provider {name}: apiVersion has to be one of {', '.join(VERSIONS)}")
+        raise SettingsError(f"provider {name}: apiVersion must be one of {', '.join(VERSIONS)}")
     if not given.get("matchImages"):
         raise SettingsError(f"provider {name}: at least 1 item in matchImages is required")
     if given.get("defaultCacheDuration") is None:
@@ -117,20 +115,20 @@ def _token(name: str, given: Object) -> TokenAttributes | None:
     attributes = given.get("tokenAttributes")
     if not attributes:
         return None
-    who = f"provider {name}: tokenAttributes"
+    prefix = f"provider {name}: tokenAttributes"
     if given["apiVersion"] != f"{GROUP}/v1":
-        raise SettingsError(f"{who} is only supported for {GROUP}/v1 API version")
+        raise SettingsError(f"{prefix} is only supported for {GROUP}/v1 API version")
     required = tuple(attributes.get("requiredServiceAccountAnnotationKeys") or ())
     optional = tuple(attributes.get("optionalServiceAccountAnnotationKeys") or ())
     needs = attributes.get("requireServiceAccount")
     if not attributes.get("serviceAccountTokenAudience") or needs is None:
-        raise SettingsError(f"{who}: serviceAccountTokenAudience and requireServiceAccount are required")
+        raise SettingsError(f"{prefix}: serviceAccountTokenAudience and requireServiceAccount are required")
     if attributes.get("cacheType") not in ("ServiceAccount", "Token"):
-        raise SettingsError(f"{who}: cacheType has to be ServiceAccount or Token")
+        raise SettingsError(f"{prefix}: cacheType must be ServiceAccount or Token")
     if required and not needs:
-        raise SettingsError(f"{who}: annotations can be required only where a service account is")
+        raise SettingsError(f"{prefix}: required annotations need requireServiceAccount: true")
     if both := set(required) & set(optional):
-        raise SettingsError(f"{who}: annotation keys cannot be both required and optional: {sorted(both)}")
+        raise SettingsError(f"{prefix}: annotation keys cannot be both required and optional: {sorted(both)}")
     return TokenAttributes(
         attributes["serviceAccountTokenAudience"], bool(needs), attributes["cacheType"] == "Token", required, optional
     )

@@ -1,8 +1,8 @@
 """
-Logins to registries that plugins get from a cloud: a program is asked on its standard input and answers with them.
+Get registry credentials from credential provider plugins, over their standard input and output.
 
-Source: k8s.io/kubernetes, pkg/credentialprovider/plugin/plugin.go. A plugin that fails is told in the log, and the
-image is pulled without its login.
+If a plugin fails, the error is logged and the image is pulled without its credentials. Source: k8s.io/kubernetes,
+pkg/credentialprovider/plugin/plugin.go.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ import orjson
 from cluster.api import resources
 from cluster.kubelet.configuration import SettingsError, seconds
 from cluster.kubelet.images.credential_provider_config import CredentialProvider, TokenAttributes
-from cluster.kubelet.images.pull_secrets import fits, fitting, registry_of, whole_name
+from cluster.kubelet.images.pull_secrets import matches_image, matching_credentials, qualified_name, registry_of
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.kubelet.runtime.interface import RegistryCredentials
 from cluster.machinery.objects import Object
@@ -31,25 +31,25 @@ _GLOBAL = "<global>"
 
 
 class PluginFailed(Exception):
-    """The plugin gave no login. Remedy: the message says what it said; its secrets are never shown."""
+    """The plugin returned no credentials. The message never includes secrets."""
 
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """Whom a plugin acts for; all empty for those that act for the node."""
+    """The service account that a plugin acts for. All fields are empty if it acts for the node."""
 
     token: str = ""
     annotations: tuple[tuple[str, str], ...] = ()
     key: str = ""
-    """What answers are kept by, besides the image."""
+    """The part of the cache key that identifies the account."""
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class PluginResponse:
     logins: Sequence[tuple[str, RegistryCredentials]]
-    """By the pattern of images that each is for."""
+    """(image pattern, credentials) pairs."""
     scope: str
-    """Image, Registry or Global: what else it is good for."""
+    """The cacheKeyType: Image, Registry or Global."""
     seconds: float
 
 
@@ -61,26 +61,26 @@ class CredentialProviders:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._providers, self._objects, self._clock = providers, objects, clock
-        self._kept: dict[tuple[str, str, str], tuple[float, Answer]] = {}
-        self._turns: dict[tuple[str, str, str], asyncio.Lock] = {}
+        self._cache: dict[tuple[str, str, str], tuple[float, PluginResponse]] = {}
+        self._locks: dict[tuple[str, str, str], asyncio.Lock] = {}
 
     async def logins(self, pod: Object, image: str) -> list[RegistryCredentials]:
-        """What the plugins know for an image, the most specific first."""
-        name = _without_version(whole_name(image))
+        """Return the plugins' credentials for an image, the most specific first."""
+        name = _without_version(qualified_name(image))
         found: list[tuple[str, RegistryCredentials]] = []
         for provider in self._providers:
-            if not any(fits(pattern, name) for pattern in provider.images):
+            if not any(matches_image(pattern, name) for pattern in provider.images):
                 continue
             try:
                 account = await self._account(provider.token, pod) if provider.token is not None else Account()
                 if account is not None:
-                    found += (await self._answer(provider, name, account)).logins
+                    found += (await self._response(provider, name, account)).logins
             except (PluginFailed, ApiError) as error:
-                log.warning("credential provider %s has no login for %s: %s", provider.name, name, error)
-        return fitting(image, found)
+                log.warning("credential provider %s returned no credentials for %s: %s", provider.name, name, error)
+        return matching_credentials(image, found)
 
     async def _account(self, wanted: TokenAttributes, pod: Object) -> Account | None:
-        """None when the pod gives the plugin no right to act for it. Raises ApiError."""
+        """Return the pod's account, or None if it does not meet the plugin's requirements. Raises ApiError."""
         name = pod["spec"].get("serviceAccountName") or ""
         if not name or self._objects is None:
             return None if wanted.needs_account else Account()
@@ -88,36 +88,36 @@ class CredentialProviders:
         found = await self._objects.get(Reference(resources.SERVICE_ACCOUNTS, namespace, name))
         if found is None:
             return None
-        theirs = found["metadata"].get("annotations") or {}
-        if any(key not in theirs for key in wanted.required_annotations):
+        account_annotations = found["metadata"].get("annotations") or {}
+        if any(key not in account_annotations for key in wanted.required_annotations):
             return None
         keys = (*wanted.required_annotations, *wanted.optional_annotations)
-        annotations = tuple((key, theirs[key]) for key in keys if key in theirs)
+        annotations = tuple((key, account_annotations[key]) for key in keys if key in account_annotations)
         token = await self._objects.token(pod, {"audience": wanted.audience})
         parts = [namespace, name, found["metadata"]["uid"], annotations]
         if wanted.by_token:
             parts.append(hashlib.sha256(token.encode()).hexdigest())
         return Account(token, annotations, orjson.dumps(parts).decode())
 
-    async def _answer(self, provider: CredentialProvider, image: str, account: Account) -> Answer:
-        """Raises PluginFailed."""
+    async def _response(self, provider: CredentialProvider, image: str, account: Account) -> PluginResponse:
+        """Return the cached response or run the plugin. Raises PluginFailed."""
         turn = (provider.name, image, account.key)
-        async with self._turns.setdefault(turn, asyncio.Lock()):
+        async with self._locks.setdefault(turn, asyncio.Lock()):
             for scope in (image, registry_of(image), _GLOBAL):
-                until, kept = self._kept.get((provider.name, scope, account.key), (0.0, None))
+                until, kept = self._cache.get((provider.name, scope, account.key), (0.0, None))
                 if kept is not None and self._clock() < until:
                     return kept
-            found = await ask(provider, image, account)
+            found = await run_plugin(provider, image, account)
             if found.seconds > 0:
                 scope = {"Image": image, "Registry": registry_of(image)}.get(found.scope, _GLOBAL)
                 now = self._clock()
-                self._kept = {key: entry for key, entry in self._kept.items() if entry[0] > now}
-                self._kept[provider.name, scope, account.key] = (now + found.seconds, found)
-            self._turns.pop(turn, None)
+                self._cache = {key: entry for key, entry in self._cache.items() if entry[0] > now}
+                self._cache[provider.name, scope, account.key] = (now + found.seconds, found)
+            self._locks.pop(turn, None)
             return found
 
 
-async def ask(provider: CredentialProvider, image: str, account: Account) -> Answer:
+async def run_plugin(provider: CredentialProvider, image: str, account: Account) -> PluginResponse:
     """Run the plugin. Raises PluginFailed."""
     request: Object = {"kind": "CredentialProviderRequest", "apiVersion": provider.api_version, "image": image}
     if account.token:
@@ -138,22 +138,22 @@ async def ask(provider: CredentialProvider, image: str, account: Account) -> Ans
         async with asyncio.timeout(PLUGIN_SECONDS):
             out, err = await process.communicate(orjson.dumps(request))
     except TimeoutError as error:
-        raise PluginFailed(f"no answer within {PLUGIN_SECONDS:.0f} s") from error
+        raise PluginFailed(f"no response within {PLUGIN_SECONDS:.0f} s") from error
     finally:
         if process.returncode is None:
             process.kill()
             await process.wait()
     if process.returncode:
         raise PluginFailed(f"exit status {process.returncode}: {err.decode(errors='replace').strip()}")
-    answer = read_answer(provider, out)
+    answer = parse_response(provider, out)
     echoes = bool(account.token) and any(login.password == account.token for _, login in answer.logins)
     if echoes and provider.token is not None and not provider.token.by_token:
-        raise PluginFailed("it answers with the token itself, which its cacheType ServiceAccount does not allow")
+        raise PluginFailed("the plugin returned the token itself, which cacheType ServiceAccount does not allow")
     return answer
 
 
-def read_answer(provider: CredentialProvider, text: bytes) -> Answer:
-    """Raises PluginFailed."""
+def parse_response(provider: CredentialProvider, text: bytes) -> PluginResponse:
+    """Parse a CredentialProviderResponse. Raises PluginFailed."""
     try:
         answer = orjson.loads(text)
         kind, version = answer["kind"], answer["apiVersion"]
@@ -165,17 +165,17 @@ def read_answer(provider: CredentialProvider, text: bytes) -> Answer:
         kept = answer.get("cacheDuration")
         lasts = provider.cache_seconds if kept is None else seconds(str(kept))
     except (ValueError, KeyError, TypeError, AttributeError, SettingsError):
-        # Without the cause: it may show a password.
-        raise PluginFailed("its answer is no CredentialProviderResponse") from None
+        # Drop the cause, which may contain a password.
+        raise PluginFailed("the output is not a valid CredentialProviderResponse") from None
     if kind != "CredentialProviderResponse" or version != provider.api_version:
-        raise PluginFailed(f"it answers with a {kind} of {version}, not a CredentialProviderResponse of its apiVersion")
+        raise PluginFailed(f"expected a CredentialProviderResponse of {provider.api_version}, got {kind} of {version}")
     if answer.get("cacheKeyType") not in ("Image", "Registry", "Global"):
-        raise PluginFailed(f"it did not return a valid cacheKeyType: {answer.get('cacheKeyType')}")
-    return Answer(logins, answer["cacheKeyType"], lasts)
+        raise PluginFailed(f"the plugin did not return a valid cacheKeyType: {answer.get('cacheKeyType')}")
+    return PluginResponse(logins, answer["cacheKeyType"], lasts)
 
 
 def _without_version(image: str) -> str:
-    """Without tag and digest."""
+    """Strip the tag and digest from an image reference."""
     bare = image.partition("@")[0]
     path, colon, tag = bare.rpartition(":")
     return path if colon and "/" not in tag else bare

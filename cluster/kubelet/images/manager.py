@@ -1,7 +1,7 @@
 """
-Images of containers: present, pulled, or refused, by the pull policy; with back-off after failures.
+Ensure that container images are present according to their pull policy, with backoff after failed pulls.
 
-Texts and reasons are upstream's (pkg/kubelet/images), people and tools look for them.
+Messages and reasons match upstream (pkg/kubelet/images), because users and tools search for them.
 """
 
 import asyncio
@@ -20,15 +20,15 @@ Logins = Callable[[str], Awaitable[list[RegistryCredentials]]]
 
 
 class ImageFault(Exception):
-    """The image is not there. `reason` is what the container's status shows; `again_in` seconds to the next try."""
+    """The image is unavailable. `reason` appears in the container status; `retry_in` is the delay in seconds."""
 
-    def __init__(self, reason: str, message: str, again_in: float | None = None) -> None:
+    def __init__(self, reason: str, message: str, retry_in: float | None = None) -> None:
         super().__init__(message)
-        self.reason, self.message, self.again_in = reason, message, again_in
+        self.reason, self.message, self.retry_in = reason, message, retry_in
 
 
 def pull_policy(container: Object) -> str:
-    """As given, else Always for :latest or no tag and IfNotPresent otherwise (static pods are not defaulted)."""
+    """Return the pull policy, defaulting it for static pods: Always for :latest or no tag, else IfNotPresent."""
     given = container.get("imagePullPolicy")
     if given:
         return str(given)
@@ -46,8 +46,8 @@ _REFERENCE = re.compile(
 )
 
 
-def name_fault(reference: str) -> str:
-    """What is wrong with an image's name; empty for a good one. Source: the grammar of distribution/reference."""
+def name_error(reference: str) -> str:
+    """Return why an image name is invalid, or an empty string. Source: the grammar of distribution/reference."""
     if _REFERENCE.fullmatch(reference):
         return ""
     first, slash, rest = reference.partition("/")
@@ -60,7 +60,7 @@ def name_fault(reference: str) -> str:
 
 
 class ImagePuller:
-    """Makes sure of images for all pods of the node; pulls one image once at a time."""
+    """Pulls images for all pods of the node, with at most one concurrent pull per image."""
 
     def __init__(self, runtime: ContainerRuntime, clock: Callable[[], float] = time.time) -> None:
         self._runtime, self._clock = runtime, clock
@@ -77,17 +77,13 @@ class ImagePuller:
         logins: Logins | None = None,
     ) -> Image:
         """
-        The image of a container, pulled if its policy says so.
+        Return a container's image, pulling it if the policy requires. Raises ImageFault.
 
-        Args:
-            key: names pod and image, for the back-off.
-            logins: those that the node itself has for an image, tried after the secrets'.
-
-        Raises:
-            ImageFault: with the reason the container waits.
+        `key` identifies the pod for the backoff. `logins` returns the node's own credentials for an image, which are
+        tried after those of the pull secrets.
         """
         reference, policy = str(container.get("image") or ""), pull_policy(container)
-        if wrong := name_fault(reference):
+        if wrong := name_error(reference):
             message = (
                 f'Failed to apply default image tag "{reference}": couldn\'t parse image name "{reference}": {wrong}'
             )
@@ -151,5 +147,5 @@ class ImagePuller:
             image = await self._runtime.image_status(image_id)
             if image is not None:
                 return image
-            fault = RuntimeFault(f"image {image_id} vanished after its pull", "NOT_FOUND")
-        raise fault or RuntimeFault(f"no way to pull {reference}")
+            fault = RuntimeFault(f"image {image_id} was not found after pulling it", "NOT_FOUND")
+        raise fault or RuntimeFault(f"cannot pull {reference}")

@@ -1,8 +1,8 @@
 """
-Which logins of pull secrets fit an image. Pure.
+Select the credentials in image pull secrets that match an image. No I/O.
 
-A server may have wildcards in its host's name and a path: the entry with the longest path is tried first.
-Source: k8s.io/kubernetes, pkg/credentialprovider (keyring.go, config.go).
+A server entry may have host wildcards and a path. The entry with the longest path is tried first. Source:
+k8s.io/kubernetes, pkg/credentialprovider (keyring.go, config.go).
 """
 
 import base64
@@ -17,11 +17,11 @@ from cluster.machinery.objects import Object
 
 DOCKER_HUB = "docker.io"
 _HUB_KEY = "index.docker.io"
-"""How docker calls its registry in its configuration; counts where no other entry fits."""
+"""Docker Hub's name in Docker configuration files. Used if no other entry matches."""
 
 
 class PullSecretError(Exception):
-    """A pull secret cannot be read. The message names it and never shows what is in it."""
+    """A pull secret is invalid. The message names the Secret but never includes its content."""
 
 
 def registry_of(image: str) -> str:
@@ -30,22 +30,22 @@ def registry_of(image: str) -> str:
 
 
 def credentials_for(image: str, secrets: Iterable[Object | None]) -> list[RegistryCredentials]:
-    """Logins that pull secrets hold for the image, the most specific first. Raises PullSecretError."""
-    return fitting(image, [entry for secret in secrets for entry in _logins(secret or {})])
+    """Return the secrets' credentials for the image, the most specific first. Raises PullSecretError."""
+    return matching_credentials(image, [entry for secret in secrets for entry in _logins(secret or {})])
 
 
-def fitting(image: str, logins: Iterable[tuple[str, RegistryCredentials]]) -> list[RegistryCredentials]:
-    """Those of them, by server, that are for the image, the most specific first."""
-    wanted = whole_name(image)
+def matching_credentials(image: str, logins: Iterable[tuple[str, RegistryCredentials]]) -> list[RegistryCredentials]:
+    """Return the credentials whose server matches the image, the most specific first."""
+    wanted = qualified_name(image)
     entries = [(_location(server), login) for server, login in logins]
-    found = [(at, login) for at, login in entries if fits(at, wanted)]
+    found = [(at, login) for at, login in entries if matches_image(at, wanted)]
     if not found and registry_of(image) in (DOCKER_HUB, _HUB_KEY):
         found = [(at, login) for at, login in entries if at == _HUB_KEY]
     return [login for _, login in sorted(found, key=lambda one: one[0], reverse=True)]
 
 
-def whole_name(image: str) -> str:
-    """With registry and path, as the runtime completes it."""
+def qualified_name(image: str) -> str:
+    """Return the fully qualified image name, with registry and path, as the runtime expands it."""
     host = registry_of(image)
     path = image.removeprefix(f"{host}/")
     return f"{host}/{path}" if host != DOCKER_HUB or "/" in path else f"{host}/library/{path}"
@@ -58,8 +58,8 @@ def _location(server: str) -> str:
     return f"{host}/{path}" if path else host
 
 
-def fits(location: str, image: str) -> bool:
-    """Host by host label, the port as it is, the path as a beginning."""
+def matches_image(location: str, image: str) -> bool:
+    """Match the host label by label, the port exactly and the path as a prefix."""
     (host, _, path), (image_host, _, image_path) = location.partition("/"), image.partition("/")
     (name, port), (image_name, image_port) = _split_port(host), _split_port(image_host)
     labels, image_labels = name.split("."), image_name.split(".")
@@ -82,9 +82,9 @@ def _logins(secret: Object) -> Iterator[tuple[str, RegistryCredentials]]:
     name = (secret.get("metadata") or {}).get("name")
     for server, entry in _servers(secret, name).items():
         if entry is None:
-            continue  # `"r.example.com": null` says that there is a registry, and nothing of a login
+            continue  # a null entry names a registry without credentials
         if not isinstance(entry, dict):
-            raise PullSecretError(f"pull secret {name}: the entry of {server} is no object")
+            raise PullSecretError(f"pull secret {name}: the entry of {server} is not an object")
         user, password = str(entry.get("username") or ""), str(entry.get("password") or "")
         if entry.get("auth"):
             user, password = _user_and_password(str(entry["auth"]), f"pull secret {name}: `auth` of {server}")
@@ -106,12 +106,12 @@ def _servers(secret: Object, name: object) -> Mapping[str, Any]:
 
 
 def _user_and_password(text: str, what: str) -> tuple[str, str]:
-    """Base64, whether it is padded or not. Raises PullSecretError."""
+    """Decode a base64 `auth` value, padded or not. Raises PullSecretError."""
     bare = "".join(text.split()).rstrip("=")
     try:
         pair = base64.b64decode(bare + "=" * (-len(bare) % 4), validate=True).decode(errors="replace")
     except ValueError as error:
-        raise PullSecretError(f"{what} is no base64") from error
+        raise PullSecretError(f"{what} is not valid base64") from error
     user, colon, password = pair.partition(":")
     if not colon:
         raise PullSecretError(f"{what} is not the base64 of USER:PASSWORD")

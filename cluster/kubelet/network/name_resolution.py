@@ -1,5 +1,5 @@
 """
-What a pod sees of names: host name, /etc/hosts, resolv.conf. Pure.
+Build a pod's hostname, /etc/hosts and resolv.conf. No I/O.
 
 Source: upstream pkg/kubelet/network/dns and pkg/kubelet/util/hosts.
 """
@@ -17,11 +17,11 @@ CLUSTER_OPTIONS = ("ndots:5",)
 
 
 class HostnameTooLong(Exception):
-    """The kernel does not take it. Remedy: a shorter name, subdomain or namespace, or no setHostnameAsFQDN."""
+    """The FQDN exceeds the kernel's limit. Shorten the name, subdomain or namespace, or unset setHostnameAsFQDN."""
 
 
 def pod_hostname(pod: Object) -> str:
-    """spec.hostname or the pod's name, cut to what the kernel takes."""
+    """Return spec.hostname or the pod's name, truncated to the maximum hostname length."""
     name = str(pod["spec"].get("hostnameOverride") or pod["spec"].get("hostname") or pod["metadata"]["name"])
     return name[:MAX_HOSTNAME].rstrip("-.") if len(name) > MAX_HOSTNAME else name
 
@@ -33,7 +33,7 @@ def pod_domain(pod: Object, cluster_domain: str) -> str:
 
 
 def sandbox_hostname(pod: Object, cluster_domain: str) -> str:
-    """Raises HostnameTooLong."""
+    """Return the sandbox's hostname, which is the FQDN with setHostnameAsFQDN. Raises HostnameTooLong."""
     domain = pod_domain(pod, cluster_domain)
     if not pod["spec"].get("setHostnameAsFQDN") or not domain:
         return pod_hostname(pod)
@@ -81,23 +81,23 @@ def parse_resolv_conf(text: str) -> DnsConfig:
     searches: list[str] = []
     options: list[str] = []
     for line in text.splitlines():
-        words = line.split("#")[0].split()
-        if len(words) < 2:
+        fields = line.split("#")[0].split()
+        if len(fields) < 2:
             continue
-        match words[0]:
+        match fields[0]:
             case "nameserver":
-                servers.append(words[1])
+                servers.append(fields[1])
             case "search":
-                searches = [w.rstrip(".") or "." for w in words[1:]]
+                searches = [w.rstrip(".") or "." for w in fields[1:]]
             case "options":
-                options = words[1:]
+                options = fields[1:]
             case _:
                 continue
     return DnsConfig(tuple(servers), tuple(searches), tuple(options))
 
 
 def pod_dns(pod: Object, node: DnsConfig, cluster_dns: Sequence[str], cluster_domain: str) -> DnsConfig:
-    """What goes into the pod's resolv.conf, by dnsPolicy and dnsConfig."""
+    """Return the contents of the pod's resolv.conf, from dnsPolicy and dnsConfig."""
     policy = pod["spec"].get("dnsPolicy") or "ClusterFirst"
     if policy == "ClusterFirst" and uses_host_network(pod):
         policy = "Default"

@@ -1,7 +1,7 @@
 """
-Tells kube-proxy of a Pod that has just got its address, so that NetworkPolicies hold for it from its first packet.
+Notify kube-proxy of a Pod's new IP, so that NetworkPolicies apply from its first packet.
 
-The other side is cluster/kube_proxy/network_policy/pod_starts.py.
+The server is in cluster/kube_proxy/network_policy/pod_starts.py.
 """
 
 import asyncio
@@ -13,18 +13,18 @@ from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
 
-LONGEST = 2.0
-"""Seconds that a container waits. It starts then all the same: a Pod that kube-proxy does not know is closed."""
+TIMEOUT = 2.0
+"""Seconds to wait before starting containers anyway. That is safe, because kube-proxy blocks unknown Pods."""
 
 
 async def announce(socket: str, pod: Object, *addresses: str) -> None:
-    """Returns once its rules are in force. `socket`: empty where nobody listens."""
+    """Notify kube-proxy and wait until the Pod's rules are applied. An empty `socket` disables this."""
     if not socket or not addresses:
         return
     known = {"podIP": addresses[0], "podIPs": [{"ip": address} for address in addresses]}
     told = {**pod, "status": {**(pod.get("status") or {}), "phase": "Pending", **known}}
     try:
-        async with asyncio.timeout(LONGEST):
+        async with asyncio.timeout(TIMEOUT):
             reader, writer = await asyncio.open_unix_connection(socket)
             try:
                 writer.write(orjson.dumps(told))
@@ -33,10 +33,10 @@ async def announce(socket: str, pod: Object, *addresses: str) -> None:
                     return
             finally:
                 writer.close()
-        log.warning("kube-proxy did not take the address of %s", pod["metadata"]["name"])
+        log.warning("kube-proxy did not acknowledge the IP of Pod %s", pod["metadata"]["name"])
     except (OSError, TimeoutError) as error:
         log.warning(
-            "kube-proxy was not told of %s, which is closed until it is where there are NetworkPolicies: %r",
+            "cannot notify kube-proxy of Pod %s; any NetworkPolicies block it until kube-proxy sees it: %r",
             pod["metadata"]["name"],
             error,
         )

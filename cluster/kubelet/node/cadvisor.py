@@ -1,8 +1,8 @@
 """
-/metrics/cadvisor: what containers use, with the labels by which boards and rules select. The rendering is pure.
+/metrics/cadvisor: container usage metrics with the labels that dashboards and alert rules expect.
 
-Containers have `image` and `container`; the network is its sandbox's, whose `container` is empty.
-Source of names and labels: google/cadvisor, metrics/prometheus.go, as the kubelet sets it up.
+Container metrics have `image` and `container` labels. Network metrics belong to the sandbox and have an empty
+`container`. Source of names and labels: google/cadvisor, metrics/prometheus.go, as the kubelet sets it up.
 """
 
 import time
@@ -34,8 +34,8 @@ class SandboxNetwork(NamedTuple):
     interfaces: Mapping[str, Mapping[str, int]]
 
 
-class Highest:
-    """What was counted of each container's disks: a shell that ends takes along what it alone had counted."""
+class HighWaterMarks:
+    """Keeps disk counters monotonic per container, because per-process counts drop when a process exits."""
 
     def __init__(self) -> None:
         self._seen: dict[str, Mapping[str, Mapping[str, int]]] = {}
@@ -50,7 +50,7 @@ class Highest:
         return replace(counted, disks=disks)
 
     def keep(self, containers: Iterable[str]) -> None:
-        """Forget the others."""
+        """Drop the state of all other containers."""
         self._seen = {one: self._seen[one] for one in containers if one in self._seen}
 
 
@@ -59,9 +59,9 @@ def measure(
     running: Iterable[tuple[Object, Container]],
     sandboxes: Iterable[tuple[Object, str]],
     usage: Mapping[str, ContainerUsage],
-    highest: Highest,
+    highest: HighWaterMarks,
 ) -> tuple[list[Measured], list[SandboxNetwork]]:
-    """Reads many small files: for a thread."""
+    """Read the counters of all containers and sandboxes. Blocking: reads many small files."""
     places: dict[str, Mapping[str, Path]] = {}
 
     def places_of(pod: Object) -> Mapping[str, Path]:
@@ -88,32 +88,32 @@ def measure(
 
 
 def render(containers: Iterable[Measured], networks: Iterable[SandboxNetwork], *, cores: int, memory: int) -> str:
-    """Prometheus' text format."""
+    """Render the metrics in the Prometheus text format."""
     samples: dict[str, list[str]] = {}
 
-    def say(name: str, labels: Mapping[str, str], value: float) -> None:
+    def add_sample(name: str, labels: Mapping[str, str], value: float) -> None:
         told = ",".join(f'{key}="{escaped(text)}"' for key, text in sorted(labels.items()))
         samples.setdefault(name, []).append(f"{name}{{{told}}} {value}" if told else f"{name} {value}")
 
-    say("machine_cpu_cores", {}, cores)
-    say("machine_memory_bytes", {}, memory)
+    add_sample("machine_cpu_cores", {}, cores)
+    add_sample("machine_memory_bytes", {}, memory)
     for pod, container, used, cgroup, counters in containers:
         metadata = pod["metadata"]
         labels = {
             "id": cgroup, "name": container.id, "image": container.image or container.image_id,
             "pod": metadata["name"], "namespace": metadata["namespace"], "container": container.name,
         }  # fmt: skip
-        say("container_start_time_seconds", labels, container.started_at / 1e9)
-        say("container_last_seen", labels, time.time())
+        add_sample("container_start_time_seconds", labels, container.started_at / 1e9)
+        add_sample("container_last_seen", labels, time.time())
         if used is not None:
-            say("container_cpu_usage_seconds_total", {**labels, "cpu": "total"}, used.cpu_nanoseconds / 1e9)
-            say("container_memory_working_set_bytes", labels, used.memory_working_set)
-            say("container_memory_usage_bytes", labels, used.memory_usage or used.memory_working_set)
+            add_sample("container_cpu_usage_seconds_total", {**labels, "cpu": "total"}, used.cpu_nanoseconds / 1e9)
+            add_sample("container_memory_working_set_bytes", labels, used.memory_working_set)
+            add_sample("container_memory_usage_bytes", labels, used.memory_usage or used.memory_working_set)
         for name, value in counters.values.items():
-            say(f"container_{name}", labels, value)
+            add_sample(f"container_{name}", labels, value)
         for device, counts in counters.disks.items():
             for name, value in counts.items():
-                say(f"container_{name}", {**labels, "device": device}, value)
+                add_sample(f"container_{name}", {**labels, "device": device}, value)
     for pod, sandbox, interfaces in networks:
         metadata = pod["metadata"]
         labels = {
@@ -122,7 +122,7 @@ def render(containers: Iterable[Measured], networks: Iterable[SandboxNetwork], *
         }  # fmt: skip
         for interface, counts in interfaces.items():
             for name, value in counts.items():
-                say(f"container_{name}", {**labels, "interface": interface}, value)
+                add_sample(f"container_{name}", {**labels, "interface": interface}, value)
     lines = []
     for name, told in samples.items():
         kind = "counter" if name.endswith("_total") else "gauge"

@@ -1,7 +1,7 @@
 """
-What the kernel counts of one container: memory by kind, blocks read and written, time it was held back, packets.
+Read a container's kernel counters: memory by kind, disk I/O, CPU throttling and network packets.
 
-Reads files of cgroup v2, or of v1 where the host has that; what a kernel does not count is left out.
+Supports cgroup v2 and v1. Counters that the kernel does not provide are omitted.
 """
 
 import os
@@ -14,7 +14,7 @@ from cluster import settings
 _BLOCK_DEVICES = Path("/sys/dev/block")
 _PROCESSES = Path("/proc")
 _LAYERS = Path(settings.CONTAINERD_DIR)
-"""What containers write."""
+"""The directory that contains the containers' writable layers."""
 _NOWHERE = Path("/nonexistent")
 _NETWORK = (
     "receive_bytes", "receive_packets", "receive_errors", "receive_packets_dropped", "", "", "", "",
@@ -26,13 +26,13 @@ _NETWORK = (
 @dataclass(frozen=True, slots=True)
 class Counters:
     values: Mapping[str, float] = field(default_factory=dict)
-    """By cAdvisor's names, without `container_`."""
+    """Keyed by cAdvisor metric name, without the `container_` prefix."""
     disks: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     """By device and name."""
 
 
 def container_directories(pod_directories: Mapping[str, Path], container_id: str) -> dict[str, Path]:
-    """Those of one container, by controller: the runtime makes them below the Pod's, with the id in their name."""
+    """Return a container's cgroup directory per controller. It is below the Pod's and has the ID in its name."""
     found = {}
     for controller, directory in pod_directories.items():
         place = next(directory.glob(f"*{container_id}*"), None)
@@ -42,7 +42,7 @@ def container_directories(pod_directories: Mapping[str, Path], container_id: str
 
 
 def read_counters(directories: Mapping[str, Path], processes: Path = _PROCESSES) -> Counters:
-    """`directories`: by controller; v2 has them all in one, called `unified`. A container that goes has none."""
+    """Read the counters from `directories`, keyed by controller (`unified` for v2; empty if the container exited)."""
     unified = directories.get("unified")
     if unified is None:
         return _version_1(directories, processes)
@@ -95,8 +95,10 @@ def _version_1(directories: Mapping[str, Path], processes: Path) -> Counters:
 
 def _bytes_of_processes(directories: Mapping[str, Path], processes: Path) -> dict[str, dict[str, int]]:
     """
-    Since Linux 6.10 version 1 counts for disks with a limit alone. Processes count their own bytes and those of ended
-    children, and not by disk: that of the containers' layers stands for all.
+    Sum disk I/O from /proc, because since Linux 6.10 cgroup v1 counts it only for throttled disks.
+
+    Process counters include exited children and are not per disk, so all I/O is attributed to the disk of the container
+    layers.
     """
     read = written = 0
     members = _lines(directories.get("memory", _NOWHERE) / "cgroup.procs")
@@ -112,7 +114,7 @@ def _bytes_of_processes(directories: Mapping[str, Path], processes: Path) -> dic
 
 
 def read_network(directories: Mapping[str, Path], processes: Path = _PROCESSES) -> dict[str, dict[str, int]]:
-    """By interface, in the network namespace of a container's first process; the loopback one left out."""
+    """Return the counters per interface, except loopback, in the network namespace of the container's process."""
     for directory in directories.values():
         for process in _lines(directory / "cgroup.procs"):
             found = dict(_interfaces(processes / process / "net/dev"))
@@ -140,7 +142,7 @@ def device_name(number: str) -> str:
 def _lines(file: Path) -> list[str]:
     try:
         return file.read_text().splitlines()
-    except OSError:  # not counted here, or the container has ended meanwhile
+    except OSError:  # not available on this kernel, or the container has exited
         return []
 
 

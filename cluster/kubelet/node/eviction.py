@@ -1,8 +1,7 @@
 """
-Gives the node room when it runs out of something: images first, then one pod at a time, the least deserving first.
+Node-pressure eviction: reclaim resources by removing unused images, then by evicting one pod at a time.
 
-`victims` and the texts are pure; `EvictionLoop` measures and acts. Source: upstream pkg/kubelet/eviction. What counts
-as short is eviction_signals.py's.
+Thresholds are evaluated in eviction_signals.py. Source: upstream pkg/kubelet/eviction.
 """
 
 import asyncio
@@ -42,14 +41,14 @@ from cluster.machinery.tolerations import first_untolerated
 
 log = logging.getLogger(__name__)
 
-LOOK_SECONDS = 10.0
+CHECK_INTERVAL = 10.0
 CLEANUP_SECONDS = 30.0
-"""So long a pod that was evicted may take to end before the next one has to go."""
+"""How long to wait for an evicted pod to terminate before evicting the next."""
 
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A pod and what it takes of what is short: as a whole and container by container."""
+    """A pod and its usage of the starved resource, in total and per container."""
 
     pod: Object
     usage: int
@@ -57,7 +56,7 @@ class Candidate:
 
 
 def observations(pressure: Pressure, memory_bytes: int, images: Disk | None) -> dict[Signal, Observation]:
-    """`images` is the disk that images lie on. What nobody could measure is left out."""
+    """Return the observation for each measurable signal. `images` is the image file system."""
     node = Disk(pressure.disk_available, pressure.disk_capacity, pressure.inodes_free, pressure.inodes)
     images = images or node
     found = {
@@ -68,14 +67,14 @@ def observations(pressure: Pressure, memory_bytes: int, images: Disk | None) -> 
         Signal.IMAGEFS_INODES: Observation(images.inodes_free, images.inodes),
         Signal.PIDS: Observation(pressure.pids_max - pressure.pids_used, pressure.pids_max),
     }
-    return {signal: seen for signal, seen in found.items() if seen.whole > 0}
+    return {signal: seen for signal, seen in found.items() if seen.capacity > 0}
 
 
 def victims(candidates: Iterable[Candidate], resource: str) -> list[Candidate]:
     """
-    Who goes first: above their request, then of low priority, then far above it. Critical pods never.
+    Rank pods for eviction: usage above requests first, then lowest priority, then largest excess.
 
-    Nobody requests processes: there the priority is what counts first.
+    Critical pods are excluded. PIDs have no requests, so for them priority comes first.
     """
 
     def rank(candidate: Candidate) -> tuple[bool, int, int]:
@@ -92,10 +91,10 @@ def eviction_message(shortage: Shortage, candidate: Candidate) -> str:
         f"The node was low on resource: {resource}. ",
         f"Threshold quantity: {shown(shortage.wanted)}, available: {shown(shortage.available)}. ",
     ]
-    whole = amounts((candidate.pod["spec"].get("resources") or {}).get("requests"))
-    if resource == MEMORY and resource in whole:
+    pod_level_requests = amounts((candidate.pod["spec"].get("resources") or {}).get("requests"))
+    if resource == MEMORY and resource in pod_level_requests:
         name = candidate.pod["metadata"]["name"]
-        parts.append(_larger("Pod", name, candidate.usage, whole[resource], resource))
+        parts.append(_larger("Pod", name, candidate.usage, pod_level_requests[resource], resource))
     for container in (*app_containers(candidate.pod), *init_containers(candidate.pod)):
         used = candidate.containers.get(container.name, 0)
         request = int(requests_of(container.spec).get(resource, 0))
@@ -114,7 +113,7 @@ def _count(number: int) -> str:
 
 
 def _binary(amount: int) -> str:
-    """Bytes as the API writes quantities of memory: 100Mi, 52Ki."""
+    """Format bytes as a binary quantity, such as 100Mi or 52Ki."""
     for unit, size in (("Gi", 1 << 30), ("Mi", 1 << 20), ("Ki", 1 << 10)):
         if amount and amount % size == 0:
             return f"{amount // size}{unit}"
@@ -122,7 +121,7 @@ def _binary(amount: int) -> str:
 
 
 def pressure_refusal(pod: Object, conditions: Iterable[str]) -> Refusal | None:
-    """A node in these conditions takes no such pod in."""
+    """Return a rejection if the node's pressure conditions do not allow admitting this pod."""
     conditions = list(conditions)
     if not conditions or is_critical(pod):
         return None
@@ -134,7 +133,7 @@ def pressure_refusal(pod: Object, conditions: Iterable[str]) -> Refusal | None:
 
 
 def grace_of(pod: Object, shortage: Shortage, longest: int) -> int:
-    """Seconds that the pod has to end in: none to speak of when a hard threshold is crossed."""
+    """Return the grace period for an evicted pod, which is 0 for a hard threshold."""
     return min(longest, grace_period(pod)) if shortage.grace else 0
 
 
@@ -146,25 +145,21 @@ class EvictionLoop:
         runtime: ContainerRuntime,
         workers: Mapping[str, PodWorker],
         free_images: Callable[[], Awaitable[object]],
-        tell: Callable[[str, str], None] = lambda reason, message: None,
+        record_event: Callable[[str, str], None] = lambda reason, message: None,
     ) -> None:
-        """
-        Args:
-            free_images: takes all images away that nothing uses.
-            tell: records an Event about the node.
-        """
+        """`free_images` removes all unused images. `record_event` records an Event about the node."""
         self._settings, self._memory, self._runtime = settings, memory_bytes, runtime
-        self._workers, self._free_images, self._tell = workers, free_images, tell
+        self._workers, self._free_images, self._record_event = workers, free_images, record_event
         self._limits = StorageLimits(settings, runtime, workers)
         self._cgroups = CgroupTree(root=settings.cgroup_root, driver=settings.cgroup_driver)
         self._pressures = Pressures(settings.eviction_thresholds, settings.eviction_transition)
         self._image_directory: Path | None = None
-        """Where images lie, if on a disk of their own."""
-        self._is_asked = False
+        """The image directory, if it is on a separate file system."""
+        self._image_disk_checked = False
 
     @property
     def conditions(self) -> tuple[str, ...]:
-        """The pressures that the node was under at the last look."""
+        """The node's pressure conditions at the last check."""
         return self._pressures.conditions
 
     async def run(self) -> None:
@@ -172,30 +167,30 @@ class EvictionLoop:
             chosen = None
             try:
                 await self._limits.enforce()
-                chosen = await self.look()
+                chosen = await self.check()
             except (RuntimeFault, OSError) as error:
-                log.warning("room on the node is looked at again later: %s", error)
-            await asyncio.sleep(LOOK_SECONDS)
-            waited = LOOK_SECONDS
+                log.warning("cannot check eviction thresholds, will retry: %s", error)
+            await asyncio.sleep(CHECK_INTERVAL)
+            waited = CHECK_INTERVAL
             while chosen is not None and not chosen.has_ended and waited < CLEANUP_SECONDS:
                 await asyncio.sleep(1)
                 waited += 1
 
-    async def look(self) -> PodWorker | None:
+    async def check(self) -> PodWorker | None:
         """Evict at most one pod; returns its worker. Raises RuntimeFault, OSError."""
-        if not self._is_asked:
+        if not self._image_disk_checked:
             self._image_directory = await self._own_image_disk()
-            self._is_asked = True
+            self._image_disk_checked = True
         seen = await self._observe()
-        short = self._pressures.judge(seen, time.monotonic())
+        short = self._pressures.evaluate(seen, time.monotonic())
         if not short:
             return None
         worst, apart = short[0], self._image_directory is not None
-        log.warning("the node is short of %s", ", ".join(f"{s.resource} ({s.available} left)" for s in short))
-        self._tell("EvictionThresholdMet", f"Attempting to reclaim {worst.resource}")
-        if reclaims_images(worst.signal, images_apart=apart):
+        log.warning("the node is low on %s", ", ".join(f"{s.resource} ({s.available} left)" for s in short))
+        self._record_event("EvictionThresholdMet", f"Attempting to reclaim {worst.resource}")
+        if reclaims_images(worst.signal, separate_image_fs=apart):
             await self._free_images()
-            short = self._pressures.judge(await self._observe(), time.monotonic())
+            short = self._pressures.evaluate(await self._observe(), time.monotonic())
             if not short:
                 return None
             worst = short[0]
@@ -227,7 +222,7 @@ class EvictionLoop:
     async def _candidate(self, worker: PodWorker, usage: Mapping[str, ContainerUsage], worst: Shortage) -> Candidate:
         if worst.resource == PIDS:
             return Candidate(worker.pod, await asyncio.to_thread(self._cgroups.processes, worker.pod), {})
-        parts = parts_of(worst.signal, images_apart=self._image_directory is not None)
+        parts = parts_of(worst.signal, separate_image_fs=self._image_directory is not None)
         found: dict[str, int] = {}
         for run in worker.observed.containers:
             if run.state is ContainerState.RUNNING and run.id in usage:

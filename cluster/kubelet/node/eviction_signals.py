@@ -1,7 +1,7 @@
 """
-What a node can run out of, the thresholds that are set for it, and which of them are crossed. Pure.
+Eviction signals and thresholds, and the evaluation of which are met. No I/O.
 
-Names, defaults and rules are upstream's (pkg/kubelet/eviction), with one difference: what a configuration leaves out
+Names, defaults and rules match upstream (pkg/kubelet/eviction), except that a signal omitted from the configuration
 keeps its default.
 """
 
@@ -42,32 +42,32 @@ CONDITIONS: Mapping[str, str] = {
 IMAGE_SIGNALS = (Signal.IMAGEFS, Signal.IMAGEFS_INODES)
 DEFAULTS: Mapping[str, str] = {
     Signal.NODEFS_INODES: "5%",
-    Signal.IMAGEFS: "10%",  # as nodefs.available: mostly it is one disk
+    Signal.IMAGEFS: "10%",  # same as nodefs.available, because it is usually the same disk
     Signal.IMAGEFS_INODES: "5%",
 }
-"""Besides memory.available and nodefs.available, which have settings of their own."""
+"""Default thresholds, except for memory.available and nodefs.available, which have their own settings."""
 
 
 @dataclass(frozen=True, slots=True)
 class Threshold:
     signal: Signal
     amount: str
-    """`100Mi`, or `10%` of the whole."""
+    """A quantity such as `100Mi`, or a percentage of the capacity."""
     grace: float = 0.0
-    """Seconds for which it has to be crossed before a pod goes; 0 for a hard threshold."""
+    """Seconds for which the threshold must be met before eviction; 0 for a hard threshold."""
     reclaim: str = ""
-    """So much more than the amount has to be free before all is well again."""
+    """The minimum reclaim: how much more than `amount` must be free before eviction stops."""
 
 
 @dataclass(frozen=True, slots=True)
 class Observation:
     available: int
-    whole: int
+    capacity: int
 
 
 @dataclass(frozen=True, slots=True)
 class Shortage:
-    """`wanted` of the resource should be available."""
+    """A resource below its threshold, `wanted`."""
 
     resource: str
     available: int
@@ -76,22 +76,22 @@ class Shortage:
     grace: float = 0.0
 
 
-def amount_of(text: str, whole: int) -> int:
-    """`100Mi`, or `10%` of the whole; nothing for an empty one."""
+def amount_of(text: str, capacity: int) -> int:
+    """Convert a quantity such as `100Mi` or a percentage of `capacity` to a number. An empty string gives 0."""
     if text.endswith("%"):
-        return int(whole * float(text[:-1]) / 100)
+        return int(capacity * float(text[:-1]) / 100)
     return int(parse_amount(text)) if text else 0
 
 
 def thresholds_of(
     hard: Mapping[str, str], soft: Mapping[str, str], grace: Mapping[str, float], reclaim: Mapping[str, str]
 ) -> tuple[Threshold, ...]:
-    """Raises ValueError for a signal that there is not, an amount that is none, or a soft one without its grace."""
+    """Parse the thresholds. Raises ValueError for an unknown signal, invalid amount or missing grace period."""
     found = []
     for amounts, is_soft in ((hard, False), (soft, True)):
         for name, amount in amounts.items():
             signal = _signal(name)
-            if amount in ("", "0%", "100%"):  # how a default is turned off
+            if amount in ("", "0%", "100%"):  # these values disable a default
                 continue
             if is_soft and name not in grace:
                 raise ValueError(f"grace period must be specified for the soft eviction threshold {name}")
@@ -101,7 +101,7 @@ def thresholds_of(
         _signal(name)
     for name, amount in reclaim.items():
         _check(name, amount)
-    # Where containers write is the disk of the node or of the images: its thresholds are theirs.
+    # containerfs is the same disk as nodefs or imagefs, so their thresholds apply.
     return tuple(t for t in found if t.signal in RESOURCES)
 
 
@@ -109,7 +109,7 @@ def _signal(name: str) -> Signal:
     try:
         return Signal(name)
     except ValueError:
-        raise ValueError(f"unsupported eviction signal {name}; there are {', '.join(Signal)}") from None
+        raise ValueError(f"unsupported eviction signal {name}; supported signals are {', '.join(Signal)}") from None
 
 
 def _check(name: str, amount: str) -> None:
@@ -125,26 +125,26 @@ def crossed(
     thresholds: Iterable[Threshold], seen: Mapping[Signal, Observation], *, with_reclaim: bool = False
 ) -> list[Threshold]:
     def wanted(one: Threshold) -> int:
-        whole = seen[one.signal].whole
-        return amount_of(one.amount, whole) + (amount_of(one.reclaim, whole) if with_reclaim else 0)
+        capacity = seen[one.signal].capacity
+        return amount_of(one.amount, capacity) + (amount_of(one.reclaim, capacity) if with_reclaim else 0)
 
     return [one for one in thresholds if one.signal in seen and seen[one.signal].available < wanted(one)]
 
 
 @dataclass(slots=True)
 class Pressures:
-    """Remembers since when thresholds have been crossed, and when the node last was in which condition."""
+    """Tracks how long each threshold has been met and when each pressure condition was last observed."""
 
     thresholds: tuple[Threshold, ...]
     transition_seconds: float = 0.0
-    """So long a condition lasts after it was seen."""
+    """How long a condition stays set after it was last observed."""
     conditions: tuple[str, ...] = ()
     _due: list[Threshold] = field(default_factory=list)
     _since: dict[Threshold, float] = field(default_factory=dict)
     _seen_at: dict[str, float] = field(default_factory=dict)
 
-    def judge(self, seen: Mapping[Signal, Observation], now: float) -> list[Shortage]:
-        """What has to be mended, memory first: it kills faster."""
+    def evaluate(self, seen: Mapping[Signal, Observation], now: float) -> list[Shortage]:
+        """Return the shortages that require eviction, memory first because it is the most urgent."""
         met = crossed(self.thresholds, seen)
         met += [t for t in crossed(self._due, seen, with_reclaim=True) if t not in met]
         self._since = {t: self._since.get(t, now) for t in met}
@@ -156,7 +156,7 @@ class Pressures:
             Shortage(
                 RESOURCES[t.signal],
                 seen[t.signal].available,
-                amount_of(t.amount, seen[t.signal].whole),
+                amount_of(t.amount, seen[t.signal].capacity),
                 t.signal,
                 t.grace,
             )
@@ -165,14 +165,14 @@ class Pressures:
         return sorted(found, key=lambda shortage: shortage.resource != MEMORY)
 
 
-def reclaims_images(signal: Signal, *, images_apart: bool) -> bool:
-    """Whether unused images are taken away for it. Whose disk they are not on gains nothing."""
-    disks = IMAGE_SIGNALS if images_apart else (*IMAGE_SIGNALS, Signal.NODEFS, Signal.NODEFS_INODES)
+def reclaims_images(signal: Signal, *, separate_image_fs: bool) -> bool:
+    """Return whether removing unused images frees space for this signal."""
+    disks = IMAGE_SIGNALS if separate_image_fs else (*IMAGE_SIGNALS, Signal.NODEFS, Signal.NODEFS_INODES)
     return signal in disks
 
 
-def parts_of(signal: Signal, *, images_apart: bool) -> Collection[str]:
-    """What of a pod lies on the disk that the signal is about."""
-    if not images_apart:
+def parts_of(signal: Signal, *, separate_image_fs: bool) -> Collection[str]:
+    """Return the kinds of pod data stored on the signal's file system."""
+    if not separate_image_fs:
         return ("layers", "logs", "volumes")
     return ("layers",) if signal in IMAGE_SIGNALS else ("logs", "volumes")

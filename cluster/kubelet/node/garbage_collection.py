@@ -1,6 +1,4 @@
-"""
-Keeps the host's disk from filling: rotates container logs, drops old images when the disk is nearly full.
-"""
+"""Rotate container logs, and remove old images when the disk is nearly full."""
 
 import asyncio
 import logging
@@ -17,7 +15,7 @@ log = logging.getLogger(__name__)
 
 
 async def rotate_logs(runtime: ContainerRuntime, containers: Iterable[Container], settings: KubeletSettings) -> None:
-    """A log over the limit is set aside as NAME.log.TIME and the runtime opens a new one."""
+    """Rename each log over the size limit to NAME.log.TIME and make the runtime open a new one."""
     for run in containers:
         path = Path(run.log_path)
         if run.state is not ContainerState.RUNNING or not _is_over(path, settings.log_max_size):
@@ -28,7 +26,7 @@ async def rotate_logs(runtime: ContainerRuntime, containers: Iterable[Container]
             await runtime.reopen_log(run.id)
         except RuntimeFault as error:
             await asyncio.to_thread(aside.rename, path)
-            log.warning("log of container %s is not rotated: %s", run.id, error)
+            log.warning("cannot rotate the log of container %s: %s", run.id, error)
             continue
         for old in old_logs(path)[: -(settings.log_max_files - 1) or None]:
             old.unlink(missing_ok=True)
@@ -42,14 +40,14 @@ def _is_over(path: Path, limit: int) -> bool:
 
 
 def old_logs(path: Path) -> list[Path]:
-    """What rotation set aside, oldest first. Blocking."""
+    """Return the rotated files of a log, oldest first. Blocking."""
     return sorted(path.parent.glob(f"{path.name}.*"))
 
 
 def images_to_remove(
     images: Iterable[Image], used: set[str], last_used: dict[str, float], to_free: int, keep: str
 ) -> list[Image]:
-    """The longest unused images that together free that many bytes; never one in use, pinned or kept by name. Pure."""
+    """Select the least recently used images that free `to_free` bytes. Skip used and pinned images and `keep`."""
     candidates = [i for i in images if used.isdisjoint({i.id, *i.tags}) and not i.pinned and keep not in i.tags]
     candidates.sort(key=lambda image: (last_used.get(image.id, 0.0), -image.size))
     chosen, freed = [], 0
@@ -62,14 +60,14 @@ def images_to_remove(
 
 
 class ImageCollector:
-    """Remembers when images were last used, and frees disk above the high mark down to the low one."""
+    """Tracks image use, and removes images when disk usage passes the high threshold until it reaches the low one."""
 
     def __init__(self, runtime: ContainerRuntime, settings: KubeletSettings) -> None:
         self._runtime, self._settings = runtime, settings
         self._last_used: dict[str, float] = {}
 
     async def collect(self, used: set[str]) -> list[str]:
-        """Returns the ids removed. Raises RuntimeFault."""
+        """Run image garbage collection and return the removed IDs. Raises RuntimeFault."""
         now = time.time()
         images = await self._runtime.list_images()
         for image in images:
@@ -84,7 +82,7 @@ class ImageCollector:
         return await self._remove(images, used, disk.used - disk.total * self._settings.image_gc_low_percent // 100)
 
     async def remove_unused(self, used: set[str]) -> list[str]:
-        """All of them: pods would have to go otherwise. Returns the ids removed. Raises RuntimeFault."""
+        """Remove all unused images to avoid evicting pods, and return their IDs. Raises RuntimeFault."""
         images = await self._runtime.list_images()
         return await self._remove(images, used, sum(image.size for image in images) + 1)
 

@@ -1,6 +1,4 @@
-"""
-Reads the machine: CPUs, memory, disk, kernel, addresses, and what is short. Blocking but fast.
-"""
+"""Read the machine's CPUs, memory, disks, kernel, addresses and free resources. Blocking but fast."""
 
 import os
 import platform
@@ -17,7 +15,7 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "ppc64
 
 
 def read_machine(root_dir: str, api_server: str) -> MachineFacts:
-    """`api_server` is the URL whose route tells which address of ours the cluster sees; empty for the default route."""
+    """Read the machine's facts. The node IP is that of the route to `api_server`, or of the default route if empty."""
     return MachineFacts(
         cpus=psutil.cpu_count() or 1,
         memory_bytes=psutil.virtual_memory().total,
@@ -35,7 +33,7 @@ def read_machine(root_dir: str, api_server: str) -> MachineFacts:
 
 
 def existing(path: str) -> Path:
-    """The path or its nearest parent that is there."""
+    """Return the path or its nearest existing parent."""
     current = Path(path)
     while not current.exists():
         current = current.parent
@@ -58,13 +56,13 @@ def read_pressure(root_dir: str) -> Pressure:
 
 
 def read_disk(directory: str) -> Disk:
-    """Of the disk that it lies on, or will lie on."""
+    """Return the usage of the file system that contains the directory, or would contain it."""
     found = os.statvfs(existing(directory))
     return Disk(found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize, found.f_favail, found.f_files)
 
 
 def own_addresses(api_server: str) -> tuple[str, ...]:
-    """The address that packets to the apiserver leave from. No packet is sent."""
+    """Return the source address of the route to the apiserver. No packet is sent."""
     target = urlsplit(api_server).hostname or "192.0.2.1"
     try:
         found = socket.getaddrinfo(target, 6443, type=socket.SOCK_DGRAM)

@@ -1,5 +1,5 @@
 """
-Keeps the Node object true: makes it, renews its Lease, writes its status when it changes and every five minutes.
+Register the Node, renew its Lease, and write its status on every change and at least every five minutes.
 
 Source: upstream pkg/kubelet/kubelet_node_status.go and component-helpers/lease.
 """
@@ -14,15 +14,15 @@ from cluster.client.rest import ApiClient
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.node.status import (
     MachineFacts,
+    capacity_and_allocatable,
     conditions,
     default_labels,
     image_list,
     initial_node,
     node_addresses,
     node_info,
-    room,
-    runtime_abilities,
-    runtime_faults,
+    runtime_errors,
+    runtime_features,
 )
 from cluster.kubelet.pods.status import format_time
 from cluster.kubelet.runtime.interface import ContainerRuntime, RuntimeFault, RuntimeStatus, RuntimeVersion
@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 
 LEASE_NAMESPACE = "kube-node-lease"
 EAGER_SECONDS = 0.5
-"""How often a node that is not Ready looks again."""
+"""Status check interval while the node is not Ready."""
 
 
 class NodeRegistration:
@@ -42,70 +42,70 @@ class NodeRegistration:
     ) -> None:
         self._settings, self._machine, self._client, self._runtime = settings, machine, client, runtime
         self.node: Object | None = None
-        """The Node as the API last answered it."""
+        """The Node as last returned by the API."""
         self.runtime = RuntimeStatus()
-        """As the runtime last told it."""
-        self.runtime_fault = "not asked yet"
+        """The last status that the runtime reported."""
+        self.runtime_error = "status not checked yet"
         self.registered = asyncio.Event()
         self.shutting_down = False
-        """The machine goes down: the Node is not Ready, whatever the runtime says."""
+        """Whether the machine is shutting down, which makes the Node not Ready."""
         self.devices: Callable[[], Mapping[str, tuple[int, int]]] = dict
-        """As node_status.room takes them."""
+        """Returns device plugin resources in the form that `capacity_and_allocatable` expects."""
         self.pressures: Callable[[], Collection[str]] = tuple
-        """The conditions of what the node is short of."""
+        """Returns the current pressure conditions."""
         self._version = RuntimeVersion("containerd", "unknown", "")
         self._written: Object = {}
         self._written_at = 0.0
         self._started = datetime.now(UTC)
         self.changed: Callable[[], None] = lambda: None
-        """Called when the runtime or its network became ready or stopped being so."""
+        """Called when the readiness of the runtime or its network changes."""
 
     @property
-    def network_fault(self) -> str:
-        faults = runtime_faults(self.runtime.conditions, self.runtime_fault)
+    def network_error(self) -> str:
+        faults = runtime_errors(self.runtime.conditions, self.runtime_error)
         return "; ".join(faults)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._keep_status(), name="node status")
+            group.create_task(self._status_loop(), name="node status")
             if self._client is not None:
-                group.create_task(self._keep_lease(self._client), name="node lease")
+                group.create_task(self._lease_loop(self._client), name="node lease")
 
     # --- status --------------------------------------------------------------------------------------------
 
-    async def _keep_status(self) -> None:
+    async def _status_loop(self) -> None:
         images: list[Object] = []
         turn = 0
         while True:
-            before = self.network_fault
-            await self._ask_runtime()
-            if before != self.network_fault:
+            before = self.network_error
+            await self._check_runtime()
+            if before != self.network_error:
                 self.changed()
-            wait = EAGER_SECONDS if self.network_fault else self._settings.status_interval
+            wait = EAGER_SECONDS if self.network_error else self._settings.status_interval
             try:
                 if self._client is not None:
                     if self.node is None:
                         await self._register(self._client)
-                    if turn % 6 == 0 and not self.runtime_fault:
+                    if turn % 6 == 0 and not self.runtime_error:
                         images = image_list(await self._runtime.list_images())
                     await self._write_status(self._client, images)
                     self.registered.set()
             except (ApiError, RuntimeFault) as error:
-                log.warning("the Node %s is not written yet: %s", self._settings.node_name, error)
+                log.warning("cannot update Node %s, will retry: %s", self._settings.node_name, error)
                 wait = min(wait, 2.0)
                 if isinstance(error, NotFound):
                     self.node = None
             turn += 1
             await asyncio.sleep(wait)
 
-    async def _ask_runtime(self) -> None:
+    async def _check_runtime(self) -> None:
         try:
             self.runtime = await self._runtime.status()
             if self._version.version == "unknown":
                 self._version = await self._runtime.version()
-            self.runtime_fault = ""
+            self.runtime_error = ""
         except RuntimeFault as error:
-            self.runtime_fault = error.message
+            self.runtime_error = error.message
 
     async def _register(self, client: ApiClient) -> None:
         node = initial_node(self._settings, self._machine)
@@ -114,7 +114,7 @@ class NodeRegistration:
         except NotFound:
             if not self._settings.register_node:
                 raise
-            # Born with its status: one write, and schedulers see it whole.
+            # Include the status in the create request, so that schedulers never see an incomplete Node.
             node["status"] = self._status([], {})
             try:
                 self.node = await client.create(resources.NODES, node)
@@ -125,20 +125,20 @@ class NodeRegistration:
         await self._adopt(client, self.node)
 
     async def refresh(self) -> Object:
-        """The Node as the API has it now. Raises ApiError."""
+        """Fetch the Node from the API. Raises ApiError."""
         if self._client is not None:
             self.node = await self._client.get(resources.NODES, self._settings.node_name)
         return self.known_node()
 
     def known_node(self) -> Object:
-        """The Node as last seen; as it will be registered while it is not."""
+        """Return the last seen Node or, before registration, the Node as it will be registered."""
         if self.node is not None:
             return self.node
-        status = room(self._machine, self._settings, {})
+        status = capacity_and_allocatable(self._machine, self._settings, {})
         return {**initial_node(self._settings, self._machine), "status": status}
 
     async def _adopt(self, client: ApiClient, node: Object) -> None:
-        """The Node was there: bring labels that are the kubelet's own up to date; taints stay the operator's."""
+        """Update the kubelet's labels on an existing Node. Taints are left to the operator."""
         wanted = {**default_labels(self._settings.node_name, self._machine.architecture), **self._settings.node_labels}
         have = node["metadata"].get("labels") or {}
         missing = {k: v for k, v in wanted.items() if have.get(k) != v}
@@ -150,10 +150,10 @@ class NodeRegistration:
         now = format_time(datetime.now(UTC))
         return {
             "addresses": node_addresses(self._settings, self._machine),
-            **room(self._machine, self._settings, old, self.devices()),
+            **capacity_and_allocatable(self._machine, self._settings, old, self.devices()),
             "conditions": conditions(
                 self.runtime.conditions,
-                self.runtime_fault,
+                self.runtime_error,
                 self.shutting_down,
                 self.pressures(),
                 now,
@@ -161,16 +161,16 @@ class NodeRegistration:
             ),
             "daemonEndpoints": {"kubeletEndpoint": {"Port": self._settings.port}},
             "images": images,
-            **runtime_abilities(self.runtime),
+            **runtime_features(self.runtime),
             "nodeInfo": node_info(self._machine, self._version),
         }
 
     async def _write_status(self, client: ApiClient, images: list[Object]) -> None:
         """
-        Write when something differs from what was written last, or from what the API says.
+        Write the status if it differs from the last written one or from the API.
 
-        The node lifecycle controller sets conditions to Unknown when the node was out of reach; only the kubelet
-        may set them back, and it sees that by asking.
+        The node lifecycle controller sets conditions to Unknown while the node is unreachable. Only the kubelet can
+        reset them, so it reads the Node each time.
         """
         loop = asyncio.get_running_loop()
         self.node = await client.get(resources.NODES, self._settings.node_name)
@@ -188,7 +188,7 @@ class NodeRegistration:
 
     # --- lease ---------------------------------------------------------------------------------------------
 
-    async def _keep_lease(self, client: ApiClient) -> None:
+    async def _lease_loop(self, client: ApiClient) -> None:
         lease: Object | None = None
         await self.registered.wait()
         while True:
@@ -198,7 +198,7 @@ class NodeRegistration:
                 lease = None
                 continue
             except ApiError as error:
-                log.warning("the Lease of node %s is not renewed: %s", self._settings.node_name, error)
+                log.warning("cannot renew the Lease of node %s: %s", self._settings.node_name, error)
                 lease = None
             await asyncio.sleep(self._settings.lease_interval)
 
@@ -220,7 +220,7 @@ class NodeRegistration:
         return await client.update(resources.LEASES, {**lease, "spec": {**(lease.get("spec") or {}), **spec}})
 
     def _owner(self) -> Object:
-        """The Lease goes when its Node goes."""
+        """Return the owner reference that makes the Lease be deleted with its Node."""
         uid = ((self.node or {}).get("metadata") or {}).get("uid")
         if not uid:
             return {}
@@ -234,6 +234,6 @@ def _without_heartbeats(status: Object) -> Object:
 
 
 def _conditions_agree(wanted: Object, observed: Object) -> bool:
-    """Whether the API shows every condition of ours as it is; conditions of others do not count."""
+    """Return whether the API shows all kubelet-owned conditions with their current values."""
     shown = {c.get("type"): (c.get("status"), c.get("reason")) for c in observed.get("conditions") or ()}
     return all(shown.get(c["type"]) == (c["status"], c["reason"]) for c in wanted["conditions"])

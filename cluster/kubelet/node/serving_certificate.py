@@ -1,6 +1,4 @@
-"""
-A self-signed serving pair for a kubelet that was given none; as upstream, kept under the root directory.
-"""
+"""Generate a self-signed serving certificate if none is configured. As upstream, it is stored in the root directory."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -16,10 +14,10 @@ def serving_pair(settings: KubeletSettings, addresses: Sequence[str]) -> tuple[P
 
 
 def ensure_serving_pair(directory: Path, node_name: str, addresses: Sequence[str]) -> tuple[Path, Path]:
-    """Paths of kubelet.crt and kubelet.key; made when they are not there. Raises OSError."""
+    """Return the paths of kubelet.crt and kubelet.key, creating them if missing. Raises OSError."""
     certificate, key = directory / "kubelet.crt", directory / "kubelet.key"
     if not (certificate.exists() and key.exists()):
-        # Only here, because the import costs 50 ms that a provisioned node need not pay.
+        # Imported lazily: it takes 50 ms, and provisioned nodes do not need it.
         from cluster.pki.self_signed import make_self_signed
 
         make_self_signed(certificate, key, (node_name, "localhost"), ("127.0.0.1", *addresses))

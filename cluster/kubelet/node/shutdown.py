@@ -1,8 +1,8 @@
 """
-When the machine goes down: pods are ended in good time, those of low priority first, and no new ones are taken.
+Graceful node shutdown: reject new pods and terminate running ones, lowest priority first.
 
-Needs shutdownGracePeriod in the kubelet's configuration. systemd stops this service before the runtime's, and waits.
-Source of rules and texts: upstream pkg/kubelet/nodeshutdown.
+Requires shutdownGracePeriod in the kubelet configuration. systemd stops the kubelet before the runtime and waits for
+it. Source of rules and messages: upstream pkg/kubelet/nodeshutdown.
 """
 
 import asyncio
@@ -17,24 +17,24 @@ from cluster.kubelet.pods.worker import PodWorker
 log = logging.getLogger(__name__)
 
 MESSAGE = "Pod was terminated in response to imminent node shutdown."
-LOOK_SECONDS = 0.2
+POLL_INTERVAL = 0.2
 
 
 async def machine_is_stopping() -> bool:
-    """Whether systemd is on its way down or to a reboot, and not only this service is stopped."""
+    """Return whether systemd is shutting down or rebooting the machine, not only stopping this service."""
     try:
-        asking = await asyncio.create_subprocess_exec(
+        process = await asyncio.create_subprocess_exec(
             "systemctl", "is-system-running", stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL
         )
     except OSError:
         return False
-    answer, _ = await asking.communicate()
+    answer, _ = await process.communicate()
     return answer.strip() == b"stopping"
 
 
 class NodeShutdown:
     def __init__(self, periods: Sequence[tuple[int, int]], workers: Mapping[str, PodWorker]) -> None:
-        """`periods` are (priority, seconds), the lowest first: pods from that priority on have so long."""
+        """`periods` are (minimum priority, grace period in seconds) pairs in ascending order."""
         self._periods, self._workers = periods, workers
         self.has_begun = False
 
@@ -53,14 +53,16 @@ class NodeShutdown:
             group = [
                 w for w in alive if (index == 0 or _priority(w) >= lowest) and (above is None or _priority(w) < above)
             ]
-            log.info("the machine goes down: %d pods from priority %d on have %d s", len(group), lowest, seconds)
+            log.info(
+                "node shutdown: terminating %d pods of priority %d or more within %d s", len(group), lowest, seconds
+            )
             for worker in group:
                 grace = min(seconds, grace_period(worker.pod))
                 worker.evict("Terminated", MESSAGE, grace=grace, disruption=MESSAGE)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(seconds):
-                    while not all(worker.has_ended for worker in group):  # noqa: ASYNC110  # the workers tell nobody
-                        await asyncio.sleep(LOOK_SECONDS)
+                    while not all(worker.has_ended for worker in group):  # noqa: ASYNC110  # workers have no event for this
+                        await asyncio.sleep(POLL_INTERVAL)
 
 
 def _priority(worker: PodWorker) -> int:

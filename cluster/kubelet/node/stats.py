@@ -1,6 +1,4 @@
-"""
-How much node, pods and containers use, and /stats/summary. The rendering is pure.
-"""
+"""Measure the resource usage of the node, its pods and their containers, and render /stats/summary."""
 
 import time
 from collections.abc import Iterable, Mapping, Sequence
@@ -32,7 +30,7 @@ class NodeUsage(NamedTuple):
 
 
 class Rates:
-    """Nanocores from two readings of a counter; the first reading has none."""
+    """Computes CPU usage in nanocores from consecutive counter readings. The first reading gives 0."""
 
     def __init__(self) -> None:
         self._last: dict[str, tuple[int, int]] = {}

@@ -1,6 +1,4 @@
-"""
-The Node object as this machine is: labels, capacity, conditions, images. Pure; machine_info.py reads the machine.
-"""
+"""Build the Node's labels, capacity, conditions and image list from the facts in machine_info.py. No I/O."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,27 +11,27 @@ from cluster.machinery.objects import Object
 from cluster.settings import KUBERNETES_VERSION
 
 KUBELET_VERSION = f"v{KUBERNETES_VERSION}"
-"""The API level that this kubelet serves; version skew checks look at it."""
+"""The Kubernetes version that this kubelet implements, used by version skew checks."""
 DECLARED_FEATURES = (
     "ExtendWebSocketsToKubelet",
     "InPlacePodLevelResourcesVerticalScaling",
     "InPlacePodVerticalScalingInitContainers",
     "RestartAllContainersOnContainerExits",
 )
-"""What schedulers and the apiserver ask for before they send a pod that needs it."""
+"""Features that the scheduler and apiserver check before they send a pod or request that needs them."""
 MAX_IMAGES = 50
 """More would make every Node object large. Source: upstream --node-status-max-images."""
 
 
 @dataclass(frozen=True, slots=True)
 class MachineFacts:
-    """What does not change while the kubelet runs. Bytes and pieces."""
+    """Machine properties that do not change while the kubelet runs. Sizes are in bytes."""
 
     cpus: int
     memory_bytes: int
     disk_bytes: int
     hugepages: Mapping[str, int] = field(default_factory=dict)
-    """`2Mi` -> bytes set aside."""
+    """Page size, such as `2Mi` -> bytes reserved."""
     architecture: str = "amd64"
     kernel: str = ""
     os_image: str = ""
@@ -47,7 +45,7 @@ class MachineFacts:
 
 @dataclass(frozen=True, slots=True)
 class Pressure:
-    """What is short at the moment."""
+    """The machine's currently available memory, disk space, inodes and PIDs."""
 
     memory_available: int
     disk_available: int
@@ -61,7 +59,7 @@ class Pressure:
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """Bytes and inodes: what is left, and all."""
+    """Available and total bytes and inodes of a file system."""
 
     available: int
     capacity: int
@@ -80,7 +78,7 @@ def default_labels(name: str, architecture: str) -> dict[str, str]:
 
 
 def initial_node(settings: KubeletSettings, machine: MachineFacts) -> Object:
-    """What is created when the API does not know the node yet."""
+    """Build the Node object to create on registration."""
     spec: Object = {}
     if settings.taints:
         spec["taints"] = [dict(t) for t in settings.taints]
@@ -123,15 +121,14 @@ def allocatable(machine: MachineFacts, settings: KubeletSettings) -> Object:
     return {"cpu": str(cpu // 1000) if cpu % 1000 == 0 else f"{cpu}m", **shown}
 
 
-def room(
+def capacity_and_allocatable(
     machine: MachineFacts, settings: KubeletSettings, old: Object, devices: Mapping[str, tuple[int, int]] | None = None
 ) -> Object:
     """
-    Capacity and allocatable. Extended resources that somebody patched into the capacity stay, and are allocatable.
+    Return the Node's capacity and allocatable. Extended resources patched into the capacity are kept.
 
-    Args:
-        devices: what plugins offer: all of them, and those that can be used.
-        old: the status that the API has. What is no longer in its capacity is taken out of allocatable (null).
+    `devices` maps device plugin resources to (total, healthy) counts. `old` is the current status; extended resources
+    no longer in its capacity are removed from allocatable by setting them to null.
     """
     kept = {name: amount for name, amount in (old.get("capacity") or {}).items() if is_extended(name)}
     gone = dict.fromkeys(n for n in old.get("allocatable") or {} if is_extended(n) and n not in kept)
@@ -147,7 +144,7 @@ def room(
     }
 
 
-def runtime_abilities(runtime: RuntimeStatus) -> Object:
+def runtime_features(runtime: RuntimeStatus) -> Object:
     handlers = [
         {
             "name": h.name,
@@ -165,8 +162,8 @@ def runtime_abilities(runtime: RuntimeStatus) -> Object:
     }
 
 
-def condition(kind: str, holds: bool, reason: str, message: str, now: str, old: Mapping[str, Object]) -> Object:
-    status = "True" if holds else "False"
+def condition(kind: str, is_true: bool, reason: str, message: str, now: str, old: Mapping[str, Object]) -> Object:
+    status = "True" if is_true else "False"
     before = old.get(kind)
     changed = before is None or before.get("status") != status
     return {
@@ -181,7 +178,7 @@ def condition(kind: str, holds: bool, reason: str, message: str, now: str, old: 
 
 def conditions(
     runtime: Sequence[RuntimeCondition],
-    runtime_fault: str,
+    runtime_error: str,
     shutting_down: bool,
     pressures: Collection[str],
     now: str,
@@ -191,7 +188,7 @@ def conditions(
     MemoryPressure, DiskPressure, PIDPressure and Ready, in upstream's order.
 
     Args:
-        pressures: those of the first three that hold.
+        pressures: the pressure conditions that are currently true.
     """
     before = {str(c["type"]): c for c in old}
     rows = [
@@ -213,7 +210,7 @@ def conditions(
         )
         for kind, bad, good in rows
     ]
-    faults = [*runtime_faults(runtime, runtime_fault), *(["node is shutting down"] if shutting_down else [])]
+    faults = [*runtime_errors(runtime, runtime_error), *(["node is shutting down"] if shutting_down else [])]
     if faults:
         found.append(condition("Ready", False, "KubeletNotReady", "; ".join(faults), now, before))
     else:
@@ -221,7 +218,7 @@ def conditions(
     return found
 
 
-def runtime_faults(runtime: Sequence[RuntimeCondition], fault: str) -> list[str]:
+def runtime_errors(runtime: Sequence[RuntimeCondition], fault: str) -> list[str]:
     if fault:
         return [f"container runtime is down: {fault}"]
     texts = {"RuntimeReady": "container runtime not ready", "NetworkReady": "container runtime network not ready"}

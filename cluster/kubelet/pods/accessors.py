@@ -1,6 +1,4 @@
-"""
-Questions that half of the kubelet asks about a Pod object. Pure.
-"""
+"""Helpers that read properties of a Pod object. No I/O."""
 
 import hashlib
 from collections.abc import Iterator
@@ -64,7 +62,7 @@ def restart_policy(pod: Object) -> str:
 
 
 def restart_rule(container: Object, exit_code: int) -> str:
-    """The action of the first of its restartPolicyRules that speaks of this exit code; empty for none."""
+    """Return the action of the first restartPolicyRule that matches the exit code, or an empty string."""
     for rule in container.get("restartPolicyRules") or ():
         codes = rule.get("exitCodes") or {}
         if (exit_code in (codes.get("values") or ())) == (codes.get("operator") == "In"):
@@ -73,7 +71,7 @@ def restart_rule(container: Object, exit_code: int) -> str:
 
 
 def restarts(pod: Object, container: PodContainer, exit_code: int) -> bool:
-    """Whether a container of this pod that ended with this code is started again."""
+    """Return whether a container that exited with this code is restarted."""
     if container.kind is ContainerKind.SIDECAR:
         return True
     if container.kind is ContainerKind.EPHEMERAL or (container.kind is ContainerKind.INIT and exit_code == 0):
@@ -85,7 +83,7 @@ def restarts(pod: Object, container: PodContainer, exit_code: int) -> bool:
 
 
 def may_restart_all(pod: Object) -> bool:
-    """Some exit of a container restarts all of them."""
+    """Return whether any container has a RestartAllContainers rule."""
     containers = [*(pod["spec"].get("initContainers") or ()), *(pod["spec"].get("containers") or ())]
     return any(r.get("action") == RESTART_ALL for c in containers for r in c.get("restartPolicyRules") or ())
 
@@ -109,7 +107,7 @@ def is_mirror(pod: Object) -> bool:
 
 
 def is_critical(pod: Object) -> bool:
-    """Static pods and those of a system priority (2 000 000 000 and above) are admitted first and evicted never."""
+    """Return whether the pod is static or system-critical. Such pods are admitted first and never evicted."""
     return is_static(pod) or is_mirror(pod) or int(pod["spec"].get("priority") or 0) >= 2_000_000_000
 
 
@@ -140,12 +138,12 @@ def container_hash(container: Object) -> str:
 
 
 def crash_key(container: Object) -> str:
-    """What a container's back-off is kept by: with another image it begins anew."""
+    """Return the container's crash backoff key. It changes with the image, which resets the backoff."""
     return f"{container['name']} {container_hash(container)}"
 
 
 def grace_period(pod: Object) -> int:
-    """Seconds to stop in: what the deletion asked for, else the spec's, else 30."""
+    """Return the grace period in seconds: from the deletion request, else from the spec, else 30."""
     given = pod["metadata"].get("deletionGracePeriodSeconds")
     if given is None:
         given = pod["spec"].get("terminationGracePeriodSeconds")

@@ -1,14 +1,14 @@
 """
-Takes pods in or refuses them, one after the other: each is judged beside those that were taken before it.
+Admit or reject pods one at a time, each checked against the pods admitted before it.
 
-Called by worker.py before anything else. The decision is predicates.py's; here is what it needs to know.
+The checks are in predicates.py; this module gathers their inputs.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 
 from cluster.kubelet.pods.accessors import is_critical, is_static
-from cluster.kubelet.pods.predicates import NodeAbilities, Refusal, ability_refusal, is_shortage, refusals
+from cluster.kubelet.pods.predicates import NodeCapabilities, Refusal, capability_refusal, is_shortage, refusals
 from cluster.kubelet.resources.cpu_manager import ResourcesRefused
 from cluster.kubelet.resources.device_allocation import DevicesUnavailable
 from cluster.kubelet.resources.device_plugins import DevicePlugins
@@ -21,9 +21,9 @@ class PodAdmission:
         self,
         *,
         node: Callable[[], Object],
-        ask_node: Callable[[], Awaitable[Object]],
+        fetch_node: Callable[[], Awaitable[Object]],
         others: Callable[[Object], Iterable[Object]],
-        abilities: Callable[[], NodeAbilities],
+        capabilities: Callable[[], NodeCapabilities],
         pressure: Callable[[Object], Refusal | None],
         devices: DevicePlugins,
         exclusive: ExclusiveResources,
@@ -31,28 +31,29 @@ class PodAdmission:
         """
         Args:
             node: the Node object as last seen.
-            ask_node: the Node object as the API has it now. Raises ApiError.
-            others: the pods taken before this one that are not over.
-            pressure: refuses a pod that would make what is short shorter.
+            ask_node: fetches the Node object from the API. Raises ApiError.
+            others: the active pods admitted before this one.
+            pressure: rejects a pod because of node pressure.
         """
-        self._node, self._ask_node, self._others = node, ask_node, others
-        self._abilities, self._pressure = abilities, pressure
+        self._node, self._ask_node, self._others = node, fetch_node, others
+        self._abilities, self._pressure = capabilities, pressure
         self._devices, self._exclusive = devices, exclusive
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
-    async def judge(self, pod: Object) -> Refusal | None:
-        """None takes the pod. Raises ApiError when the API has to be asked and does not answer: judge again later."""
-        async with self._turn:
-            if refused := self._pressure(pod) or ability_refusal(pod, self._abilities()):
+    async def admit(self, pod: Object) -> Refusal | None:
+        """Return None to admit the pod, or the rejection. Raises ApiError if a needed API call fails; retry then."""
+        async with self._lock:
+            if refused := self._pressure(pod) or capability_refusal(pod, self._abilities()):
                 return refused
             found = self._refusals(pod, self._node())
             if found and not is_static(pod):
-                # A label or resource of a moment ago is known to the scheduler and not here yet; a refusal is final.
+                # Rejection is final, so recheck with a fresh Node: the scheduler may have seen a newer label or
+                # resource.
                 found = self._refusals(pod, await self._ask_node())
-            return found[0] if found else await self._not_given(pod)
+            return found[0] if found else await self._allocate(pod)
 
-    async def _not_given(self, pod: Object) -> Refusal | None:
-        """Now is the time to give the pod CPUs and devices of its own: later, others would have them."""
+    async def _allocate(self, pod: Object) -> Refusal | None:
+        """Allocate the pod's exclusive CPUs and devices now, before another pod can take them."""
         try:
             for item, nodes in self._exclusive.place(pod):
                 await self._devices.allocate(pod, item, nodes)
@@ -63,7 +64,7 @@ class PodAdmission:
         return None
 
     def _refusals(self, pod: Object, node: Object) -> list[Refusal]:
-        # The devices of a pod that runs count even while their plugin has not come back.
+        # A running pod keeps its devices even if their plugin has not registered again yet.
         held = {f"OutOf{resource}" for resource in self._devices.holds(pod)}
         found = [r for r in refusals(pod, list(self._others(pod)), node) if r.reason not in held]
         return [r for r in found if not is_shortage(r)] if is_critical(pod) else found

@@ -1,7 +1,7 @@
 """
-ConfigMaps, Secrets, claims and tokens that pods on this node name, read from the apiserver and kept a while.
+Read and briefly cache the ConfigMaps, Secrets, claims and tokens that this node's pods refer to.
 
-The Node authorizer lets a kubelet read only what its pods name, one by one; so there is no informer over them.
+The Node authorizer allows only individual reads of referenced objects, so an informer cannot be used.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 
 FRESH_SECONDS = 5.0
-"""Pods that start together share one read."""
+"""Cache lifetime, so that pods that start together share one read."""
 TOKEN_SECONDS = 3600
 
 
@@ -29,7 +29,7 @@ class Reference(NamedTuple):
 
 
 def references(pod: Object) -> set[Reference]:
-    """Every ConfigMap and Secret that environment and volumes of the pod name."""
+    """Return every ConfigMap and Secret that the pod refers to."""
     namespace = pod["metadata"]["namespace"]
     found = {
         Reference(resources.CONFIG_MAPS if "onfigMap" in field else resources.SECRETS, namespace, name)
@@ -64,17 +64,17 @@ def _named(pod: Object) -> Iterator[tuple[str, str]]:
 
 
 class ApiObjects:
-    """Reads for pods; shared by all of them."""
+    """A cache of API objects, shared by all pods."""
 
     def __init__(self, client: ApiClient) -> None:
         self._client = client
-        self._kept: dict[Reference, tuple[float, Object | None]] = {}
+        self._cache: dict[Reference, tuple[float, Object | None]] = {}
         self._reading: dict[Reference, asyncio.Task[Object | None]] = {}
         self._tokens: dict[tuple[str, str, str, int], tuple[float, Object]] = {}
 
     async def get(self, reference: Reference) -> Object | None:
-        """None when it does not exist. Raises ApiError."""
-        kept = self._kept.get(reference)
+        """Return the object, possibly from the cache, or None if it does not exist. Raises ApiError."""
+        kept = self._cache.get(reference)
         if kept is not None and time.monotonic() - kept[0] < FRESH_SECONDS:
             return kept[1]
         reading = self._reading.get(reference)
@@ -84,18 +84,18 @@ class ApiObjects:
         return await asyncio.shield(reading)
 
     async def read(self, reference: Reference) -> Object | None:
-        """As it is at this moment. Raises ApiError."""
+        """Read the object from the API, bypassing the cache. Raises ApiError."""
         try:
             found: Object | None = await self._client.get(
                 reference.resource, reference.name, namespace=reference.namespace
             )
         except NotFound:
             found = None
-        self._kept[reference] = (time.monotonic(), found)
+        self._cache[reference] = (time.monotonic(), found)
         return found
 
     async def snapshot(self, pod: Object) -> dict[Reference, Object | None]:
-        """Everything the pod names. Raises ApiError."""
+        """Return all objects that the pod refers to. Raises ApiError."""
         wanted = list(references(pod))
         return dict(zip(wanted, await asyncio.gather(*(self.get(r) for r in wanted)), strict=True))
 
@@ -104,7 +104,7 @@ class ApiObjects:
         return str((await self.token_status(pod, projection))["token"])
 
     async def token_status(self, pod: Object, projection: Object) -> Object:
-        """The token and when it expires; made anew at 80 % of its life. Raises ApiError."""
+        """Return the token and its expiry, renewing it after 80% of its lifetime. Raises ApiError."""
         metadata, account = pod["metadata"], pod["spec"].get("serviceAccountName") or "default"
         seconds = int(projection.get("expirationSeconds") or TOKEN_SECONDS)
         audience = projection.get("audience") or ""
@@ -136,7 +136,7 @@ class ApiObjects:
         return found
 
     def forget(self, uid: str) -> None:
-        """Drop a pod's tokens and what nobody has asked for lately."""
+        """Drop a pod's tokens and all cache entries that have not been read recently."""
         self._tokens = {key: kept for key, kept in self._tokens.items() if key[0] != uid}
         old = time.monotonic() - 60
-        self._kept = {key: kept for key, kept in self._kept.items() if kept[0] > old}
+        self._cache = {key: kept for key, kept in self._cache.items() if kept[0] > old}

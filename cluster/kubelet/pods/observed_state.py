@@ -1,8 +1,4 @@
-"""
-What the runtime holds of one pod, looked at and remembered: exited runs, addresses, last words.
-
-Called by worker.py before and after it acts.
-"""
+"""Read and cache one pod's state in the runtime: containers, sandbox IPs and termination messages."""
 
 import asyncio
 import dataclasses
@@ -19,7 +15,7 @@ from cluster.kubelet.runtime.interface import Container, ContainerState, Sandbox
 from cluster.machinery.objects import Object
 
 KEPT_RUNS = 2
-"""Of each container: the latest, and the one before for `kubectl logs --previous`."""
+"""Instances kept per container: the latest, and the previous one for `kubectl logs --previous`."""
 
 
 class PodView:
@@ -30,7 +26,7 @@ class PodView:
         """Container id -> termination message."""
         self._exited: dict[str, Container] = {}
         self._sandboxes: dict[str, Sandbox] = {}
-        self._looking = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._forgotten: set[str] = set()
 
     @property
@@ -39,13 +35,13 @@ class PodView:
         sandbox = self.observed.sandbox
         return sandbox.ips[0] if sandbox is not None and sandbox.ips else ""
 
-    async def look(self, pod: Object) -> None:
-        """Raises RuntimeFault."""
-        async with self._looking:  # what is seen later must not be replaced by what was asked for earlier
+    async def refresh(self, pod: Object) -> None:
+        """Read the pod's state from the runtime. Raises RuntimeFault."""
+        async with self._lock:  # an older result must not overwrite a newer one
             with series.relist():
-                await self._look(pod)
+                await self._refresh(pod)
 
-    async def _look(self, pod: Object) -> None:
+    async def _refresh(self, pod: Object) -> None:
         runtime, uid = self._node.runtime, uid_of(pod)
         sandboxes = [await self._with_address(pod, s) for s in await runtime.list_sandboxes(uid)]
         containers = []
@@ -64,13 +60,13 @@ class PodView:
     async def _note_exit(self, pod: Object, run: Container) -> None:
         self._exited[run.id] = run
         if found := find_container(pod, run.name):
-            series.count_end(found.kind, run)
+            series.count_exit(found.kind, run)
         text = await asyncio.to_thread(read_termination_message, run)
         if text:
             self.messages[run.id] = text
 
     async def _with_address(self, pod: Object, sandbox: Sandbox) -> Sandbox:
-        """Addresses come with a status only; a ready sandbox keeps what it has."""
+        """Fill in the sandbox's IPs. Only a status call returns them, so they are cached while it is ready."""
         if not sandbox.ready or uses_host_network(pod):
             return sandbox
         known = self._sandboxes.get(sandbox.id)
@@ -81,8 +77,8 @@ class PodView:
             self._sandboxes[sandbox.id] = known = status
         return dataclasses.replace(sandbox, ips=known.ips)
 
-    async def forget_all(self) -> None:
-        """The pod begins anew: its runs count no longer; their logs stay. Raises RuntimeFault."""
+    async def remove_containers(self) -> None:
+        """Remove all containers for a pod restart, keeping their logs. Raises RuntimeFault."""
         for run in self.observed.containers:
             self._forgotten.add(run.id)
             if run.id:
@@ -90,7 +86,7 @@ class PodView:
                 self._exited.pop(run.id, None)
 
     async def prune(self) -> None:
-        """Drop dead runs but the last two of each container, and sandboxes of long ago. Raises RuntimeFault."""
+        """Remove exited containers except the last two of each name, and unused sandboxes. Raises RuntimeFault."""
         seen: dict[str, int] = {}
         kept_sandboxes = {s.id for s in self.observed.sandboxes[:1]}
         for run in self.observed.containers:

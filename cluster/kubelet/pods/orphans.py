@@ -1,6 +1,4 @@
-"""
-Takes away what earlier kubelets left of pods that exist no more: containers, sandboxes, volumes, cgroups, logs.
-"""
+"""Clean up the containers, sandboxes, volumes, cgroups and logs of pods that no longer exist."""
 
 import asyncio
 import logging
@@ -16,7 +14,7 @@ log = logging.getLogger(__name__)
 
 
 async def remove_orphan(node: NodeContext, uid: str) -> None:
-    """Raises RuntimeFault, VolumeFault, OSError: try again later."""
+    """Remove everything of one orphaned pod. Raises RuntimeFault, VolumeFault or OSError, and can be retried."""
     runtime = node.runtime
     sandboxes = await runtime.list_sandboxes(uid)
     running: list[Container] = []
@@ -24,7 +22,7 @@ async def remove_orphan(node: NodeContext, uid: str) -> None:
         full = await runtime.container_status(summary.id)
         if full is not None:
             running.append(full)
-    log.info("pod %s is no more: ending its %d containers and %d sandboxes", uid, len(running), len(sandboxes))
+    log.info("pod %s no longer exists: removing its %d containers and %d sandboxes", uid, len(running), len(sandboxes))
     grace = max((int(r.annotations.get(GRACE_PERIOD_ANNOTATION) or 30) for r in running), default=0)
     await stop_all(node, None, running, grace=grace, ip="", record=lambda *_: None)
     for sandbox in sandboxes:
@@ -37,10 +35,10 @@ async def remove_orphan(node: NodeContext, uid: str) -> None:
         await asyncio.to_thread(shutil.rmtree, directory, True)
     await node.volumes.tear_down(uid)
     for quality in ("Guaranteed", "Burstable", "BestEffort"):
-        ghost: Object = {"metadata": {"uid": uid}, "spec": {}, "status": {"qosClass": quality}}
-        await asyncio.to_thread(node.cgroups.remove, ghost)
+        placeholder: Object = {"metadata": {"uid": uid}, "spec": {}, "status": {"qosClass": quality}}
+        await asyncio.to_thread(node.cgroups.remove, placeholder)
 
 
 def pods_on_disk(pods_dir: Path) -> set[str]:
-    """uids with a directory here. Blocking."""
+    """Return the UIDs of the pods that have a directory. Blocking."""
     return {entry.name for entry in pods_dir.iterdir() if entry.is_dir()} if pods_dir.is_dir() else set()

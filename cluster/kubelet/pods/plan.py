@@ -1,8 +1,8 @@
 """
-What one pass over a pod does: which containers to end, which to start, whether it needs a new sandbox.
+Plan one sync of a pod: which containers to stop and start, and whether it needs a new sandbox. No I/O.
 
-Pure: the Pod, what the runtime shows, what the probes found and the clock go in; a plan comes out.
-Called by worker.py, which carries it out. Source of the rules: upstream kuberuntime, computePodActions.
+The inputs are the Pod, the runtime state, the probe results and the time; worker.py executes the plan. Source of the
+rules: upstream kuberuntime, computePodActions.
 """
 
 from collections.abc import Mapping, Sequence
@@ -32,7 +32,7 @@ from cluster.machinery.objects import Object
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """What the runtime holds of one pod; newest first in both."""
+    """A pod's sandboxes and containers in the runtime, newest first."""
 
     sandboxes: tuple[Sandbox, ...] = ()
     containers: tuple[Container, ...] = ()
@@ -45,7 +45,7 @@ class Observation:
         return next((c for c in self.containers if c.name == name), None)
 
     def previous(self, name: str) -> Container | None:
-        """The run before the latest."""
+        """Return the container instance before the latest."""
         runs = [c for c in self.containers if c.name == name]
         return runs[1] if len(runs) > 1 else None
 
@@ -55,14 +55,14 @@ class Observation:
 
 
 @dataclass(frozen=True, slots=True)
-class ProbeFindings:
-    """Container ids. Absence means: no such probe, or no result yet."""
+class ProbeResults:
+    """Probe results by container ID. A missing ID means that there is no such probe or no result yet."""
 
     started: frozenset[str] = frozenset()
     """Running, and the startup probe has succeeded or there is none."""
     ready: frozenset[str] = frozenset()
     failed: Mapping[str, str] = field(default_factory=dict)
-    """To be ended: id -> "liveness" or "startup"."""
+    """Containers to kill: ID -> "liveness" or "startup"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,19 +89,19 @@ class Waiting:
 @dataclass(slots=True)
 class PodPlan:
     new_sandbox: bool = False
-    """Stop what is left of the old one and make another, with `sandbox_attempt`."""
+    """Whether to stop the old sandbox and create a new one with `sandbox_attempt`."""
     sandbox_attempt: int = 0
     start: list[Start] = field(default_factory=list)
     kill: list[Kill] = field(default_factory=list)
     reset: list[Container] = field(default_factory=list)
-    """All runs of the pod: they are ended and forgotten, and it begins anew in its sandbox."""
+    """All containers to stop and remove, when the entire pod restarts in its sandbox."""
     resize: list[Container] = field(default_factory=list)
     """Running containers whose cgroups have to change."""
     finished: bool = False
-    """Nothing runs and nothing will: the pod is over."""
+    """Whether the pod has finished: no container runs or will be restarted."""
     waiting: dict[str, Waiting] = field(default_factory=dict)
     """Containers in back-off."""
-    again_at: float | None = None
+    retry_at: float | None = None
     """When a back-off ends; seconds since the epoch."""
 
 
@@ -122,24 +122,24 @@ def needs_new_sandbox(pod: Object, observed: Observation) -> bool:
 def plan_pod(
     pod: Object,
     observed: Observation,
-    probes: ProbeFindings,
+    probes: ProbeResults,
     backoff: BackOff,
     now: float,
     actuated: Granted | None = None,
 ) -> PodPlan:
     """
-    Args:
-        backoff: read, not changed.
-        now: seconds since the epoch.
-        actuated: what is in force for the running containers, where it is known.
+    Compute the plan for one sync.
+
+    `backoff` is only read. `now` is in seconds since the epoch. `actuated` contains the resources currently applied to
+    the running containers, if known.
     """
     if needs_new_sandbox(pod, observed):
         return _plan_new_sandbox(pod, observed)
-    return _Pass(pod, observed, probes, backoff, now, actuated or {}).plan()
+    return _Planner(pod, observed, probes, backoff, now, actuated or {}).plan()
 
 
 def restarts_all(pod: Object, observed: Observation) -> bool:
-    """A container ended with a code that restarts the whole pod."""
+    """Return whether a container exited with a code that restarts the entire pod."""
     if not may_restart_all(pod):
         return False
     runs = [(c, observed.latest(c.name)) for c in (*init_containers(pod), *app_containers(pod))]
@@ -174,14 +174,14 @@ def _next_attempt(observed: Observation, name: str) -> int:
     return latest.restart_count + 1 if latest is not None else 0
 
 
-class _Pass:
-    """One pass over a pod whose sandbox is in order."""
+class _Planner:
+    """Plans one sync of a pod whose sandbox is ready."""
 
     def __init__(
         self,
         pod: Object,
         observed: Observation,
-        probes: ProbeFindings,
+        probes: ProbeResults,
         backoff: BackOff,
         now: float,
         actuated: Granted,
@@ -200,7 +200,7 @@ class _Pass:
             if self.observed.latest(container.name) is None:
                 self.result.start.append(Start(container, 0))
         apps = app_containers(self.pod)
-        begun = any(self._here(c.name) is not None for c in apps)
+        begun = any(self._current(c.name) is not None for c in apps)
         initialized = self._plan_init(begun)
         if self.result.finished or not initialized:
             return self.result
@@ -209,15 +209,15 @@ class _Pass:
             self.result = PodPlan(finished=True)
         return self.result
 
-    def _here(self, name: str) -> Container | None:
-        """The latest run in this sandbox. A remembered run without a sandbox counts (see reported_runs.py)."""
+    def _current(self, name: str) -> Container | None:
+        """Return the latest instance in this sandbox, including one known only from the status (reported_runs.py)."""
         latest = self.observed.latest(name)
         return latest if latest is not None and latest.sandbox_id in (self.sandbox_id, "") else None
 
     def _plan_init(self, begun: bool) -> bool:
         """Plan the init containers; True when app containers may run."""
         for container in init_containers(self.pod):
-            current = self._here(container.name)
+            current = self._current(container.name)
             if container.kind is ContainerKind.SIDECAR:
                 started = self._plan_sidecar(container, current)
                 if not started and not begun:
@@ -228,7 +228,7 @@ class _Pass:
 
     def _plan_sidecar(self, container: PodContainer, current: Container | None) -> bool:
         if current is not None and current.state is ContainerState.RUNNING:
-            if self._ends_running(container, current):
+            if self._plan_kill(container, current):
                 return False
             return current.id in self.probes.started
         self._start(container, current)
@@ -248,13 +248,13 @@ class _Pass:
         return False
 
     def _plan_app(self, container: PodContainer) -> bool:
-        """Plan one app container; False when it is over for good."""
-        current = self._here(container.name)
+        """Plan one app container. Return False if it has finished and will not restart."""
+        current = self._current(container.name)
         if current is None:
             self._start(container, self.observed.latest(container.name))
             return True
         if current.state is ContainerState.RUNNING:
-            if self._ends_running(container, current):
+            if self._plan_kill(container, current):
                 return restarts(self.pod, container, 137)
             return True
         if current.state is ContainerState.EXITED and not restarts(self.pod, container, current.exit_code):
@@ -262,7 +262,7 @@ class _Pass:
         self._start(container, current)
         return True
 
-    def _ends_running(self, container: PodContainer, current: Container) -> bool:
+    def _plan_kill(self, container: PodContainer, current: Container) -> bool:
         probe = self.probes.failed.get(current.id)
         if probe is not None:
             message = f"Container {container.name} failed {probe} probe"
@@ -287,13 +287,13 @@ class _Pass:
         return resize is Resize.BY_RESTART
 
     def _start(self, container: PodContainer, last: Container | None) -> None:
-        """Start now, or note the back-off."""
+        """Plan a start, or record that the container is in backoff."""
         if last is not None and last.state is ContainerState.EXITED:
             until = self.backoff.wait_until(crash_key(container.spec), last.finished_at / 1e9)
             if until is not None and until > self.now:
                 delay = format_seconds(self.backoff.delay(crash_key(container.spec)))
                 text = f"back-off {delay} restarting failed container={container.name} pod={full_name(self.pod)}"
                 self.result.waiting[container.name] = Waiting("CrashLoopBackOff", text)
-                self.result.again_at = min(until, self.result.again_at or until)
+                self.result.retry_at = min(until, self.result.retry_at or until)
                 return
         self.result.start.append(Start(container, _next_attempt(self.observed, container.name)))

@@ -1,7 +1,7 @@
 """
-Whether this node takes a pod that was bound to it: the kubelet's own check, for races and for hand-made bindings.
+The kubelet's admission checks for a bound pod, which catch scheduler races and manual bindings. No I/O.
 
-Pure. Reasons and texts are upstream's (pkg/kubelet/lifecycle/predicate.go).
+Reasons and messages match upstream (pkg/kubelet/lifecycle/predicate.go).
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -10,36 +10,34 @@ from typing import NamedTuple
 
 from cluster.api.node_terms import node_term
 from cluster.kubelet.pods.accessors import all_containers, is_static
-from cluster.kubelet.pods.sysctls import sysctl_fault
+from cluster.kubelet.pods.sysctls import sysctl_error
 from cluster.kubelet.resources.requests_and_limits import Amounts, amounts, is_extended, pod_requests, total_requests
 from cluster.machinery.objects import Object
 from cluster.machinery.tolerations import first_untolerated
 
 
 class Refusal(NamedTuple):
-    """Why a pod does not run here: the Event's reason and message."""
+    """Why a pod is rejected: the Event's reason and message."""
 
     reason: str
     message: str
 
 
 @dataclass(frozen=True, slots=True)
-class NodeAbilities:
-    """What this node can do, apart from its Node object."""
+class NodeCapabilities:
+    """Node capabilities that are not in the Node object."""
 
     unsafe_sysctls: tuple[str, ...] = ()
     strict_groups: bool = False
-    """The runtime knows supplementalGroupsPolicy."""
+    """Whether the runtime supports supplementalGroupsPolicy."""
     apparmor: bool = False
 
 
 def refusals(pod: Object, others: Sequence[Object], node: Object) -> list[Refusal]:
     """
-    What of the Node object and the other pods forbids the pod, the reason that counts first; empty when nothing does.
+    Return the reasons why the pod does not fit on the node, most important first.
 
-    Args:
-        others: the pods that this node has admitted.
-        node: the Node object: labels, taints, allocatable.
+    `others` are the pods already admitted. `node` provides the labels, taints and allocatable resources.
     """
     found = shortages(pod, others, amounts((node.get("status") or {}).get("allocatable")))
     labels = node["metadata"].get("labels") or {}
@@ -56,9 +54,9 @@ def _predicate(name: str, text: str) -> Refusal:
     return Refusal(name, f"Predicate {name} failed: {text}")
 
 
-def ability_refusal(pod: Object, abilities: NodeAbilities) -> Refusal | None:
-    """What the pod asks for and this node never can."""
-    if fault := sysctl_fault(pod, abilities.unsafe_sysctls):
+def capability_refusal(pod: Object, capabilities: NodeCapabilities) -> Refusal | None:
+    """Return a rejection if the pod needs a feature that this node does not support."""
+    if fault := sysctl_error(pod, capabilities.unsafe_sysctls):
         return Refusal("SysctlForbidden", fault)
     wanted = (pod["metadata"].get("labels") or {}).get("kubernetes.io/os")
     if wanted not in (None, "linux"):
@@ -67,10 +65,10 @@ def ability_refusal(pod: Object, abilities: NodeAbilities) -> Refusal | None:
     if (pod["spec"].get("os") or {}).get("name") not in (None, "linux"):
         return Refusal("PodOSNotSupported", "Failed to admit pod as the OS field doesn't match node OS")
     context = pod["spec"].get("securityContext") or {}
-    if context.get("supplementalGroupsPolicy") == "Strict" and not abilities.strict_groups:
+    if context.get("supplementalGroupsPolicy") == "Strict" and not capabilities.strict_groups:
         text = "SupplementalGroupsPolicy=Strict is not supported in this node"
         return Refusal("SupplementalGroupsPolicyNotSupported", text)
-    if not abilities.apparmor and _wants_apparmor(pod):
+    if not capabilities.apparmor and _wants_apparmor(pod):
         return Refusal("AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host")
     return None
 
@@ -84,7 +82,9 @@ def _wants_apparmor(pod: Object) -> bool:
 
 def shortages(pod: Object, others: Iterable[Object], allocatable: Mapping[str, int]) -> list[Refusal]:
     """
-    What the node has too little of. An extended resource that it does not know is the whole cluster's, and free here.
+    Return a rejection for each insufficient resource.
+
+    An extended resource that the node does not list is a cluster-level resource and is not checked.
     """
     others = list(others)
     found = []
@@ -113,7 +113,7 @@ def is_shortage(refusal: Refusal) -> bool:
 
 
 def matches_node(pod: Object, labels: Mapping[str, str], name: str) -> bool:
-    """nodeSelector and the required node affinity."""
+    """Return whether the node matches the pod's nodeSelector and required node affinity."""
     selector = pod["spec"].get("nodeSelector") or {}
     if any(labels.get(k) != v for k, v in selector.items()):
         return False
@@ -147,6 +147,6 @@ def _has_port_conflict(pod: Object, others: Sequence[Object]) -> bool:
 
 
 def _tolerates_execution(pod: Object, node: Object) -> bool:
-    """NoSchedule is the scheduler's business, NoExecute is ours too."""
+    """Check only NoExecute taints. NoSchedule taints are enforced by the scheduler."""
     tolerations, taints = pod["spec"].get("tolerations") or (), (node.get("spec") or {}).get("taints") or ()
     return first_untolerated(tolerations, taints, ("NoExecute",)) is None

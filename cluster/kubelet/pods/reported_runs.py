@@ -1,7 +1,7 @@
 """
-Runs of containers that only the API remembers: the runtime's record is gone (pruned, or the disk was lost).
+Recover container instances that exist only in the pod's status because the runtime has lost them. No I/O.
 
-Without them a finished container of a restartPolicy Never pod would run twice. Pure.
+Otherwise a finished container in a pod with restartPolicy Never would run twice.
 """
 
 import dataclasses
@@ -22,10 +22,9 @@ def nanoseconds(timestamp: str | None) -> int:
 
 def with_remembered(pod: Object, observed: Observation, forgotten: Collection[str] = ()) -> Observation:
     """
-    Add an exited run for every container whose status says terminated and that the runtime does not know.
+    Add an exited instance for each container that the status shows as terminated but the runtime lacks.
 
-    Args:
-        forgotten: ids of runs that were taken away so that the pod begins anew.
+    `forgotten` contains the IDs of instances that were removed to restart the entire pod.
     """
     status = pod.get("status") or {}
     if any(c["type"] == ALL_RESTARTING and c["status"] == "True" for c in status.get("conditions") or ()):

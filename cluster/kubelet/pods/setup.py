@@ -1,8 +1,4 @@
-"""
-What a pod's containers stand on: objects from the API, volumes, cgroup, log directory and sandbox.
-
-Called by worker.py when there is something to start; containers/start.py takes it from there.
-"""
+"""Prepare what a pod's containers need: API objects, volumes, cgroup, log directory and sandbox."""
 
 import asyncio
 from collections.abc import Mapping
@@ -11,7 +7,7 @@ from pathlib import Path
 from cluster.api import resources
 from cluster.kubelet.containers.environment import PodFacts
 from cluster.kubelet.containers.specs import Isolation, sandbox_spec
-from cluster.kubelet.containers.start import PodGround
+from cluster.kubelet.containers.start import PodResources
 from cluster.kubelet.network.name_resolution import HostnameTooLong, pod_dns
 from cluster.kubelet.network.pod_starts import announce
 from cluster.kubelet.pods.accessors import log_directory, uid_of, uses_host_network
@@ -31,15 +27,15 @@ RUNTIME_CLASSES = resources.named("runtimeclasses.node.k8s.io")
 
 
 class SetupFailed(Exception):
-    """Nothing of the pod can start yet: an Event says why. Tried again after `again_in` seconds."""
+    """The pod cannot start yet. An Event gives the reason, and setup is retried after `retry_in` seconds."""
 
-    def __init__(self, message: str, again_in: float = SETUP_RETRY_SECONDS) -> None:
+    def __init__(self, message: str, retry_in: float = SETUP_RETRY_SECONDS) -> None:
         super().__init__(message)
-        self.again_in = again_in
+        self.retry_in = retry_in
 
 
 class UnknownRuntimeClass(Exception):
-    """The pod's RuntimeClass does not exist. Remedy: make it, or the pod anew; it is looked for again."""
+    """The pod's RuntimeClass does not exist. Setup is retried."""
 
 
 class PodSetup:
@@ -49,17 +45,18 @@ class PodSetup:
     def _event(self, pod: Object, kind: str, reason: str, message: str) -> None:
         self._node.recorder.record(pod, kind, reason, message)
 
-    async def ground(self, pod: Object, plan: PodPlan, observed: Observation) -> PodGround:
+    async def prepare(self, pod: Object, plan: PodPlan, observed: Observation) -> PodResources:
         """
-        Make what is missing.
+        Create whatever is missing.
 
-        Raises SetupFailed; NodeFull when the pod cannot stay; RuntimeFault, ApiError when one of them does not answer.
+        Raises SetupFailed, NodeFull if the pod must be rejected, or RuntimeFault or ApiError if the runtime or API is
+        unavailable.
         """
         node = self._node
         snapshot: Mapping[Reference, Object | None] = {}
         if node.objects is not None:
             snapshot = await node.objects.snapshot(pod)
-        fault = node.network_fault()
+        fault = node.network_error()
         if fault and not uses_host_network(pod):
             self._event(pod, "Warning", "NetworkNotReady", f"network is not ready: {fault}")
             raise SetupFailed(f"network is not ready: {fault}", NETWORK_RETRY_SECONDS)
@@ -83,15 +80,15 @@ class PodSetup:
             spec = self._sandbox_spec(pod, plan.sandbox_attempt, isolation)
         except HostnameTooLong as error:
             self._event(pod, "Warning", "FailedCreatePodSandBox", f"Failed to create pod sandbox: {error}")
-            raise SetupFailed(f"cannot make a sandbox: {error}") from error
+            raise SetupFailed(f"cannot create the sandbox: {error}") from error
         if plan.new_sandbox or sandbox is None:
             sandbox = await self._new_sandbox(pod, spec, observed)
             if not uses_host_network(pod):
                 await announce(node.settings.pod_starts_socket, pod, *sandbox.ips)
-            # Downward API files may tell the address, which is known only now.
+            # Downward API files may contain the pod IP, which is known only now.
             await node.volumes.set_up(pod, self._facts(pod, sandbox.ips), snapshot)
         ips = node.host_ips if uses_host_network(pod) else sandbox.ips
-        return PodGround(sandbox.id, spec, ips, volumes, snapshot, self._facts(pod, sandbox.ips))
+        return PodResources(sandbox.id, spec, ips, volumes, snapshot, self._facts(pod, sandbox.ips))
 
     async def refresh_volumes(self, pod: Object, observed: Observation) -> None:
         """Bring the files of a running pod up to date. Raises ApiError, VolumeFault, OSError, ValueError."""
@@ -106,7 +103,7 @@ class PodSetup:
         return PodFacts(self._node.host_ips, own, self._node.settings.node_name, self._node.allocatable)
 
     async def _isolation(self, pod: Object) -> Isolation:
-        """Raises SetupFailed when the pod asks for more than there is: it must not run with less."""
+        """Resolve the runtime handler and user namespace. Raises SetupFailed instead of running with less isolation."""
         try:
             handler = await self._runtime_handler(pod["spec"].get("runtimeClassName") or "")
             if pod["spec"].get("hostUsers") is not False:
@@ -115,10 +112,10 @@ class PodSetup:
             return Isolation(handler, await asyncio.to_thread(user_range, self._node.settings.pods_dir, uid_of(pod)))
         except (UnknownRuntimeClass, NoUserNamespace) as error:
             self._event(pod, "Warning", "FailedCreatePodSandBox", f"Failed to create pod sandbox: {error}")
-            raise SetupFailed(f"cannot make a sandbox: {error}") from error
+            raise SetupFailed(f"cannot create the sandbox: {error}") from error
 
     async def _runtime_handler(self, name: str) -> str:
-        """Raises UnknownRuntimeClass, ApiError."""
+        """Return the handler of a RuntimeClass. Raises UnknownRuntimeClass or ApiError."""
         if not name:
             return ""
         objects = self._node.objects
@@ -147,8 +144,8 @@ class PodSetup:
         except RuntimeFault as error:
             message = f"Failed to create pod sandbox: {error.message}"
             self._event(pod, "Warning", "FailedCreatePodSandBox", message)
-            raise SetupFailed(f"cannot make a sandbox: {error.message}") from error
+            raise SetupFailed(f"cannot create the sandbox: {error.message}") from error
         sandbox = await node.runtime.sandbox_status(sandbox_id)
         if sandbox is None:
-            raise SetupFailed("the sandbox vanished as it was made", NETWORK_RETRY_SECONDS)
+            raise SetupFailed("the sandbox disappeared right after it was created", NETWORK_RETRY_SECONDS)
         return sandbox

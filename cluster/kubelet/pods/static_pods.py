@@ -1,6 +1,4 @@
-"""
-Pods from files on this host: read from a directory, completed as upstream does, shown in the API as mirror pods.
-"""
+"""Static pods: read manifests from a directory, default them as upstream does, and build their mirror pods."""
 
 import hashlib
 import logging
@@ -21,11 +19,11 @@ MAX_DEPTH = 64
 
 
 class ManifestFault(Exception):
-    """A manifest is no usable Pod. Remedy: correct the file that the message names."""
+    """A static pod manifest is invalid."""
 
 
 def read_directory(directory: Path, node: str) -> dict[str, Object]:
-    """uid -> pod. A bad file is logged and skipped, so that it does not take the others down. Blocking."""
+    """Return the static pods by UID. An invalid file is logged and skipped. Blocking."""
     pods: dict[str, Object] = {}
     if not directory.is_dir():
         return pods
@@ -37,23 +35,23 @@ def read_directory(directory: Path, node: str) -> dict[str, Object]:
                 raise ManifestFault(f"larger than {MAX_FILE_BYTES} bytes")
             pod = parse_manifest(file.read_bytes(), str(file), node)
         except (ManifestFault, OSError) as error:
-            log.error("static pod %s is left out: %s", file, error)
+            log.error("skipping static pod %s: %s", file, error)
             continue
         pods[pod["metadata"]["uid"]] = pod
     return pods
 
 
 def parse_manifest(content: bytes, source: str, node: str) -> Object:
-    """Raises ManifestFault."""
+    """Parse and default one manifest. Raises ManifestFault."""
     try:
         loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
         text = text_file.decode(content)
         _check_depth(yaml.scan(text, Loader=loader))
         pod = yaml.load(text, Loader=loader)  # noqa: S506  # a safe loader
     except (yaml.YAMLError, text_file.TextError) as error:
-        raise ManifestFault(f"no YAML: {error}") from error
+        raise ManifestFault(f"invalid YAML: {error}") from error
     if not isinstance(pod, dict) or pod.get("kind") != "Pod" or not isinstance(pod.get("spec"), dict):
-        raise ManifestFault("holds no Pod")
+        raise ManifestFault("the manifest is not a Pod")
     if not pod["spec"].get("containers") or not (pod.get("metadata") or {}).get("name"):
         raise ManifestFault("the Pod lacks metadata.name or spec.containers")
     return complete(pod, source, node)
@@ -74,7 +72,7 @@ def _check_depth(tokens: Any) -> None:
 
 
 def complete(pod: Object, source: str, node: str) -> Object:
-    """Give the pod what the apiserver would have: uid, node, namespace, tolerations, defaults that we rely on."""
+    """Set the UID, node, namespace, tolerations and the API defaults that the kubelet relies on."""
     metadata = {**pod["metadata"]}
     uid = (
         metadata.get("uid")
@@ -97,7 +95,7 @@ def complete(pod: Object, source: str, node: str) -> Object:
 
 
 def mirror_of(pod: Object, node_uid: str) -> Object:
-    """What is created in the API so that people see the static pod."""
+    """Build the mirror pod that represents a static pod in the API."""
     metadata = {k: v for k, v in pod["metadata"].items() if k in ("name", "namespace", "labels")}
     annotations = {
         **pod["metadata"]["annotations"],

@@ -1,5 +1,5 @@
 """
-The status of a pod, from its spec and what the runtime and the probes show. Pure.
+Build a pod's status from its spec, the runtime state and the probe results. No I/O.
 
 Source of the rules and texts: upstream pkg/kubelet/kubelet_pods.go (getPhase, convertToAPIContainerStatuses)
 and pkg/kubelet/status/generate.go.
@@ -22,7 +22,7 @@ from cluster.kubelet.pods.accessors import (
     restarts,
     uses_host_network,
 )
-from cluster.kubelet.pods.plan import Observation, ProbeFindings, Waiting
+from cluster.kubelet.pods.plan import Observation, ProbeResults, Waiting
 from cluster.kubelet.pods.reported_runs import ALL_RESTARTING
 from cluster.kubelet.resources.requests_and_limits import qos_class
 from cluster.kubelet.resources.resize_status import RESIZE_CONDITIONS
@@ -32,25 +32,25 @@ from cluster.machinery.objects import Object
 
 @dataclass(frozen=True, slots=True)
 class StatusInputs:
-    """What a status is made of beside the Pod and the runtime's view."""
+    """The inputs of a pod status other than the Pod and the runtime state."""
 
     now: datetime
     host_ips: tuple[str, ...]
-    probes: ProbeFindings = field(default_factory=ProbeFindings)
+    probes: ProbeResults = field(default_factory=ProbeResults)
     waiting: Mapping[str, Waiting] = field(default_factory=dict)
-    """Containers that should run and do not: name -> why."""
+    """Name -> reason, for containers that should be running but are not."""
     messages: Mapping[str, str] = field(default_factory=dict)
     """Container id -> termination message read from the host."""
     resizes: Sequence[Object] = ()
-    """Conditions of a resize that goes on or is put off."""
+    """Conditions of a resize that is in progress or deferred."""
     actuated: Mapping[str, Object] = field(default_factory=dict)
-    """Container -> the resources in force for it, where they are known."""
+    """Container name -> the resources currently applied to it, if known."""
     recursive_read_only: bool = False
-    """The runtime can make read-only what is mounted below a volume."""
+    """Whether the runtime supports recursive read-only mounts."""
     restarting_all: bool = False
-    """The pod's containers are taken away, to begin anew."""
+    """Whether the containers are being removed to restart the entire pod."""
     ended: bool = False
-    """All containers have been stopped for good: the phase becomes Succeeded or Failed."""
+    """Whether all containers have stopped permanently, so that the phase becomes Succeeded or Failed."""
     verdict: tuple[str, str] | None = None
     """(reason, message) that makes the pod Failed: DeadlineExceeded, Evicted, OutOfcpu …"""
 
@@ -73,7 +73,7 @@ def format_time(moment: datetime) -> str:
 
 
 def build_status(pod: Object, observed: Observation, inputs: StatusInputs) -> Object:
-    """The whole status of this node's making; conditions of others are kept."""
+    """Build the complete pod status, keeping conditions that other components own."""
     old = pod.get("status") or {}
     inits = [_container_status(pod, c, observed, inputs) for c in init_containers(pod)]
     apps = [_container_status(pod, c, observed, inputs) for c in app_containers(pod)]
@@ -82,7 +82,7 @@ def build_status(pod: Object, observed: Observation, inputs: StatusInputs) -> Ob
         _account_for_lost(pod, inits, apps)
     phase = "Failed" if inputs.verdict else _phase(pod, inits, apps, inputs.ended)
     if is_terminal(pod):
-        phase = old["phase"]  # a terminal phase is never left
+        phase = old["phase"]  # a terminal phase never changes
     status: Object = {
         "phase": phase,
         "startTime": old.get("startTime") or format_time(inputs.now),
@@ -104,7 +104,7 @@ def build_status(pod: Object, observed: Observation, inputs: StatusInputs) -> Ob
 
 
 def _resources(pod: Object, inputs: StatusInputs) -> Object:
-    """Of the pod as a whole: what it was granted, and what is in force."""
+    """Return the pod-level allocated and applied resources."""
     requests = {name: str(amount) for name, amount in quota.pod_amounts(pod["spec"], "requests").items()}
     limits = {name: str(amount) for name, amount in quota.pod_amounts(pod["spec"], "limits").items()}
     effective = {**({"requests": requests} if requests else {}), **({"limits": limits} if limits else {})}
@@ -142,9 +142,9 @@ def _terminated(run: Container, messages: Mapping[str, str], longest: int) -> Ob
 
 def _account_for_lost(pod: Object, inits: Sequence[Object], apps: Sequence[Object]) -> None:
     """
-    Nothing runs any more, so every container that might have run has ended: who has no end of its own failed.
+    Mark containers without a recorded exit as failed, because the pod has terminated.
 
-    What an init container held back has never been there, and goes on waiting.
+    Containers that an init container blocked never ran and stay waiting.
     """
     begun = [s for s in inits if not _is_untouched(s)]
     started = inits[: inits.index(begun[-1]) + 1] if begun else inits[:1]
@@ -156,8 +156,8 @@ def _account_for_lost(pod: Object, inits: Sequence[Object], apps: Sequence[Objec
 
 
 def _completed(status: Object) -> bool:
-    over = status["state"].get("terminated") or status["lastState"].get("terminated")
-    return bool(over and over["exitCode"] == 0)
+    terminated = status["state"].get("terminated") or status["lastState"].get("terminated")
+    return bool(terminated and terminated["exitCode"] == 0)
 
 
 def _default_waiting(pod: Object) -> Waiting:
@@ -229,10 +229,10 @@ def _old_entry(pod: Object, name: str) -> Object:
 
 
 def _before_reset(old: Object, run: Container | None) -> Object | None:
-    """How the run ended that was taken away when the whole pod began anew: only its status tells of it."""
-    over = (old.get("state") or {}).get("terminated")
-    if over and (run is None or str(old.get("containerID") or "").rpartition("//")[2] != run.id):
-        return dict(over)
+    """Return the terminated state of an instance removed by a pod restart, which only the old status has."""
+    terminated = (old.get("state") or {}).get("terminated")
+    if terminated and (run is None or str(old.get("containerID") or "").rpartition("//")[2] != run.id):
+        return dict(terminated)
     return (old.get("lastState") or {}).get("terminated")
 
 
@@ -264,9 +264,9 @@ def _phase(pod: Object, inits: Sequence[Object], apps: Sequence[Object], ended: 
 
 
 def _exit_code(status: Object) -> int | None:
-    """Of the latest run that has ended, unless another one runs."""
-    over = status["state"].get("terminated") or status["lastState"].get("terminated")
-    return int(over["exitCode"]) if over and "running" not in status["state"] else None
+    """Return the latest exit code, or None if the container is running or has never exited."""
+    terminated = status["state"].get("terminated") or status["lastState"].get("terminated")
+    return int(terminated["exitCode"]) if terminated and "running" not in status["state"] else None
 
 
 def _is_initialized(pod: Object, inits: Sequence[Object], apps: Sequence[Object]) -> bool:
@@ -276,12 +276,12 @@ def _is_initialized(pod: Object, inits: Sequence[Object], apps: Sequence[Object]
 
 
 def _is_untouched(status: Object) -> bool:
-    """Neither running nor ever run."""
+    """Return whether the container has never run."""
     return "waiting" in status["state"] and not status["lastState"]
 
 
 def _incomplete(pod: Object, inits: Sequence[Object]) -> list[str]:
-    """Init containers that are still in the way."""
+    """Return the names of the init containers that still block the pod."""
     names = []
     for container, status in zip(init_containers(pod), inits, strict=True):
         done = status["started"] if container.kind is ContainerKind.SIDECAR else status["ready"]
@@ -348,8 +348,8 @@ def _gated(pod: Object, old: Object, containers: tuple[bool, str, str]) -> tuple
 def _condition(
     kind: str, wanted: tuple[bool, str, str], old: Object | None, now: datetime, generation: int | None
 ) -> Object:
-    holds, reason, message = wanted
-    status = "True" if holds else "False"
+    is_true, reason, message = wanted
+    status = "True" if is_true else "False"
     unchanged = old is not None and old.get("status") == status
     return {
         "type": kind,

@@ -1,6 +1,4 @@
-"""
-Writes pod status to the apiserver: the latest of each pod only, a few pods at a time, again after failures.
-"""
+"""Write pod statuses to the apiserver: only the latest per pod, a few concurrently, with retries."""
 
 import asyncio
 import logging
@@ -34,15 +32,14 @@ class _Wanted:
 class _Sent:
     status: Object
     version: int = 0
-    """The object's resourceVersion with it; 0 while the API has not answered."""
+    """The Pod's resourceVersion after this write; 0 until the API responds."""
 
 
 def status_patch(pod: Object, status: Object) -> Object:
     """
-    A strategic merge patch that makes the API's status ours, and refuses when the pod is another by now.
+    Build a strategic merge patch that sets the status and fails if the pod's UID has changed.
 
-    Lists of addresses and conditions merge by key, so an address that is gone has to be told, and so has the reason
-    of a condition that needs none any more.
+    Addresses and conditions merge by key, so removed addresses and cleared reasons must be patched explicitly.
     """
     body = dict(status)
     old = pod.get("status") or {}
@@ -59,16 +56,16 @@ def status_patch(pod: Object, status: Object) -> Object:
 class StatusWriter:
     def __init__(self, client: ApiClient | None, object_in_api: Callable[[Object], Object | None]) -> None:
         """
-        Args:
-            client: None writes nothing (a node of static pods alone).
-            object_in_api: pod -> the object whose status it is; a static pod's mirror, None while there is none.
+        With `client` None (static pods only), nothing is written.
+
+        `object_in_api` returns the API object for a pod: for a static pod its mirror, or None if there is none yet.
         """
         self._client, self._object_in_api = client, object_in_api
         self._wanted: dict[str, _Wanted] = {}
         self._queue: asyncio.Queue[str] = asyncio.Queue()
         self._sent: dict[str, _Sent] = {}
-        self._turns: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
-        """By uid: two writes at once may arrive in either order."""
+        self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
+        """One lock per pod UID, because concurrent writes could arrive in either order."""
 
     def put(self, pod: Object, status: Object) -> None:
         uid = uid_of(pod)
@@ -83,14 +80,15 @@ class StatusWriter:
 
     def seen(self, pod: Object) -> None:
         """
-        The API shows this pod. Where somebody made another status of what we wrote since, ours is written again: a
-        node that could not be reached for a while has its pods marked as not ready, and nobody else takes that back.
+        Handle a Pod update, and write the status again if another component has overwritten it.
+
+        Pods of a temporarily unreachable node are marked not ready, and only the kubelet reverts that.
         """
         uid = uid_of(pod)
         sent = self._sent.get(uid)
         if sent is None or not sent.version or uid in self._wanted:
             return
-        if _version(pod) > sent.version and not _same_of_ours(pod.get("status"), sent.status):
+        if _version(pod) > sent.version and not _same_owned_fields(pod.get("status"), sent.status):
             self._want(uid, pod, sent.status)
 
     def _has_sent(self, uid: str, status: Object) -> bool:
@@ -108,13 +106,13 @@ class StatusWriter:
         self._wanted.pop(uid, None)
 
     async def write_now(self, pod: Object, status: Object) -> None:
-        """For the last status of a pod. Raises ApiError."""
+        """Write a pod's final status immediately. Raises ApiError."""
         uid = uid_of(pod)
-        async with self._turn(uid):
+        async with self._lock_for(uid):
             self._wanted.pop(uid, None)
             if self._client is not None and not self._has_sent(uid, status):
                 await self._write(pod, status)
-        self._look_again(uid)
+        self._requeue(uid)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -124,33 +122,33 @@ class StatusWriter:
     async def _serve(self) -> None:
         while True:
             uid = await self._queue.get()
-            turn = self._turn(uid)
+            turn = self._lock_for(uid)
             if turn.locked():
-                continue  # whoever writes looks again when that is done
+                continue  # the current writer requeues the pod when it finishes
             async with turn:
                 is_written = await self._write_wanted(uid)
             if not is_written:
                 await asyncio.sleep(RETRY_SECONDS)
-            self._look_again(uid)
+            self._requeue(uid)
 
-    def _turn(self, uid: str) -> asyncio.Lock:
-        return self._turns.setdefault(uid, asyncio.Lock())
+    def _lock_for(self, uid: str) -> asyncio.Lock:
+        return self._locks.setdefault(uid, asyncio.Lock())
 
-    def _look_again(self, uid: str) -> None:
-        """Something may have been wanted while the pod's turn was taken."""
+    def _requeue(self, uid: str) -> None:
+        """Requeue the pod if a new status arrived while its lock was held."""
         if uid in self._wanted:
             self._queue.put_nowait(uid)
 
     async def _write_wanted(self, uid: str) -> bool:
-        """False after a failure."""
+        """Write the pod's pending status. Return False if that failed."""
         wanted = self._wanted.pop(uid, None)
         if wanted is None:
             return True
         try:
             await self._write(wanted.pod, wanted.status)
         except ApiError as error:
-            log.warning("status of pod %s is not written yet: %s", uid, error)
-            self._wanted.setdefault(uid, wanted)  # until then it may be forgotten, or a newer one take its place
+            log.warning("cannot write the status of pod %s, will retry: %s", uid, error)
+            self._wanted.setdefault(uid, wanted)  # unless a newer status has replaced it
             return False
         return True
 
@@ -170,8 +168,8 @@ class StatusWriter:
                 subresource="status",
             )
             sent.version = _version(written)
-        except (NotFound, Conflict) as error:  # gone, or another pod of the same name: nothing to tell any more
-            log.info("status of pod %s/%s has no object: %s", metadata["namespace"], metadata["name"], error)
+        except (NotFound, Conflict) as error:  # the pod was deleted or replaced
+            log.info("dropping the status of deleted pod %s/%s: %s", metadata["namespace"], metadata["name"], error)
         except ApiError:
             self._sent.pop(uid_of(pod), None)
             raise
@@ -182,15 +180,17 @@ def _version(pod: Object) -> int:
     return int(text) if text.isdigit() else 0
 
 
-def _same_of_ours(theirs: Object | None, ours: Object) -> bool:
-    """Whether what only a kubelet says is as we said it; conditions of others, and when and why, do not count."""
-    theirs = theirs or {}
-    if theirs.get("phase") != ours.get("phase"):
+def _same_owned_fields(actual: Object | None, desired: Object) -> bool:
+    """Compare the phase and the kubelet-owned condition values, ignoring times and reasons."""
+    actual = actual or {}
+    if actual.get("phase") != desired.get("phase"):
         return False
-    wanted, found = ({c["type"]: c.get("status") for c in status.get("conditions") or ()} for status in (ours, theirs))
+    wanted, found = (
+        {c["type"]: c.get("status") for c in status.get("conditions") or ()} for status in (desired, actual)
+    )
     return all(found.get(kind) == status for kind, status in wanted.items() if kind in OWNED_CONDITIONS)
 
 
-def _same(theirs: Object | None, ours: Object) -> bool:
-    theirs = theirs or {}
-    return all(theirs.get(key) == value for key, value in ours.items())
+def _same(actual: Object | None, desired: Object) -> bool:
+    actual = actual or {}
+    return all(actual.get(key) == value for key, value in desired.items())

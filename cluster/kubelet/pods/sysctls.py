@@ -1,5 +1,5 @@
 """
-Which sysctls a Pod may set on this node: the safe ones, and those that the node's settings allow besides. Pure.
+Validate a Pod's sysctls against the safe set and the node's allowed unsafe sysctls. No I/O.
 
 Source: upstream pkg/kubelet/sysctl and component-helpers/node/util/sysctl.
 """
@@ -22,34 +22,33 @@ SAFE = (
     "net.ipv4.tcp_rmem",
     "net.ipv4.tcp_wmem",
 )
-"""Of the Pod alone, without influence on others. Kernels since 4.15 have them all."""
+"""Sysctls that affect only the Pod itself. All are available since Linux 4.15."""
 _IPC = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
 
 
 def normalized(name: str) -> str:
-    """`net/ipv4/conf/eno2.100/rp_filter` is `net.ipv4.conf.eno2/100.rp_filter`: the first separator tells which."""
+    """Convert to dotted form: `net/ipv4/conf/eno2.100/rp_filter` -> `net.ipv4.conf.eno2/100.rp_filter`."""
     first = next((c for c in name if c in "./"), ".")
     return name if first == "." else name.translate(str.maketrans("./", "/."))
 
 
 def namespace_of(name: str) -> str:
-    """The kernel's namespace that a sysctl belongs to: IPC or Net; empty when it is the whole host's."""
+    """Return the kernel namespace of a sysctl, IPC or Net, or an empty string if it is host-wide."""
     if name.startswith("net."):
         return "Net"
     return "IPC" if name.startswith(_IPC) else ""
 
 
 def unnamespaced(patterns: Iterable[str]) -> list[str]:
-    """Patterns that no node may allow, since they would change the host."""
+    """Return the patterns that cannot be allowed because they are host-wide."""
     return [p for p in patterns if not namespace_of(normalized(p).partition("*")[0])]
 
 
-def sysctl_fault(pod: Object, allowed: Iterable[str]) -> str:
+def sysctl_error(pod: Object, allowed: Iterable[str]) -> str:
     """
-    Why this Pod's sysctls are refused; empty when they are not.
+    Return why the Pod's sysctls are rejected, or an empty string.
 
-    Args:
-        allowed: names, or patterns that end in *, that the node's settings allow besides the safe ones.
+    `allowed` lists the names, or patterns ending in *, that the node allows in addition to the safe ones.
     """
     spec = pod["spec"]
     patterns = [normalized(p) for p in (*SAFE, *allowed)]

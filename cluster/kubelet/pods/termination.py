@@ -1,7 +1,7 @@
 """
-The end of a pod on this host: its containers stopped within the grace period, its remains taken away, the API told.
+Terminate a pod: stop its containers within the grace period, clean up, and confirm the deletion to the API.
 
-Called by worker.py. Every step may be done again after a failure.
+Every step can be retried after a failure.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from cluster.machinery.status_errors import NotFound
 
 
 class GracePeriod:
-    """How long the containers have: what the pod says, or less, also while they are being stopped."""
+    """A pod's termination grace period, which can be shortened while its containers are stopping."""
 
     def __init__(self) -> None:
         self._seconds: int | None = None
@@ -32,13 +32,13 @@ class GracePeriod:
             self._seconds = seconds
 
     def of(self, pod: Object) -> int:
-        """Seconds; at least one, so that a container may hear its SIGTERM."""
+        """Return the grace period in seconds: at least 1, so that containers receive SIGTERM."""
         return max(1, grace_period(pod) if self._seconds is None else self._seconds)
 
 
 async def stop_pod(node: NodeContext, pod: Object, view: PodView, grace: GracePeriod, record: Recorder) -> None:
-    """Until nothing of the pod runs; begins anew when the grace period is cut. Raises RuntimeFault."""
-    await view.look(pod)
+    """Stop all containers and sandboxes, starting over if the grace period is shortened. Raises RuntimeFault."""
+    await view.refresh(pod)
     while view.observed.running:
         grace.shortened.clear()
         running = view.observed.running
@@ -52,14 +52,14 @@ async def stop_pod(node: NodeContext, pod: Object, view: PodView, grace: GracePe
             stopping.cancel()
             shortened.cancel()
             await asyncio.gather(stopping, shortened, return_exceptions=True)
-        await view.look(pod)
+        await view.refresh(pod)
     for sandbox in view.observed.sandboxes:
         await node.runtime.stop_sandbox(sandbox.id)
-    await view.look(pod)
+    await view.refresh(pod)
 
 
-async def remove_remains(node: NodeContext, pod: Object, view: PodView) -> None:
-    """Containers, sandboxes, logs. Raises RuntimeFault."""
+async def clean_up_pod(node: NodeContext, pod: Object, view: PodView) -> None:
+    """Remove the pod's containers, sandboxes and logs. Raises RuntimeFault."""
     for run in view.observed.containers:
         if run.id:
             await node.runtime.remove_container(run.id)
@@ -72,7 +72,7 @@ async def remove_remains(node: NodeContext, pod: Object, view: PodView) -> None:
 
 
 async def confirm_deletion(node: NodeContext, pod: Object, status: Object) -> None:
-    """Tell the API that nothing runs any more, so that it lets go of the object. Raises ApiError."""
+    """Write the final status and delete the Pod object with a grace period of 0. Raises ApiError."""
     await node.statuses.write_now(pod, status)
     node.statuses.forget(uid_of(pod))
     if node.client is None:

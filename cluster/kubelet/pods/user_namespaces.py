@@ -1,7 +1,7 @@
 """
-Which users of the host stand for those of a pod with `hostUsers: false`: 65536 for each pod, never shared by two.
+Allocate a separate range of 65536 host user IDs to each pod with `hostUsers: false`.
 
-Kept in the pod's directory, so that a restarted kubelet knows them. Blocking. Source: upstream pkg/kubelet/userns.
+The range is stored in the pod's directory to survive kubelet restarts. Blocking. Source: upstream pkg/kubelet/userns.
 """
 
 from pathlib import Path
@@ -15,19 +15,19 @@ LAST = 1 << 32
 
 
 class NoUserNamespace(Exception):
-    """The pod cannot have a user namespace of its own here. Remedy: another runtime or node, or `hostUsers: true`."""
+    """The pod cannot get a user namespace on this node. Use another runtime or node, or set `hostUsers: true`."""
 
 
 def check_support(handler: str, handlers: tuple[RuntimeHandler, ...]) -> None:
-    """Raises NoUserNamespace."""
+    """Raise NoUserNamespace unless the runtime handler supports user namespaces."""
     if any(h.name == handler and h.user_namespaces for h in handlers):
         return
-    who = f'RuntimeClass handler "{handler}"' if handler else "runtime"
-    raise NoUserNamespace(f"can't set `spec.hostUsers: false`, {who} does not support user namespaces")
+    subject = f'RuntimeClass handler "{handler}"' if handler else "runtime"
+    raise NoUserNamespace(f"can't set `spec.hostUsers: false`, {subject} does not support user namespaces")
 
 
 def user_range(pods_dir: Path, uid: str) -> IdRange:
-    """The pod's own, chosen now when it has none yet. Raises NoUserNamespace, OSError."""
+    """Return the pod's ID range, allocating one if needed. Raises NoUserNamespace or OSError."""
     file = pods_dir / uid / "userns"
     if file.exists():
         return _read(file)

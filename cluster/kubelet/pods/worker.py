@@ -1,7 +1,7 @@
 """
-One task a pod: looks at what the runtime holds, plans (plan.py), acts, reports; ends the pod when it is over.
+The pod worker: one task per pod that observes the runtime, plans (plan.py), acts and reports the status.
 
-`PodWorker.update` and `wake` are called by kubelet.py; everything else happens in `run`.
+kubelet.py calls `PodWorker.update` and `wake`; everything else happens in `run`.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from cluster.kubelet.pods.replacements import Replacements
 from cluster.kubelet.pods.reported_runs import nanoseconds
 from cluster.kubelet.pods.setup import PodSetup, SetupFailed
 from cluster.kubelet.pods.status import StatusInputs, build_status, format_time
-from cluster.kubelet.pods.termination import GracePeriod, confirm_deletion, remove_remains, stop_pod
+from cluster.kubelet.pods.termination import GracePeriod, clean_up_pod, confirm_deletion, stop_pod
 from cluster.kubelet.pods.worker_context import NodeContext
 from cluster.kubelet.resources.resize import PodResize, ResizeFailed
 from cluster.kubelet.resources.resource_claims import DevicesMissing
@@ -46,39 +46,39 @@ log = logging.getLogger(__name__)
 
 Admit = Callable[[Object], Awaitable[Refusal | None]]
 
-FAULT_SECONDS = 2.0
-LONGEST_FAULT_SECONDS = 30.0
-NEWS_SECONDS = 0.3
-"""Most of what a worker does takes less, and tells by itself."""
+RETRY_SECONDS = 2.0
+MAX_RETRY_SECONDS = 30.0
+REPORT_DELAY_SECONDS = 0.3
+"""Delay before reporting changes during a sync. Most syncs finish sooner and report the status themselves."""
 
 
 class PodWorker:
     def __init__(self, node: NodeContext, pod: Object, admit: Admit | None = None) -> None:
-        """`admit` is asked before anything else whether the node takes the pod; without it the pod is taken."""
+        """`admit` is called first to admit or reject the pod. Without it the pod is admitted."""
         self.node, self.uid = node, uid_of(pod)
         self.resize = PodResize(node, pod, self._event)
         self.pod = self.resize.granted(pod)
-        """With the resources that it was granted; its spec in the API may ask for others."""
+        """The pod with its allocated resources, which may differ from its spec in the API."""
         self.done = False
-        """Nothing of the pod is left on this host."""
+        """Whether everything of the pod has been removed from this host."""
         self.removed = False
-        """The API (or the manifest) has it no more."""
+        """Whether the pod has been deleted from the API or its manifest removed."""
         self.last_status: Object = dict(pod.get("status") or {})
         self._seen = time.monotonic()
         self._view = PodView(node)
         self._setup = PodSetup(node)
         self._verdict: tuple[str, str] | None = None
-        self._admit = None if (pod.get("status") or {}).get("startTime") else admit  # taken before a restart
+        self._admit = None if (pod.get("status") or {}).get("startTime") else admit  # admitted before a restart
         self._is_refused = False
         self._restarting_all = False
         self._ended = False
-        self._wake, self._news = asyncio.Event(), asyncio.Event()
+        self._wake, self._state_changed = asyncio.Event(), asyncio.Event()
         self._ending = asyncio.Event()
         self._grace = GracePeriod()
         self._backoff = BackOff(longest=node.settings.max_restart_wait)
         self._waiting: dict[str, Waiting] = {}
         self._replacements = Replacements()
-        self._faults = 0
+        self._failures = 0
         self._files_changed = False
         self._retry_at: dict[str, float] = {}
         self.probes = PodProbes(node.handlers, self.wake, self._record)
@@ -87,53 +87,53 @@ class PodWorker:
 
     @property
     def observed(self) -> Observation:
-        """The pod in the runtime, as last looked at."""
+        """The pod's last observed state in the runtime."""
         return self._view.observed
 
-    # --- told from outside ---------------------------------------------------------------------------------
+    # --- external events ---
 
     def wake(self) -> None:
         self._wake.set()
-        self._news.set()
+        self._state_changed.set()
 
     def update(self, pod: Object) -> None:
-        """A newer object of the same pod."""
+        """Handle a newer version of the pod."""
         before, self.pod = self.pod, self.resize.granted(pod)
         if self.resize.is_wanted:
-            self.node.room_changed()
+            self.node.on_resources_freed()
         elif self.resize.status.reverted():
             self.wake()
         self.node.statuses.seen(pod)
         if is_being_deleted(pod):
             self._end(grace_period(pod))
-        if _matters(before, pod):
-            self._retry_at.clear()  # perhaps it mends what could not start
-            self._files_changed = self._files_changed or _shown_in_files(before) != _shown_in_files(pod)
+        if _needs_sync(before, pod):
+            self._retry_at.clear()  # the change may fix a failed start
+            self._files_changed = self._files_changed or _downward_api_fields(before) != _downward_api_fields(pod)
             self.wake()
 
-    def answer_resize(self, refusal: str) -> None:
-        """The pod gets the resources that it wants, or not yet."""
+    def resolve_resize(self, refusal: str) -> None:
+        """Accept the pending resize, or defer it with the reason in `refusal`."""
         if self.resize.answer(refusal):
             self.pod = self.resize.granted(self.resize.wanted)
             self.wake()
         if not refusal:
-            self.node.room_changed()
+            self.node.on_resources_freed()
 
     def remove(self) -> None:
-        """The object is gone from the API: end what is left."""
+        """Handle deletion of the pod from the API by terminating whatever is left."""
         self.removed = True
-        self.node.statuses.forget(self.uid)  # its name may be another pod's by now, on a node that is not this one
+        self.node.statuses.forget(self.uid)  # a pod on another node may already have the same name
         self._end(None if is_being_deleted(self.pod) else grace_period(self.pod))
         self.wake()
 
     @property
-    def takes_room(self) -> bool:
-        """It was taken in and is not over: what it asks for is not there for others."""
+    def holds_resources(self) -> bool:
+        """Whether the pod is admitted and not terminal, so that its requests count against the node."""
         return self._admit is None and not self._is_refused and not is_terminal({"status": self.last_status})
 
     @property
     def has_ended(self) -> bool:
-        """Nothing of the pod runs any more, and it will not start again."""
+        """Whether the pod has stopped and will not start again."""
         return self._ended
 
     @property
@@ -141,12 +141,7 @@ class PodWorker:
         return self._ending.is_set()
 
     def evict(self, reason: str, message: str, *, grace: int = 0, disruption: str = "") -> None:
-        """
-        The pod has to go, and fails.
-
-        Args:
-            disruption: the message of its condition DisruptionTarget, where it goes for the sake of others.
-        """
+        """Terminate the pod and mark it as failed. A `disruption` message adds the DisruptionTarget condition."""
         if self._verdict is not None:
             return
         self._verdict = (reason, message)
@@ -186,14 +181,14 @@ class PodWorker:
     # --- the loop ------------------------------------------------------------------------------------------
 
     def is_done(self) -> bool:
-        """A call, since `done` changes while a turn waits: a type checker takes an attribute to stay as it was."""
+        """Return `done`. This is a method because a type checker would assume that it cannot change across an await."""
         return self.done
 
     async def run(self) -> None:
         try:
             while not self.is_done():
                 self._wake.clear()
-                wait = await self._turn()
+                wait = await self._step()
                 if self.is_done():
                     return
                 with contextlib.suppress(TimeoutError):
@@ -202,31 +197,33 @@ class PodWorker:
         finally:
             await self.probes.close()
 
-    async def _turn(self) -> float | None:
-        """One pass; returns how many seconds to sleep unless woken, None for until then."""
+    async def _step(self) -> float | None:
+        """Run one iteration. Return the seconds to sleep, or None to sleep until woken."""
         try:
-            await self._be_admitted()
+            await self._run_admission()
             if self._ending.is_set():
                 wait = await self._end_pod()
             else:
                 with series.timed(series.POD_WORKER, "sync"):
-                    wait = await self._interruptible_pass()
+                    wait = await self._interruptible_sync()
         except (RuntimeFault, ApiError, OSError, VolumeFault, SetupFailed, ResizeFailed, DevicesMissing) as error:
-            self._faults += 1
+            self._failures += 1
             log.warning("pod %s/%s: %s", self.pod["metadata"]["namespace"], self.pod["metadata"]["name"], error)
             if isinstance(error, SetupFailed):
-                return error.again_in
-            return self._fault_wait()
+                return error.retry_in
+            return self._retry_delay()
         except Exception:
-            # A pod that we do not understand must not end the kubelet, and with it the other pods' care.
-            self._faults += 1
-            log.exception("pod %s/%s: unforeseen", self.pod["metadata"]["namespace"], self.pod["metadata"]["name"])
-            return self._fault_wait()
-        self._faults = 0
+            # An unexpected error in one pod must not stop the kubelet and the other pods' workers.
+            self._failures += 1
+            log.exception(
+                "pod %s/%s: unexpected error", self.pod["metadata"]["namespace"], self.pod["metadata"]["name"]
+            )
+            return self._retry_delay()
+        self._failures = 0
         return wait
 
-    async def _be_admitted(self) -> None:
-        """Raises ApiError when the API had to be asked and did not answer."""
+    async def _run_admission(self) -> None:
+        """Run admission once. Raises ApiError if a needed API call fails."""
         if self._admit is None or self._ending.is_set():
             return
         refusal = await self._admit(self.pod)
@@ -240,16 +237,16 @@ class PodWorker:
         self._verdict = (refusal.reason, f"Pod was rejected: {refusal.message}")
         self._end()
 
-    def _fault_wait(self) -> float:
-        return float(min(FAULT_SECONDS * 2 ** min(self._faults - 1, 10), LONGEST_FAULT_SECONDS))
+    def _retry_delay(self) -> float:
+        return float(min(RETRY_SECONDS * 2 ** min(self._failures - 1, 10), MAX_RETRY_SECONDS))
 
-    async def _interruptible_pass(self) -> float | None:
-        """A pass may wait for an image for minutes: a deletion cuts it short."""
-        task = asyncio.ensure_future(self._pass())
+    async def _interruptible_sync(self) -> float | None:
+        """Run a sync that a deletion can interrupt, because an image pull may take minutes."""
+        task = asyncio.ensure_future(self._sync())
         ending = asyncio.ensure_future(self._ending.wait())
-        self._news.clear()
+        self._state_changed.clear()
         try:
-            async with self._telling():
+            async with self._reporting_changes():
                 await asyncio.wait({task, ending}, return_when=asyncio.FIRST_COMPLETED)
             if not task.done():
                 return 0.0
@@ -259,7 +256,7 @@ class PodWorker:
             task.cancel()
             await asyncio.gather(task, ending, return_exceptions=True)
 
-    async def _pass(self) -> float | None:
+    async def _sync(self) -> float | None:
         now = self.node.clock()
         await self._observe()
         deadline = self._deadline()
@@ -269,8 +266,8 @@ class PodWorker:
             self._verdict = ("DeadlineExceeded", message)
             self._end()
             return 0.0
-        findings, actuated = self.probes.findings(), self.resize.resources.actuated
-        plan = plan_pod(self.pod, self.observed, findings, self._backoff, now, actuated)
+        results, actuated = self.probes.results(), self.resize.resources.actuated
+        plan = plan_pod(self.pod, self.observed, results, self._backoff, now, actuated)
         if plan.finished:
             self._end()
             return 0.0
@@ -285,13 +282,13 @@ class PodWorker:
         if changed:
             await self._observe()
             self._report()
-        times = [*self._retry_at.values(), *filter(None, (plan.again_at, deadline))]
+        times = [*self._retry_at.values(), *filter(None, (plan.retry_at, deadline))]
         if changed and not self._retry_at:
             return 0.0 if self._has_more(plan) else _until(times, self.node.clock())
         return _until(times, self.node.clock())
 
     def _has_more(self, plan: PodPlan) -> bool:
-        """After a kill or a new sandbox there is a next step at once."""
+        """Return whether the plan needs an immediate follow-up sync, as after a kill or a new sandbox."""
         return bool(plan.kill or plan.new_sandbox or plan.resize or plan.reset)
 
     def _deadline(self) -> float | None:
@@ -315,32 +312,32 @@ class PodWorker:
                     self._record(name, "Warning", "BackOff", text)
             self._waiting[name] = waiting
 
-    # --- looking -------------------------------------------------------------------------------------------
+    # --- observing ---
 
     async def _observe(self) -> None:
-        await self._view.look(self.pod)
+        await self._view.refresh(self.pod)
         self.probes.follow(self.pod, self.observed)
 
     async def prune(self) -> None:
-        """Raises RuntimeFault."""
+        """Remove old containers and sandboxes. Raises RuntimeFault."""
         if not self._ending.is_set():
             await self._view.prune()
 
     async def refresh_volumes(self) -> None:
-        """Called by kubelet.py from time to time. Raises ApiError, VolumeFault, OSError, ValueError."""
+        """Refresh the pod's volume contents. Raises ApiError, VolumeFault, OSError or ValueError."""
         if not self._ending.is_set():
             await self._setup.refresh_volumes(self.pod, self.observed)
 
-    # --- telling -------------------------------------------------------------------------------------------
+    # --- reporting ---
 
     def _current_pod(self) -> Object:
-        """The pod with the status that this worker last made: what the next status is built upon."""
-        theirs = self.pod.get("status") or {}
-        foreign = {c["type"]: c for c in theirs.get("conditions") or ()}
-        ours = {c["type"]: c for c in self.last_status.get("conditions") or ()}
+        """Return the pod with this worker's last status, as the basis for the next status."""
+        api_status = self.pod.get("status") or {}
+        foreign = {c["type"]: c for c in api_status.get("conditions") or ()}
+        reported = {c["type"]: c for c in self.last_status.get("conditions") or ()}
         owned = ("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady")
-        merged = {**foreign, **{k: c for k, c in ours.items() if k in owned or k not in foreign}}
-        return {**self.pod, "status": {**theirs, **self.last_status, "conditions": list(merged.values())}}
+        merged = {**foreign, **{k: c for k, c in reported.items() if k in owned or k not in foreign}}
+        return {**self.pod, "status": {**api_status, **self.last_status, "conditions": list(merged.values())}}
 
     def _status(self, *, ended: bool = False) -> Object:
         if self._verdict is not None and not self.observed.containers:
@@ -356,7 +353,7 @@ class PodWorker:
         inputs = StatusInputs(
             now=datetime.fromtimestamp(self.node.clock(), UTC),
             host_ips=self.node.host_ips,
-            probes=self.probes.findings(),
+            probes=self.probes.results(),
             waiting=self._waiting,
             messages=self._view.messages,
             ended=ended,
@@ -364,12 +361,12 @@ class PodWorker:
             restarting_all=self._restarting_all,
             resizes=() if ended else self.resize.status.conditions,
             actuated=self.resize.resources.actuated,
-            verdict=self._verdict if ended else None,  # a pod has not failed before its last process ended
+            verdict=self._verdict if ended else None,  # Failed only after the last process has exited
         )
         return build_status(self._current_pod(), self.observed, inputs)
 
     def _report(self) -> None:
-        if not self.is_ending and (seconds := self._replacements.silence(self.observed, self.node.clock())):
+        if not self.is_ending and (seconds := self._replacements.status_delay(self.observed, self.node.clock())):
             asyncio.get_running_loop().call_later(seconds, self.wake)
             return
         before, self.last_status = self.last_status, self._status()
@@ -378,43 +375,43 @@ class PodWorker:
         self.node.statuses.put(self.pod, self.last_status)
 
     @contextlib.asynccontextmanager
-    async def _telling(self) -> AsyncIterator[None]:
+    async def _reporting_changes(self) -> AsyncIterator[None]:
         """
-        While something takes long (a pull, a grace period), what happens to the pod's other containers is told.
+        Keep reporting container changes during a long operation, such as a pull or a grace period.
 
-        Containers end, and their readiness is what Services go by.
+        Other containers may exit meanwhile, and Services depend on their readiness.
         """
-        task = asyncio.create_task(self._tell_news(), name="news of a pod")
+        task = asyncio.create_task(self._report_changes(), name="report pod changes")
         try:
             yield
         finally:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
 
-    async def _tell_news(self) -> None:
+    async def _report_changes(self) -> None:
         while True:
-            await self._news.wait()
-            await asyncio.sleep(NEWS_SECONDS)
-            self._news.clear()
+            await self._state_changed.wait()
+            await asyncio.sleep(REPORT_DELAY_SECONDS)
+            self._state_changed.clear()
             try:
                 await self._observe()
             except RuntimeFault as error:
-                log.debug("a busy pod is looked at again: %s", error)
+                log.debug("cannot observe a pod during a long operation, will retry: %s", error)
                 continue
             if not self._ending.is_set() or (self.observed.running and not self.removed):
                 self._report()
 
     def report_again(self) -> None:
-        """Somebody who has to know the status appeared."""
+        """Write the status again, for example to a newly created mirror pod."""
         self.node.statuses.forget(self.uid)
         self.node.statuses.put(self.pod, self.last_status)
 
     # --- acting --------------------------------------------------------------------------------------------
 
     async def _act(self, plan: PodPlan) -> bool:
-        """Carry the plan out; True when something was changed."""
+        """Execute the plan. Return whether anything changed."""
         if plan.reset:
-            await self._begin_anew()
+            await self._restart_all()
         for kill in plan.kill:
             await self._kill(kill)
         if plan.resize:
@@ -426,20 +423,20 @@ class PodWorker:
         if not due and not plan.new_sandbox:
             return bool(plan.kill or plan.resize or plan.reset)
         try:
-            ground = await self._setup.ground(self.pod, plan, self.observed)
+            pod_resources = await self._setup.prepare(self.pod, plan, self.observed)
         except NodeFull as full:
             self._reject(Refusal("VolumeAttachmentLimitExceeded", str(full)))
             return False
         if plan.new_sandbox:
             await self._observe()
-            self._report()  # the address is known before the first container runs
-        starter = ContainerStart(self.node, self.pod, ground)
+            self._report()  # publish the pod IP before the first container runs
+        starter = ContainerStart(self.node, self.pod, pod_resources)
         for start in due:
             await self._start_one(starter, start)
         return True
 
-    async def _begin_anew(self) -> None:
-        """A container's end restarts the whole pod in its sandbox. What went before is in the status alone."""
+    async def _restart_all(self) -> None:
+        """Restart the entire pod in its sandbox. Earlier instances remain only in the status."""
         self._restarting_all = True
         for run in self.observed.running:
             await stop_container(
@@ -447,7 +444,7 @@ class PodWorker:
             )
         await self._observe()
         self._report()
-        await self._view.forget_all()
+        await self._view.remove_containers()
         self._restarting_all = False
 
     async def _kill(self, kill: Kill) -> None:
@@ -455,7 +452,7 @@ class PodWorker:
         found = find_container(self.pod, kill.container.name)
         if found is not None and kill.for_resize:
             self._backoff.forget(crash_key(found.spec))
-        failed = self.probes.findings().failed.get(kill.container.id)
+        failed = self.probes.results().failed.get(kill.container.id)
         if found is not None and failed:
             own = (found.spec.get(f"{failed}Probe") or {}).get("terminationGracePeriodSeconds")
             grace = grace if own is None else int(own)
@@ -480,60 +477,60 @@ class PodWorker:
             await starter.run(start, self.observed)
         except StartFailed as failure:
             self._waiting[name] = Waiting(failure.reason, failure.message)
-            if failure.again_in is None:
+            if failure.retry_in is None:
                 self._retry_at.pop(name, None)
                 self.wake()
             else:
-                self._retry_at[name] = self.node.clock() + failure.again_in
+                self._retry_at[name] = self.node.clock() + failure.retry_in
         else:
             self._waiting.pop(name, None)
             self._retry_at.pop(name, None)
-            await asyncio.to_thread(self.resize.resources.note_in_force, name)
+            await asyncio.to_thread(self.resize.resources.mark_actuated, name)
 
-    # --- ending --------------------------------------------------------------------------------------------
+    # --- termination ---
 
     async def _end_pod(self) -> float | None:
-        """Stop everything, report the end, clean up. Returns None when only the object's removal is awaited."""
+        """Stop the pod, report its final status and clean up."""
         if not self._ended:
             if is_being_deleted(self.pod) and not self.removed:
                 await self._observe()
                 self._report()
             self.probes.only_readiness()
-            async with self._telling():
+            async with self._reporting_changes():
                 await stop_pod(self.node, self.pod, self._view, self._grace, self._record)
             self.probes.follow(self.pod, self.observed)
             self.probes.unready()
-            await self.node.claims.release(self.uid)  # once the status says that the pod is over, others get them
-            if not _is_told(self.pod):
+            await self.node.claims.release(self.uid)  # before the final status, which frees the devices
+            if not _has_final_status(self.pod):
                 self.last_status = self._status(ended=True)
                 if not self.removed:
                     self.node.statuses.put(self.pod, self.last_status)
             await self.node.volumes.tear_down(self.uid)
             await asyncio.to_thread(self.node.cgroups.remove, self.pod)
             self._ended = True
-            self.node.room_changed()
+            self.node.on_resources_freed()
         if not self.removed and not is_being_deleted(self.pod):
-            return None  # finished; its logs stay until somebody deletes it
-        await remove_remains(self.node, self.pod, self._view)
+            return None  # finished; its logs are kept until the Pod is deleted
+        await clean_up_pod(self.node, self.pod, self._view)
         if not self.removed and not is_static(self.pod):
             await confirm_deletion(self.node, self.pod, self.last_status)
         self.done = True
         return None
 
 
-def _is_told(pod: Object) -> bool:
-    """The pod was over before this kubelet started, and its status says all of it; one that was refused never ran."""
+def _has_final_status(pod: Object) -> bool:
+    """Return whether the pod's status is already final: terminal, with every container terminated."""
     entries = (pod.get("status") or {}).get("containerStatuses") or ()
     return is_terminal(pod) and all("terminated" in entry["state"] for entry in entries)
 
 
-def _shown_in_files(pod: Object) -> tuple[object, object]:
-    """What downward API volumes may show and what may change while the pod runs."""
+def _downward_api_fields(pod: Object) -> tuple[object, object]:
+    """Return the mutable pod fields that downward API volumes can expose."""
     return pod["metadata"].get("labels"), pod["metadata"].get("annotations")
 
 
-def _matters(before: Object, after: Object) -> bool:
-    """Whether a change of the object asks for a pass: our own status writes come back and do not."""
+def _needs_sync(before: Object, after: Object) -> bool:
+    """Return whether a Pod update requires a sync. The kubelet's own status writes do not."""
     if before["spec"] != after["spec"]:
         return True
     old, new = before["metadata"], after["metadata"]

@@ -1,6 +1,4 @@
-"""
-What every pod worker shares: the runtime, the API, the node's settings. Made once by kubelet.py.
-"""
+"""The state that all pod workers share: the runtime, the API client and the node's settings."""
 
 import time
 from collections.abc import Callable, Mapping
@@ -27,7 +25,7 @@ from cluster.machinery.objects import Object
 
 
 class Recorder(Protocol):
-    """cluster.client.events.EventRecorder, or nothing."""
+    """The interface of cluster.client.events.EventRecorder."""
 
     def record(
         self, obj: Object, event_type: str, reason: str, message: str, *, action: str = "", field_path: str = ""
@@ -35,7 +33,7 @@ class Recorder(Protocol):
 
 
 class NoRecorder:
-    """Events of a node without an apiserver go to the log, by their callers."""
+    """Discards Events on a node without an apiserver."""
 
     def record(
         self, obj: Object, event_type: str, reason: str, message: str, *, action: str = "", field_path: str = ""
@@ -65,11 +63,11 @@ class NodeContext:
     services: Callable[[], list[Object] | None] = lambda: []
     """All Services, None while they are not known yet."""
     runtime_status: Callable[[], RuntimeStatus] = RuntimeStatus
-    """As the runtime last told it."""
-    network_fault: Callable[[], str] = lambda: ""
-    """Why pods with a network of their own cannot start; empty when they can."""
-    room_changed: Callable[[], None] = lambda: None
-    """Called when a pod wants other resources, or needs none any more."""
+    """Returns the last status that the runtime reported."""
+    network_error: Callable[[], str] = lambda: ""
+    """Returns why pods without hostNetwork cannot start, or an empty string."""
+    on_resources_freed: Callable[[], None] = lambda: None
+    """Called when a pod requests a resize or releases its resources."""
     devices: DevicePlugins | None = None
     clock: Callable[[], float] = time.time
     _dns: tuple[float, DnsConfig] = field(default=(0.0, DnsConfig()))

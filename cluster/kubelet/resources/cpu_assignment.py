@@ -1,5 +1,5 @@
 """
-Which CPUs a container gets for itself: whole sockets, then whole cores, then threads of cores that are in use. Pure.
+Select a container's exclusive CPUs: full sockets, then full cores, then threads of partly used cores. No I/O.
 
 Source: upstream pkg/kubelet/cm/cpumanager/cpu_assignment.go, takeByTopologyNUMAPacked.
 """
@@ -11,11 +11,11 @@ from cluster.kubelet.resources.cpu_topology import Cpu, CpuSet, Topology, numa_n
 
 
 class NotEnoughCpus(Exception):
-    """The node has fewer free CPUs than a container needs. Remedy: a controller makes the pod anew."""
+    """The node has fewer free CPUs than a container needs."""
 
 
 def take(topology: Topology, available: CpuSet, count: int) -> CpuSet:
-    """So many of the available ones. Raises NotEnoughCpus."""
+    """Select `count` of the available CPUs. Raises NotEnoughCpus."""
     if len(available) < count:
         text = f"not enough cpus available to satisfy request: requested={count}, available={len(available)}"
         raise NotEnoughCpus(text)
@@ -29,7 +29,7 @@ def take(topology: Topology, available: CpuSet, count: int) -> CpuSet:
 
     by_numa = len({cpu.socket for cpu in topology.values()}) >= len(numa_nodes(topology))
     steps: tuple[Callable[[Cpu], int], ...] = (outer, inner, lambda cpu: cpu.core)
-    for part_of in steps:  # whole ones, as long as they are needed
+    for part_of in steps:  # take completely free units while they fit
         size = Counter(map(part_of, topology.values()))
         free = _free_by(topology, available - taken, part_of)
         for part in _in_order(topology, available - taken, outer, inner, part_of):
@@ -56,7 +56,7 @@ def _in_order(
     inner: Callable[[Cpu], int],
     part_of: Callable[[Cpu], int],
 ) -> list[int]:
-    """Parts with free CPUs; the fullest first, of the fullest surroundings: what is whole stays whole."""
+    """Order the units with free CPUs, most used first, to keep completely free units intact."""
     sizes = [Counter(of(topology[cpu]) for cpu in free) for of in (outer, inner, part_of)]
 
     def rank(cpu: int) -> tuple[int, ...]:

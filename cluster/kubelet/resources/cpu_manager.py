@@ -1,7 +1,8 @@
 """
-CPUs for one container alone: those of Guaranteed pods that ask for whole ones. All others share what is left.
+The static CPU manager: exclusive CPUs for Guaranteed containers with integer CPU requests.
 
-Source: upstream pkg/kubelet/cm/cpumanager, its static policy. Who has what is kept over restarts.
+All other containers share the remaining CPUs. Assignments survive restarts. Source: upstream pkg/kubelet/cm/cpumanager,
+static policy.
 """
 
 from collections.abc import Collection, Iterator
@@ -30,7 +31,7 @@ POLICY = "static"
 
 
 class ResourcesRefused(Exception):
-    """The node cannot give a pod what it asks for alone. Remedy: a controller makes the pod anew, elsewhere."""
+    """The node cannot allocate the pod's exclusive resources, so the pod is rejected."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)
@@ -38,11 +39,11 @@ class ResourcesRefused(Exception):
 
 
 class StateUnusable(SettingsError):
-    """What is kept of earlier runs does not fit this machine. Remedy: drain the node, delete the file, start again."""
+    """A state file does not match this machine. Drain the node, delete the file and restart the kubelet."""
 
 
-def whole_cpus(pod: Object, container: Object) -> int:
-    """CPUs that a container gets for itself; 0 for one that shares."""
+def exclusive_cpu_count(pod: Object, container: Object) -> int:
+    """Return the number of exclusive CPUs for a container, or 0 if it uses the shared pool."""
     if qos_class(pod) != "Guaranteed" or pod["spec"].get("resources"):
         return 0
     cpu = requests_of(container).get("cpu", 0)
@@ -53,30 +54,30 @@ def whole_cpus(pod: Object, container: Object) -> int:
 class CpuManager:
     topology: Topology
     reserved: CpuSet
-    """Never given to one container alone."""
+    """CPUs that are never assigned exclusively."""
     file: Path
     full_cores: bool = False
-    """Nobody shares a core with a container that has CPUs of its own."""
+    """The full-pcpus-only option: exclusive CPUs are allocated as complete cores."""
     strict: bool = False
-    """Nor does anybody run on the reserved ones."""
-    _given: dict[str, dict[str, CpuSet]] = field(default_factory=dict)
+    """The strict-cpu-reservation option: reserved CPUs are excluded from the shared pool."""
+    _assignments: dict[str, dict[str, CpuSet]] = field(default_factory=dict)
     """By pod and container."""
 
     @property
     def shared(self) -> CpuSet:
-        """For all who have none of their own."""
+        """The shared pool, for containers without exclusive CPUs."""
         return frozenset(self.topology) - self._taken - (self.reserved if self.strict else NO_CPUS)
 
     @property
     def _taken(self) -> CpuSet:
-        return NO_CPUS.union(*(cpus for containers in self._given.values() for cpus in containers.values()))
+        return NO_CPUS.union(*(cpus for containers in self._assignments.values() for cpus in containers.values()))
 
     def of(self, uid: str, container: str) -> CpuSet:
-        return self._given.get(uid, {}).get(container) or self.shared
+        return self._assignments.get(uid, {}).get(container) or self.shared
 
     def _reusable(self, pod: Object) -> CpuSet:
-        """What its init containers had and those that run on beside the next one do not need."""
-        given, done, kept = self._given.get(uid_of(pod), {}), NO_CPUS, NO_CPUS
+        """Return the CPUs of the pod's init containers that no sidecar or app container holds."""
+        given, done, kept = self._assignments.get(uid_of(pod), {}), NO_CPUS, NO_CPUS
         for item in (*init_containers(pod), *app_containers(pod)):
             if item.kind is ContainerKind.INIT:
                 done |= given.get(item.name, NO_CPUS)
@@ -92,10 +93,10 @@ class CpuManager:
         return (frozenset(self.topology) - self._taken - barred) | self._reusable(pod)
 
     def hints(self, pod: Object, item: PodContainer) -> list[Hint] | None:
-        count = whole_cpus(pod, item.spec)
+        count = exclusive_cpu_count(pod, item.spec)
         if not count:
             return None
-        has = self._given.get(uid_of(pod), {}).get(item.name)
+        has = self._assignments.get(uid_of(pod), {}).get(item.name)
         free, reusable = (has, NO_CPUS) if has else (self._free(pod), self._reusable(pod))
 
         def can(nodes: Nodes) -> bool:
@@ -105,14 +106,14 @@ class CpuManager:
         return hints_for(numa_nodes(self.topology), lambda nodes: len(cpus_near(self.topology, nodes)) >= count, can)
 
     def allocate(self, pod: Object, item: PodContainer, nodes: Nodes | None) -> None:
-        """Raises ResourcesRefused, OSError."""
-        count, uid = whole_cpus(pod, item.spec), uid_of(pod)
-        if not count or item.name in self._given.get(uid, {}):
+        """Assign exclusive CPUs to a container, preferably on `nodes`. Raises ResourcesRefused or OSError."""
+        count, uid = exclusive_cpu_count(pod, item.spec), uid_of(pod)
+        if not count or item.name in self._assignments.get(uid, {}):
             return
         free, reusable = self._free(pod), self._reusable(pod)
         self._check_cores(count, free)
         if len(reusable) >= count:
-            free = reusable  # others can have the rest
+            free = reusable  # leave the other CPUs to other pods
         try:
             near = free & cpus_near(self.topology, nodes) if nodes is not None else NO_CPUS
             taken = take(self.topology, near, min(count, len(near)))
@@ -120,7 +121,7 @@ class CpuManager:
         except NotEnoughCpus as error:
             text = f"Allocate failed due to {error}, which is unexpected"
             raise ResourcesRefused("UnexpectedAdmissionError", text) from error
-        self._given.setdefault(uid, {})[item.name] = taken
+        self._assignments.setdefault(uid, {})[item.name] = taken
         self.save()
 
     def _check_cores(self, count: int, free: CpuSet) -> None:
@@ -138,15 +139,15 @@ class CpuManager:
             return
         raise ResourcesRefused("SMTAlignmentError", f"SMT Alignment Error: {text}")
 
-    def forget_all_but(self, pods: Collection[str]) -> None:
-        """Raises OSError."""
-        if gone := self._given.keys() - set(pods):
+    def retain_only(self, pods: Collection[str]) -> None:
+        """Release the CPUs of all pods except these. Raises OSError."""
+        if gone := self._assignments.keys() - set(pods):
             for uid in gone:
-                del self._given[uid]
+                del self._assignments[uid]
             self.save()
 
     def load(self) -> None:
-        """Blocking. Raises StateUnusable."""
+        """Load the state file. Blocking. Raises StateUnusable."""
         try:
             state = orjson.loads(self.file.read_bytes())
             given = {
@@ -160,16 +161,16 @@ class CpuManager:
         except (OSError, ValueError, KeyError, AttributeError) as error:
             raise StateUnusable(f"cannot read {self.file}: {error}") from error
         if policy != POLICY:
-            raise StateUnusable(f'{self.file} is of the policy "{policy}", not "{POLICY}"')
-        self._given = given
+            raise StateUnusable(f'{self.file} was written for policy "{policy}", not "{POLICY}"')
+        self._assignments = given
         if known | self._taken | (self.reserved if self.strict else NO_CPUS) != frozenset(self.topology):
             raise StateUnusable(
                 f'current set of available CPUs "{cpu_list(self.topology)}" doesn\'t match with CPUs in {self.file}'
             )
 
     def save(self) -> None:
-        """Blocking, but for a file of some hundred bytes. Raises OSError."""
-        entries = {uid: {n: cpu_list(cpus) for n, cpus in given.items()} for uid, given in self._given.items()}
+        """Write the state file. Blocking, but the file is small. Raises OSError."""
+        entries = {uid: {n: cpu_list(cpus) for n, cpus in given.items()} for uid, given in self._assignments.items()}
         state = {"policyName": POLICY, "defaultCpuSet": cpu_list(self.shared), "entries": entries}
         new = self.file.with_suffix(".new")
         new.write_bytes(orjson.dumps(state))

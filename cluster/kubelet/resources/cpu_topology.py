@@ -1,8 +1,4 @@
-"""
-Where a machine's CPUs are: threads on cores, cores on sockets, and the memory that is near to them (NUMA nodes).
-
-Pure, but for `read_topology`.
-"""
+"""The machine's CPU topology: threads, cores, sockets and NUMA nodes."""
 
 from collections.abc import Iterable, Mapping, Set
 from dataclasses import dataclass
@@ -16,7 +12,7 @@ NO_CPUS: CpuSet = frozenset()
 class Cpu:
     id: int
     core: int
-    """The least id of the threads on it."""
+    """The lowest thread ID of the core."""
     socket: int
     numa: int
 
@@ -25,7 +21,7 @@ Topology = Mapping[int, Cpu]
 
 
 def parse_cpus(text: str) -> CpuSet:
-    """`0-2,7`. Raises ValueError."""
+    """Parse a CPU list such as `0-2,7`. Raises ValueError."""
     found: set[int] = set()
     for part in filter(None, text.strip().split(",")):
         first, _, last = part.partition("-")
@@ -34,7 +30,7 @@ def parse_cpus(text: str) -> CpuSet:
 
 
 def cpu_list(cpus: Iterable[int]) -> str:
-    """As the kernel writes it: `0-2,7`."""
+    """Format CPUs as the kernel does: `0-2,7`."""
     runs: list[list[int]] = []
     for cpu in sorted(cpus):
         if runs and cpu == runs[-1][-1] + 1:

@@ -1,6 +1,4 @@
-"""
-Keeps running containers on the CPUs that are theirs: what others get for themselves, those that share must leave.
-"""
+"""Reconcile the cpusets of running containers, moving shared-pool containers off newly exclusive CPUs."""
 
 import asyncio
 import contextlib
@@ -19,31 +17,31 @@ class Cpusets:
         self, exclusive: ExclusiveResources, runtime: ContainerRuntime, workers: Mapping[str, PodWorker], period: float
     ) -> None:
         self._exclusive, self._runtime, self._workers, self._period = exclusive, runtime, workers, period
-        self._in_force: dict[str, tuple[str, str]] = {}
+        self._applied: dict[str, tuple[str, str]] = {}
 
     async def run(self) -> None:
-        """Returns at once where no container has anything for itself."""
-        while self._exclusive.is_on:
+        """Reconcile until cancelled. Return immediately if neither the CPU nor the memory manager is enabled."""
+        while self._exclusive.is_enabled:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._period):
                     await self._exclusive.changed.wait()
             self._exclusive.changed.clear()
             try:
-                self._exclusive.tidy()
-                await self.look()
+                self._exclusive.release_inactive()
+                await self.reconcile()
             except (RuntimeFault, OSError) as error:
-                log.warning("CPUs of containers are looked at again later: %s", error)
+                log.warning("cannot update container cpusets, will retry: %s", error)
 
-    async def look(self) -> None:
-        """Raises RuntimeFault."""
+    async def reconcile(self) -> None:
+        """Update the containers whose cpuset has changed. Raises RuntimeFault."""
         seen = {}
         for worker in list(self._workers.values()):
             for run in worker.observed.containers:
                 if run.state is not ContainerState.RUNNING:
                     continue
                 wanted = self._exclusive.placement(worker.uid, run.name)
-                if self._in_force.get(run.id) != wanted:
+                if self._applied.get(run.id) != wanted:
                     cpus, nodes = wanted
                     await self._runtime.update_resources(run.id, LinuxResources(cpuset_cpus=cpus, cpuset_mems=nodes))
                 seen[run.id] = wanted
-        self._in_force = seen
+        self._applied = seen

@@ -1,7 +1,7 @@
 """
-Which container has which devices of the node's plugins, and which ones a new container gets. Kept over restarts.
+Track and select the device plugin devices of containers. Allocations survive restarts.
 
-Source of the rules and texts: upstream pkg/kubelet/cm/devicemanager/manager.go.
+Source of the rules and messages: upstream pkg/kubelet/cm/devicemanager/manager.go.
 """
 
 import base64
@@ -24,12 +24,12 @@ Hints = list[Hint] | None
 
 
 class DevicesUnavailable(Exception):
-    """A container cannot have its devices. Remedy: what the message says; a controller makes the pod anew."""
+    """A container's devices cannot be allocated. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
-class GivenDevices:
-    """What plugins add to one container."""
+class ContainerDevices:
+    """The devices, mounts, variables and annotations that plugins add to one container."""
 
     devices: tuple[Device, ...] = ()
     mounts: tuple[Mount, ...] = ()
@@ -39,31 +39,31 @@ class GivenDevices:
 
 
 @dataclass(frozen=True, slots=True)
-class Held:
-    """What one container has of one resource."""
+class DeviceAllocation:
+    """The devices of one resource that are allocated to one container."""
 
     pod: str
     container: str
     resource: str
     devices: frozenset[str]
     answer: bytes
-    """How the plugin wants them shown to the container, as it said."""
+    """The plugin's serialized ContainerAllocateResponse."""
 
 
 class Allocations:
     def __init__(self, file: Path) -> None:
         self._file = file
-        self.held: list[Held] = []
+        self.held: list[DeviceAllocation] = []
         self.resources: set[str] = set()
-        """All that plugins have ever offered here."""
+        """Every resource that a plugin has registered on this node."""
 
     def load(self) -> None:
-        """Blocking. A file that nobody can read is worth a warning, not a node: plugins tell all but who has what."""
+        """Load the checkpoint. Blocking. An unreadable file only logs a warning, and the allocations are lost."""
         try:
             state = orjson.loads(self._file.read_bytes())
             self.resources = set(state["resources"])
             self.held = [
-                Held(
+                DeviceAllocation(
                     row["pod"],
                     row["container"],
                     row["resource"],
@@ -75,10 +75,10 @@ class Allocations:
         except FileNotFoundError:
             return
         except (OSError, ValueError, KeyError, TypeError) as error:
-            log.warning("which devices containers have is not known any more: %s: %s", self._file, error)
+            log.warning("cannot load the device allocation checkpoint: %s: %s", self._file, error)
 
     def save(self) -> None:
-        """Blocking. Raises OSError."""
+        """Write the checkpoint. Blocking. Raises OSError."""
         rows = [
             {
                 "pod": h.pod,
@@ -93,28 +93,28 @@ class Allocations:
         new.write_bytes(orjson.dumps({"resources": sorted(self.resources), "held": rows}))
         new.replace(self._file)
 
-    def forget_all_but(self, pods: Collection[str]) -> None:
+    def retain_only(self, pods: Collection[str]) -> None:
         self.held = [held for held in self.held if held.pod in pods]
 
-    def of(self, pod: str, container: str) -> list[Held]:
+    def of(self, pod: str, container: str) -> list[DeviceAllocation]:
         return [held for held in self.held if held.pod == pod and held.container == container]
 
     def in_use(self, resource: str) -> frozenset[str]:
         return frozenset[str]().union(*(held.devices for held in self.held if held.resource == resource))
 
     def wanted(self, item: PodContainer) -> Iterator[tuple[str, int]]:
-        """What a container asks of plugins, and how many."""
+        """Yield the plugin resources that a container requests, with their counts."""
         for resource, count in amounts((item.spec.get("resources") or {}).get("limits")).items():
             if resource in self.resources and count:
                 yield resource, count
 
     def missing(self, pod: Object, item: PodContainer) -> list[tuple[str, int]]:
-        """Of `wanted`, what the container does not have."""
+        """Return the requested resources that are not allocated to the container yet."""
         have = {held.resource for held in self.of(uid_of(pod), item.name)}
         return [(resource, count) for resource, count in self.wanted(item) if resource not in have]
 
     def left_by_init(self, pod: Object, resource: str) -> frozenset[str]:
-        """What init containers had and will not need when the next container starts."""
+        """Return the devices of the pod's init containers that later containers can reuse."""
         done, kept = frozenset[str](), frozenset[str]()
         for item in (*init_containers(pod), *app_containers(pod)):
             for held in self.of(uid_of(pod), item.name):
@@ -127,11 +127,9 @@ class Allocations:
 
 def device_hints(count: int, places: Mapping[str, Nodes], free: frozenset[str], reusable: frozenset[str]) -> Hints:
     """
-    The NUMA nodes that could serve a container.
+    Return the topology hints for a device request, or None if no device reports a NUMA node.
 
-    Args:
-        places: of all devices of the resource. Where none says its place, it does not matter.
-        reusable: has to be among what is given.
+    `places` maps every device of the resource to its NUMA nodes. `reusable` devices must be included.
     """
     known = frozenset[int]().union(*places.values())
     if not known:
@@ -156,12 +154,10 @@ def choose(
     preferred: Collection[str] = (),
 ) -> frozenset[str]:
     """
-    The devices that a container gets. Raises DevicesUnavailable.
+    Select the devices for a container. Raises DevicesUnavailable.
 
-    Args:
-        healthy: None while no plugin offers the resource.
-        reusable: in use by those of the pod that will be over.
-        preferred: what the plugin would take, or lies near.
+    `healthy` is None if no plugin is registered for the resource. `reusable` devices belong to the pod's init
+    containers. `preferred` devices are those that the plugin prefers or that are NUMA-local.
     """
     if healthy is None:
         raise DevicesUnavailable(f"cannot allocate unregistered device {resource}")

@@ -1,8 +1,8 @@
 """
-Device plugins: who offers GPUs and the like on this node, and what a container is given of them.
+Device plugins: register plugins that offer devices such as GPUs, and allocate their devices to containers.
 
-Plugins find `kubelet.sock` in the directory, register there, and are asked on sockets of their own beside it. They
-register anew when the kubelet's socket is made anew. Source: upstream pkg/kubelet/cm/devicemanager.
+Plugins register on `kubelet.sock` and serve their own sockets in the same directory. They register again when the
+kubelet recreates its socket. Source: upstream pkg/kubelet/cm/devicemanager.
 """
 
 import asyncio
@@ -17,9 +17,9 @@ from cluster.kubelet.generated import device_plugin_pb2 as api
 from cluster.kubelet.pods.accessors import PodContainer, uid_of
 from cluster.kubelet.resources.device_allocation import (
     Allocations,
+    ContainerDevices,
+    DeviceAllocation,
     DevicesUnavailable,
-    GivenDevices,
-    Held,
     Hints,
     choose,
     device_hints,
@@ -36,24 +36,24 @@ log = logging.getLogger(__name__)
 
 VERSION = "v1beta1"
 CALL_SECONDS = 30.0
-GONE_SECONDS = 300.0
-"""So long a plugin that went away may come back before its devices are counted no more."""
+STOP_GRACE_SECONDS = 300.0
+"""How long a disconnected plugin's devices stay in the node's capacity."""
 _PLUGIN = f"/{VERSION}.DevicePlugin/"
 
 
 class DevicePlugin:
-    """One resource, as the plugin that offers it tells of it."""
+    """The connection to the plugin of one resource, and its reported devices."""
 
     def __init__(self, resource: str, socket: Path, options: Any) -> None:
         self.resource, self.options = resource, options
         self.healthy: frozenset[str] = frozenset()
         self.places: dict[str, Nodes] = {}
-        """The NUMA nodes of each device, as far as the plugin says them."""
+        """The NUMA nodes of each device, if the plugin reports them."""
         self.total = 0
         self._channel = Channel(f"unix://{socket}")
 
     async def watch(self) -> None:
-        """Returns when the plugin has gone for good."""
+        """Watch the plugin's devices. Return once it has been disconnected for STOP_GRACE_SECONDS."""
         try:
             stream = await self._channel.stream(f"{_PLUGIN}ListAndWatch", b"", CALL_SECONDS, ends=True)
             async for message in stream:
@@ -63,16 +63,16 @@ class DevicePlugin:
                 self.places = {device.ID: frozenset(node.ID for node in device.topology.nodes) for device in devices}
                 log.info("%s: %d of %d devices are healthy", self.resource, len(self.healthy), self.total)
         except (GrpcError, DecodeError) as error:
-            log.warning("the device plugin of %s went away: %s", self.resource, error)
+            log.warning("the device plugin of %s disconnected: %s", self.resource, error)
         self.healthy = frozenset()
-        await asyncio.sleep(GONE_SECONDS)
+        await asyncio.sleep(STOP_GRACE_SECONDS)
         self.total = 0
 
     async def close(self) -> None:
         await self._channel.close()
 
     async def call(self, method: str, request: Any, answer: Any) -> Any:
-        """Raises DevicesUnavailable."""
+        """Call a method of the plugin. Raises DevicesUnavailable."""
         try:
             found = await self._channel.unary(f"{_PLUGIN}{method}", request.SerializeToString(), CALL_SECONDS)
             return answer.FromString(found)
@@ -82,7 +82,7 @@ class DevicePlugin:
             raise DevicesUnavailable(f"{method} of {self.resource}: {error}") from error
 
     async def preferred(self, available: frozenset[str], chosen: frozenset[str], count: int) -> list[str]:
-        """Raises DevicesUnavailable."""
+        """Return the plugin's preferred allocation, if it supports that. Raises DevicesUnavailable."""
         if not self.options.get_preferred_allocation_available:
             return []
         wanted = api.ContainerPreferredAllocationRequest(
@@ -95,7 +95,7 @@ class DevicePlugin:
 
 class DevicePlugins:
     def __init__(self, directory: Path, active: Callable[[], Collection[str] | None]) -> None:
-        """`active` tells the uids of pods that are not over; None while not all are known."""
+        """`active` returns the UIDs of non-terminal pods, or None until all pods are known."""
         self._directory, self._active = directory, active
         self._plugins: dict[str, DevicePlugin] = {}
         self._watches: dict[str, asyncio.Task[None]] = {}
@@ -104,7 +104,7 @@ class DevicePlugins:
     async def run(self) -> None:
         try:
             await asyncio.to_thread(self._prepare)
-            register = {f"/{VERSION}.Registration/Register": self._hear}
+            register = {f"/{VERSION}.Registration/Register": self._register}
             async with serving_unix(self._directory / "kubelet.sock", register):
                 try:
                     await asyncio.get_running_loop().create_future()
@@ -112,17 +112,17 @@ class DevicePlugins:
                     for resource in list(self._plugins):
                         await self._drop(resource)
         except OSError as error:
-            log.warning("no device plugin can register: %s: %s", self._directory, error)
+            log.warning("cannot serve device plugin registration: %s: %s", self._directory, error)
 
     def _prepare(self) -> None:
         self._directory.mkdir(mode=0o750, parents=True, exist_ok=True)
         for left in self._directory.iterdir():
-            if left.is_socket():  # plugins see that theirs is gone, and register anew
+            if left.is_socket():  # plugins notice the removal and register again
                 left.unlink(missing_ok=True)
         self._allocations.load()
 
-    async def _hear(self, message: bytes) -> bytes:
-        """A plugin registers. Raises GrpcError."""
+    async def _register(self, message: bytes) -> bytes:
+        """Handle a plugin's Register call. Raises GrpcError."""
         try:
             request = api.RegisterRequest.FromString(message)
         except DecodeError as error:
@@ -135,7 +135,7 @@ class DevicePlugins:
             raise GrpcError("UNKNOWN", text)
         if "/" in request.endpoint or not request.endpoint:
             raise GrpcError(
-                "UNKNOWN", f'the endpoint "{request.endpoint}" is no name of a socket beside the kubelet\'s'
+                "UNKNOWN", f'the endpoint "{request.endpoint}" must be a socket name in the plugin directory'
             )
         await self._drop(request.resource_name)
         plugin = DevicePlugin(request.resource_name, self._directory / request.endpoint, request.options)
@@ -152,25 +152,25 @@ class DevicePlugins:
         if plugin is not None:
             await plugin.close()
 
-    def room(self) -> dict[str, tuple[int, int]]:
-        """Resource -> how many there are, and how many of them can be used: what the Node's status tells."""
+    def capacity(self) -> dict[str, tuple[int, int]]:
+        """Return resource -> (total, healthy) device counts for the Node's status."""
         return {
             resource: (plugin.total, len(plugin.healthy)) if (plugin := self._plugins.get(resource)) else (0, 0)
             for resource in self._allocations.resources
         }
 
     def holds(self, pod: Object) -> set[str]:
-        """Resources that the pod has been given devices of."""
+        """Return the resources of which the pod has devices."""
         return {held.resource for held in self._allocations.held if held.pod == uid_of(pod)}
 
-    def _tidy(self, pod: Object) -> None:
+    def _release_inactive(self, pod: Object) -> None:
         active = self._active()
         if active is not None:
-            self._allocations.forget_all_but({*active, uid_of(pod)})
+            self._allocations.retain_only({*active, uid_of(pod)})
 
     def hints(self, pod: Object, item: PodContainer) -> list[Hints]:
-        """For each resource that the container asks for, the NUMA nodes that could serve."""
-        self._tidy(pod)
+        """Return the topology hints for each device resource that the container requests."""
+        self._release_inactive(pod)
         found: list[Hints] = []
         for resource, count in self._allocations.wanted(item):
             if plugin := self._plugins.get(resource):
@@ -182,24 +182,21 @@ class DevicePlugins:
         return found
 
     async def allocate(self, pod: Object, item: PodContainer, nodes: Nodes | None) -> None:
-        """
-        Give a container all the devices that it asks for and does not have. Raises DevicesUnavailable.
-
-        Args:
-            nodes: the NUMA nodes near which they shall lie, if there are enough.
-        """
+        """Allocate the container's missing devices, on the NUMA `nodes` if possible. Raises DevicesUnavailable."""
         missing = self._allocations.missing(pod, item)
         if not missing:
             return
-        self._tidy(pod)
+        self._release_inactive(pod)
         for resource, count in missing:
-            self._allocations.held.append(await self._give(pod, item, resource, count, nodes))
+            self._allocations.held.append(await self._allocate_resource(pod, item, resource, count, nodes))
         try:
             await asyncio.to_thread(self._allocations.save)
         except OSError as error:
             raise DevicesUnavailable(f"failed to write checkpoint file: {error}") from error
 
-    async def _give(self, pod: Object, item: PodContainer, resource: str, count: int, nodes: Nodes | None) -> Held:
+    async def _allocate_resource(
+        self, pod: Object, item: PodContainer, resource: str, count: int, nodes: Nodes | None
+    ) -> DeviceAllocation:
         plugin = self._plugins.get(resource)
         healthy = plugin.healthy if plugin is not None else None
         in_use, reusable = self._allocations.in_use(resource), self._allocations.left_by_init(pod, resource)
@@ -216,11 +213,13 @@ class DevicePlugins:
         answer = await plugin.call("Allocate", request, api.AllocateResponse)
         if not answer.container_responses:
             raise DevicesUnavailable(f"no containers return in allocation response of {resource}")
-        return Held(uid_of(pod), item.name, resource, devices, answer.container_responses[0].SerializeToString())
+        return DeviceAllocation(
+            uid_of(pod), item.name, resource, devices, answer.container_responses[0].SerializeToString()
+        )
 
-    async def given(self, pod: Object, container: str) -> GivenDevices:
-        """What to start the container with. Raises DevicesUnavailable when a plugin does not make its devices ready."""
-        all_given = GivenDevices()
+    async def given(self, pod: Object, container: str) -> ContainerDevices:
+        """Return the container's devices, after calling PreStartContainer if required. Raises DevicesUnavailable."""
+        all_given = ContainerDevices()
         for held in self._allocations.of(uid_of(pod), container):
             plugin = self._plugins.get(held.resource)
             if plugin is None:
@@ -232,8 +231,8 @@ class DevicePlugins:
         return all_given
 
 
-def _with(given: GivenDevices, answer: Any) -> GivenDevices:
-    return GivenDevices(
+def _with(given: ContainerDevices, answer: Any) -> ContainerDevices:
+    return ContainerDevices(
         (*given.devices, *(Device(d.container_path, d.host_path, d.permissions or "mrw") for d in answer.devices)),
         (*given.mounts, *(Mount(m.container_path, m.host_path, read_only=m.read_only) for m in answer.mounts)),
         {**given.env, **answer.envs},

@@ -1,8 +1,8 @@
 """
-Drivers of dynamic resource allocation on this node: they prepare the devices of a claim before its pod starts, and
-take them back when the last pod that uses it has ended.
+Dynamic Resource Allocation: call DRA drivers to prepare and unprepare the devices of ResourceClaims.
 
-Source: upstream pkg/kubelet/cm/dra. What is prepared is kept over restarts.
+A claim is prepared before its pod starts and unprepared when its last pod has terminated. The state survives restarts.
+Source: upstream pkg/kubelet/cm/dra.
 """
 
 import asyncio
@@ -38,7 +38,7 @@ RESOURCE_CLAIMS = resources.named("resourceclaims.resource.k8s.io")
 RESOURCE_SLICES = resources.named("resourceslices.resource.k8s.io")
 CALL_SECONDS = 45.0
 ABSENCE_SECONDS = 30.0
-"""So long a driver may be away, for an update, before its devices are offered no more."""
+"""How long a driver may be unregistered, as during an update, before its ResourceSlices are deleted."""
 RECONCILE_SECONDS = 60.0
 _SERVICES = ("v1.DRAPlugin", "v1beta1.DRAPlugin")
 
@@ -50,9 +50,9 @@ class Driver:
         self._channel = Channel(f"unix://{endpoint}")
 
     async def call(self, method: str, claims: Iterable[PreparedClaim], answer: Any) -> Any:
-        """Raises DevicesMissing, also for a claim that the driver did not do or speak of."""
-        asked = {claim.uid: claim for claim in claims}
-        wanted = [api.Claim(namespace=c.namespace, uid=c.uid, name=c.name) for c in asked.values()]
+        """Call the driver for these claims. Raises DevicesMissing, also if a claim failed or was skipped."""
+        requested = {claim.uid: claim for claim in claims}
+        wanted = [api.Claim(namespace=c.namespace, uid=c.uid, name=c.name) for c in requested.values()]
         request = api.ClaimsRequest(claims=wanted).SerializeToString()
         try:
             told = answer.FromString(await self._channel.unary(self._service + method, request, CALL_SECONDS))
@@ -62,9 +62,9 @@ class Driver:
             raise DevicesMissing(f"{method}: {error}") from error
         for uid, result in told.claims.items():
             if result.error:
-                name = asked[uid].name if uid in asked else uid
+                name = requested[uid].name if uid in requested else uid
                 raise DevicesMissing(f"{method} failed for ResourceClaim {name}: {result.error}")
-        if skipped := asked.keys() - told.claims.keys():
+        if skipped := requested.keys() - told.claims.keys():
             raise DevicesMissing(f"{method} skipped {len(skipped)} ResourceClaims")
         return told
 
@@ -76,19 +76,15 @@ class DynamicResources:
     def __init__(
         self, client: ApiClient | None, node_name: str, state: Path, active: Callable[[], Collection[str] | None]
     ) -> None:
-        """
-        Args:
-            state: the file that what is prepared is kept in.
-            active: tells the uids of pods that are not over; None while not all are known.
-        """
+        """`state` is the checkpoint file. `active` returns the non-terminal pods' UIDs, or None until all are known."""
         self._client, self._node, self._state, self._active = client, node_name, state, active
         self._drivers: dict[str, list[Driver]] = {}
         self._claims: dict[tuple[str, str], PreparedClaim] = {}
-        self._turn = asyncio.Lock()
-        self._gone: dict[str, asyncio.Task[None]] = {}
+        self._lock = asyncio.Lock()
+        self._withdrawals: dict[str, asyncio.Task[None]] = {}
         self._load()
 
-    # --- drivers come and go -------------------------------------------------------------------------------
+    # --- driver registration ---
 
     async def register(self, name: str, endpoint: str, versions: Sequence[str]) -> None:
         service = next((version for version in versions if version in _SERVICES), None)
@@ -96,7 +92,7 @@ class DynamicResources:
             known = ", ".join(_SERVICES)
             raise PluginRefused(f"none of the services of DRA driver {name} ({list(versions)}) is one of {known}")
         self._drivers.setdefault(name, []).append(Driver(name, endpoint, service))
-        if waiting := self._gone.pop(name, None):
+        if waiting := self._withdrawals.pop(name, None):
             waiting.cancel()
         log.info("DRA driver %s is registered at %s", name, endpoint)
 
@@ -106,14 +102,14 @@ class DynamicResources:
             await driver.close()
         if not self._drivers.get(name):
             self._drivers.pop(name, None)
-            self._gone[name] = asyncio.create_task(self._withdraw_later(name), name=f"devices of {name}")
+            self._withdrawals[name] = asyncio.create_task(self._withdraw_later(name), name=f"devices of {name}")
 
     async def _withdraw_later(self, driver: str) -> None:
         await asyncio.sleep(ABSENCE_SECONDS)
         await self._withdraw(driver)
 
     async def _withdraw(self, driver: str = "") -> None:
-        """Nobody shall be sent here for devices that no driver can prepare. Tries until it is done."""
+        """Delete the ResourceSlices of one driver, or of all, so that no pod is scheduled for them. Retries."""
         wait = 1.0
         while self._client is not None:
             selector = f"spec.nodeName={self._node}" + (f",spec.driver={driver}" if driver else "")
@@ -123,7 +119,7 @@ class DynamicResources:
             except NotFound:
                 return
             except ApiError as error:
-                log.debug("the devices of this node are withdrawn later: %s", error)
+                log.debug("cannot delete this node's ResourceSlices, retrying: %s", error)
             await asyncio.sleep(wait)
             wait = min(2 * wait, 300.0)
 
@@ -135,7 +131,7 @@ class DynamicResources:
     # --- running -------------------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         withdrawing = asyncio.create_task(self._withdraw(), name="devices of earlier drivers")
         try:
             while True:
@@ -145,7 +141,7 @@ class DynamicResources:
                     if active is not None and uid not in active:
                         await self._release_quietly(uid)
         finally:
-            for task in (withdrawing, *self._gone.values()):
+            for task in (withdrawing, *self._withdrawals.values()):
                 task.cancel()
             for drivers in self._drivers.values():
                 for driver in drivers:
@@ -155,28 +151,28 @@ class DynamicResources:
         try:
             await self.release(uid)
         except (DevicesMissing, OSError) as error:
-            log.warning("devices of pod %s are taken back later: %s", uid, error)
+            log.warning("cannot unprepare the devices of pod %s, will retry: %s", uid, error)
 
     async def prepare(self, pod: Object) -> None:
-        """Have everything ready that the pod claims. Raises DevicesMissing, ApiError, OSError."""
+        """Prepare all claims of the pod. Raises DevicesMissing, ApiError or OSError."""
         found: list[tuple[Object, set[str]]] = []
-        for asked in claim_names(pod):
-            obj = await self._read(pod["metadata"]["namespace"], asked.name)
-            drivers = drivers_of(pod, obj, asked)
+        for requested in claim_names(pod):
+            obj = await self._read(pod["metadata"]["namespace"], requested.name)
+            drivers = drivers_of(pod, obj, requested)
             for name in drivers:
                 self._driver(name)
             found.append((obj or {}, drivers))
         if not found:
             return
-        async with self._turn:
-            claims = [self._note(obj, drivers, uid_of(pod)) for obj, drivers in found]
-            await asyncio.to_thread(self._save)  # so that what a driver may have begun is taken back in any case
+        async with self._lock:
+            claims = [self._track(obj, drivers, uid_of(pod)) for obj, drivers in found]
+            await asyncio.to_thread(self._save)  # first, so that a partial preparation can be undone
             waiting = [claim for claim in claims if not claim.is_prepared]
             devices: dict[str, list[PreparedDevice]] = {claim.uid: [] for claim in waiting}
             for name in sorted({name for claim in waiting for name in claim.drivers}):
-                theirs = [claim for claim in waiting if name in claim.drivers]
-                told = await self._driver(name).call("NodePrepareResources", theirs, api.PrepareResponse)
-                for claim in theirs:
+                driver_claims = [claim for claim in waiting if name in claim.drivers]
+                told = await self._driver(name).call("NodePrepareResources", driver_claims, api.PrepareResponse)
+                for claim in driver_claims:
                     devices[claim.uid] += [
                         PreparedDevice(tuple(d.request_names), tuple(d.cdi_device_ids))
                         for d in told.claims[claim.uid].devices
@@ -193,7 +189,7 @@ class DynamicResources:
         except NotFound:
             return None
 
-    def _note(self, claim: Object, drivers: set[str], pod: str) -> PreparedClaim:
+    def _track(self, claim: Object, drivers: set[str], pod: str) -> PreparedClaim:
         metadata = claim["metadata"]
         key = (metadata["namespace"], metadata["name"])
         known = self._claims.get(key)
@@ -206,30 +202,32 @@ class DynamicResources:
         return known
 
     def given(self, pod: Object, container: Object) -> tuple[str, ...]:
-        """CDI devices for one container of a pod that was prepared. Raises DevicesMissing."""
+        """Return the CDI devices for a container of a prepared pod. Raises DevicesMissing."""
         claims = [claim for claim in self._claims.values() if uid_of(pod) in claim.pods]
         return cdi_devices(container, pod, claims)
 
     async def release(self, uid: str) -> None:
-        """The pod runs no more. Does nothing for one that claimed nothing. Raises DevicesMissing, OSError."""
+        """Release a terminated pod's claims, unpreparing those no other pod uses. Raises DevicesMissing or OSError."""
         if not any(uid in claim.pods for claim in self._claims.values()):
             return
-        async with self._turn:
+        async with self._lock:
             claims = [claim for claim in self._claims.values() if uid in claim.pods]
-            over = [claim for claim in claims if claim.pods == {uid}]
-            for name in sorted({name for claim in over for name in claim.drivers}):
-                theirs = [claim for claim in over if name in claim.drivers]
-                await self._driver(name).call("NodeUnprepareResources", theirs, api.UnprepareResponse)
+            unused = [claim for claim in claims if claim.pods == {uid}]
+            for name in sorted({name for claim in unused for name in claim.drivers}):
+                driver_claims = [claim for claim in unused if name in claim.drivers]
+                await self._driver(name).call("NodeUnprepareResources", driver_claims, api.UnprepareResponse)
             for claim in claims:
                 claim.pods.discard(uid)
-            for claim in over:
+            for claim in unused:
                 del self._claims[claim.namespace, claim.name]
             await asyncio.to_thread(self._save)
 
-    # --- kept over restarts --------------------------------------------------------------------------------
+    # --- checkpoint ---
 
     def _load(self) -> None:
-        """Blocking. A file that nobody can read is worth a warning: drivers prepare what they have prepared again."""
+        """
+        Load the checkpoint. Blocking. An unreadable file only logs a warning, because claims can be prepared again.
+        """
         try:
             rows = orjson.loads(self._state.read_bytes())["claims"]
             claims = [
@@ -243,10 +241,10 @@ class DynamicResources:
         except FileNotFoundError:
             return
         except (OSError, ValueError, KeyError, TypeError) as error:
-            log.warning("which claims are prepared is not known any more: %s: %s", self._state, error)
+            log.warning("cannot load the ResourceClaim checkpoint: %s: %s", self._state, error)
 
     def _save(self) -> None:
-        """Blocking. Raises OSError."""
+        """Write the checkpoint. Blocking. Raises OSError."""
         rows = [
             {"namespace": c.namespace, "name": c.name, "uid": c.uid, "drivers": sorted(c.drivers),
              "pods": sorted(c.pods), "prepared": c.is_prepared,

@@ -1,8 +1,8 @@
 """
-CPUs and memory that containers have for themselves: given when a pod is taken in, and kept in force.
+Allocate exclusive CPUs and memory to containers at admission.
 
-cpu_manager.py and memory_manager.py hold who has what; numa_hints.py brings them together on the same NUMA nodes.
-Without a policy in the kubelet's configuration all of this does nothing.
+cpu_manager.py and memory_manager.py track the assignments, and numa_hints.py aligns them on NUMA nodes. Nothing happens
+unless the kubelet configuration enables a policy.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from cluster.kubelet.configuration import KubeletSettings, SettingsError
 from cluster.kubelet.node.eviction_signals import amount_of
 from cluster.kubelet.pods.accessors import ContainerKind, PodContainer, uid_of
 from cluster.kubelet.resources.cpu_assignment import take
-from cluster.kubelet.resources.cpu_manager import CpuManager, ResourcesRefused, containers_in_order, whole_cpus
+from cluster.kubelet.resources.cpu_manager import CpuManager, ResourcesRefused, containers_in_order, exclusive_cpu_count
 from cluster.kubelet.resources.cpu_topology import (
     Topology,
     cpu_list,
@@ -35,14 +35,14 @@ Managers = tuple[CpuManager | None, MemoryManager | None]
 
 
 def managers_for(settings: KubeletSettings) -> Managers:
-    """Those that the settings ask for. Blocking. Raises SettingsError, StateUnusable."""
+    """Create the managers that the settings enable. Blocking. Raises SettingsError or StateUnusable."""
     if settings.cpu_policy == "none" and settings.memory_policy == "None":
         return None, None
     try:
         topology, memory = read_topology(), read_numa_memory()
     except (OSError, ValueError) as error:
         raise SettingsError(
-            f"CPUs and memory cannot be given out here, where they lie is not known: {error}"
+            f"cannot read the CPU and NUMA topology for the CPU and memory managers: {error}"
         ) from error
     root = Path(settings.root_dir)
     root.mkdir(parents=True, exist_ok=True)
@@ -55,7 +55,7 @@ def managers_for(settings: KubeletSettings) -> Managers:
 
 
 def cpu_manager(settings: KubeletSettings, topology: Topology, root: Path) -> CpuManager:
-    """Raises SettingsError."""
+    """Create the static CPU manager. Raises SettingsError."""
     reserved = parse_cpus(settings.reserved_cpus)
     if not reserved:
         parts = (amounts(settings.system_reserved).get("cpu", 0), amounts(settings.kube_reserved).get("cpu", 0))
@@ -73,7 +73,7 @@ def cpu_manager(settings: KubeletSettings, topology: Topology, root: Path) -> Cp
 
 
 def memory_manager(settings: KubeletSettings, memory: Mapping[int, int], root: Path) -> MemoryManager:
-    """Raises SettingsError."""
+    """Create the static memory manager. Raises SettingsError."""
     kept_free = amount_of(settings.eviction_memory, sum(memory.values()))
     for reserved in (settings.system_reserved, settings.kube_reserved):
         kept_free += amounts(reserved).get("memory", 0)
@@ -81,17 +81,17 @@ def memory_manager(settings: KubeletSettings, memory: Mapping[int, int], root: P
     if stated != kept_free or not settings.reserved_memory.keys() <= memory.keys():
         raise SettingsError(
             f'the total amount "{stated}" of type "memory" in reservedMemory is not equal to the value "{kept_free}" '
-            "determined by Node Allocatable feature, or names a NUMA node that is not there"
+            "determined by Node Allocatable feature, or names a NUMA node that does not exist"
         )
     capacity = {node: size - settings.reserved_memory.get(node, 0) for node, size in memory.items()}
     return MemoryManager(capacity, root / "memory_manager_state")
 
 
-def whole_pod(pod: Object) -> PodContainer:
-    """The pod as if it were one container: what topologyManagerScope `pod` places."""
+def pod_as_container(pod: Object) -> PodContainer:
+    """Represent the pod as a single container, for topologyManagerScope `pod`."""
     sidecars = first = rest = 0
     for item in containers_in_order(pod):
-        count = whole_cpus(pod, item.spec)
+        count = exclusive_cpu_count(pod, item.spec)
         if item.kind is ContainerKind.INIT:
             first = max(first, sidecars + count)
         else:
@@ -114,44 +114,43 @@ class ExclusiveResources:
     ) -> None:
         """
         Args:
-            active: the uids of pods that are not over; None while not all are known.
-            devices: for each kind of device that a container asks for, the NUMA nodes that could serve.
+            active: returns the UIDs of non-terminal pods, or None until all pods are known.
+            devices: returns the topology hints for each device resource that a container requests.
         """
         self._cpus, self._memory = managers
         self._managers = [manager for manager in managers if manager is not None]
         self._policy, self._scope, self._active, self._devices = policy, scope, active, devices
         self.changed = asyncio.Event()
-        """Those that share CPUs have others now."""
+        """Set when the shared CPU pool may have changed."""
 
     @property
-    def is_on(self) -> bool:
+    def is_enabled(self) -> bool:
         return bool(self._managers)
 
     def place(self, pod: Object) -> Iterator[tuple[PodContainer, Nodes | None]]:
         """
-        Give each container of a pod in turn what it is to have alone. Raises ResourcesRefused, OSError.
+        Allocate exclusive resources to each container in turn. Raises ResourcesRefused or OSError.
 
-        Returns:
-            The container, and the NUMA nodes that its devices shall be near to: give them before the next one's turn.
+        Yield each container with the NUMA nodes for its devices, which the caller must allocate before resuming.
         """
-        self.tidy(uid_of(pod))  # of a try that a restart of the kubelet cut off
-        together = self._meet(pod, whole_pod(pod)) if self._scope == "pod" else None
+        self.release_inactive(uid_of(pod))  # undo an attempt interrupted by a kubelet restart
+        together = self._align(pod, pod_as_container(pod)) if self._scope == "pod" else None
         for item in containers_in_order(pod):
-            nodes = together if self._scope == "pod" else self._meet(pod, item)
+            nodes = together if self._scope == "pod" else self._align(pod, item)
             for manager in self._managers:
                 manager.allocate(pod, item, nodes)
             yield item, nodes
         self.changed.set()
 
-    def tidy(self, newcomer: str = "") -> None:
-        """Take back what pods had that are over, and what a newcomer has. Raises OSError."""
+    def release_inactive(self, newcomer: str = "") -> None:
+        """Release the resources of terminated pods and of `newcomer`. Raises OSError."""
         active = self._active()
         if active is not None:
             for manager in self._managers:
-                manager.forget_all_but(set(active) - {newcomer})
+                manager.retain_only(set(active) - {newcomer})
 
-    def _meet(self, pod: Object, item: PodContainer) -> Nodes | None:
-        """The NUMA nodes for all that it needs. Raises ResourcesRefused."""
+    def _align(self, pod: Object, item: PodContainer) -> Nodes | None:
+        """Merge the topology hints of all the container's resources. Raises ResourcesRefused."""
         if self._policy == NONE:
             return None
         hints = [*(manager.hints(pod, item) for manager in self._managers), *self._devices(pod, item)]
@@ -166,7 +165,7 @@ class ExclusiveResources:
         return nodes
 
     def placement(self, uid: str, container: str) -> tuple[str, str]:
-        """CPUs and NUMA nodes for the container's cpuset; empty ones leave it as it is."""
+        """Return the CPUs and NUMA nodes for the container's cpuset. An empty string means no change."""
         cpus = cpu_list(self._cpus.of(uid, container)) if self._cpus is not None else ""
         nodes = self._memory.of(uid, container) if self._memory is not None else None
         return cpus, cpu_list(nodes or ())

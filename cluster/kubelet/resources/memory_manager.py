@@ -1,8 +1,8 @@
 """
-Memory near the CPUs: on which NUMA nodes the memory of Guaranteed pods is taken.
+The Static memory manager: assigns the memory of Guaranteed pods to NUMA nodes.
 
-Source: upstream pkg/kubelet/cm/memorymanager, its Static policy. A NUMA node serves either containers that need it
-alone or those of one set of nodes. Who has what is kept over restarts.
+A NUMA node serves either single-node containers or the containers of exactly one node set. Assignments survive
+restarts. Source: upstream pkg/kubelet/cm/memorymanager, Static policy.
 """
 
 from collections.abc import Collection, Mapping
@@ -26,15 +26,15 @@ class Block:
     size: int
     """Bytes."""
     is_init: bool
-    """Of an init container: the others of its pod may have it when it is over."""
+    """Whether the block belongs to an init container, so that the pod's later containers can reuse it."""
 
 
 @dataclass(slots=True)
 class MemoryManager:
     capacity: Mapping[int, int]
-    """Bytes that pods may have of each NUMA node."""
+    """Allocatable bytes per NUMA node."""
     file: Path
-    _given: dict[str, dict[str, Block]] = field(default_factory=dict)
+    _assignments: dict[str, dict[str, Block]] = field(default_factory=dict)
 
     def _wanted(self, pod: Object, container: Object) -> int:
         if qos_class(pod) != "Guaranteed" or pod["spec"].get("resources"):
@@ -43,17 +43,17 @@ class MemoryManager:
 
     def _used(self, nodes: Nodes, but: str = "") -> int:
         used = 0
-        for uid, blocks in self._given.items():
+        for uid, blocks in self._assignments.items():
             here = [block for block in blocks.values() if block.nodes == nodes and uid != but]
             first = max((block.size for block in here if block.is_init), default=0)
             used += max(first, sum(block.size for block in here if not block.is_init))
         return used
 
     def _has(self, nodes: Nodes, size: int, uid: str, *, is_init: bool) -> bool:
-        blocks = [block for given in self._given.values() for block in given.values()]
+        blocks = [block for given in self._assignments.values() for block in given.values()]
         if any(block.nodes & nodes and block.nodes != nodes for block in blocks):
             return False
-        own = [block for block in self._given.get(uid, {}).values() if block.nodes == nodes]
+        own = [block for block in self._assignments.get(uid, {}).values() if block.nodes == nodes]
         first = max((block.size for block in own if block.is_init), default=0)
         rest = sum(block.size for block in own if not block.is_init)
         then = max(first, size) if is_init else max(first, rest + size)
@@ -63,7 +63,7 @@ class MemoryManager:
         size, uid = self._wanted(pod, item.spec), uid_of(pod)
         if not size:
             return None
-        has, is_init = self._given.get(uid, {}).get(item.name), item.kind is ContainerKind.INIT
+        has, is_init = self._assignments.get(uid, {}).get(item.name), item.kind is ContainerKind.INIT
 
         def can(nodes: Nodes) -> bool:
             return nodes == has.nodes if has is not None else self._has(nodes, size, uid, is_init=is_init)
@@ -72,9 +72,9 @@ class MemoryManager:
         return hints_for(every, lambda nodes: sum(self.capacity[node] for node in nodes) >= size, can)
 
     def allocate(self, pod: Object, item: PodContainer, nodes: Nodes | None) -> None:
-        """Raises ResourcesRefused, OSError."""
+        """Assign a container's memory to NUMA nodes that include `nodes`. Raises ResourcesRefused or OSError."""
         size, uid = self._wanted(pod, item.spec), uid_of(pod)
-        if not size or item.name in self._given.get(uid, {}):
+        if not size or item.name in self._assignments.get(uid, {}):
             return
         is_init = item.kind is ContainerKind.INIT
         around = [one for one in sets_of(frozenset(self.capacity)) if (nodes or frozenset()) <= one]
@@ -82,27 +82,27 @@ class MemoryManager:
         if chosen is None:
             why = "[memorymanager] failed to find NUMA nodes that have the memory"
             raise ResourcesRefused("UnexpectedAdmissionError", f"Allocate failed due to {why}, which is unexpected")
-        self._given.setdefault(uid, {})[item.name] = Block(chosen, size, is_init)
+        self._assignments.setdefault(uid, {})[item.name] = Block(chosen, size, is_init)
         self.save()
 
     def of(self, uid: str, container: str) -> Nodes | None:
-        """None leaves it to the kernel."""
-        block = self._given.get(uid, {}).get(container)
+        """Return the container's NUMA nodes, or None if it is not pinned."""
+        block = self._assignments.get(uid, {}).get(container)
         return None if block is None else block.nodes
 
-    def forget_all_but(self, pods: Collection[str]) -> None:
-        """Raises OSError."""
-        if gone := self._given.keys() - set(pods):
+    def retain_only(self, pods: Collection[str]) -> None:
+        """Release the memory of all pods except these. Raises OSError."""
+        if gone := self._assignments.keys() - set(pods):
             for uid in gone:
-                del self._given[uid]
+                del self._assignments[uid]
             self.save()
 
     def load(self) -> None:
-        """Blocking. Raises StateUnusable."""
+        """Load the state file. Blocking. Raises StateUnusable."""
         try:
             state = orjson.loads(self.file.read_bytes())
             policy, entries = state["policyName"], state.get("entries") or {}
-            self._given = {
+            self._assignments = {
                 uid: {
                     name: Block(frozenset(b["numaAffinity"]), b["size"], bool(b.get("init")))
                     for name, [b] in given.items()
@@ -114,16 +114,16 @@ class MemoryManager:
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
             raise StateUnusable(f"cannot read {self.file}: {error}") from error
         if policy != POLICY:
-            raise StateUnusable(f'{self.file} is of the policy "{policy}", not "{POLICY}"')
+            raise StateUnusable(f'{self.file} was written for policy "{policy}", not "{POLICY}"')
 
     def save(self) -> None:
-        """Blocking, but for a file of some hundred bytes. Raises OSError."""
+        """Write the state file. Blocking, but the file is small. Raises OSError."""
         entries = {
             uid: {
                 name: [{"numaAffinity": sorted(b.nodes), "type": "memory", "size": b.size, "init": b.is_init}]
                 for name, b in given.items()
             }
-            for uid, given in self._given.items()
+            for uid, given in self._assignments.items()
         }
         new = self.file.with_suffix(".new")
         new.write_bytes(orjson.dumps({"policyName": POLICY, "entries": entries}))

@@ -1,8 +1,8 @@
 """
-On which NUMA nodes a container shall have its CPUs, memory and devices, so that they are near each other. Pure.
+The topology manager: choose NUMA nodes that keep a container's CPUs, memory and devices aligned. No I/O.
 
-Each resource names the sets of nodes that could serve, and prefers the smallest; merged they give one set.
-Source: upstream pkg/kubelet/cm/topologymanager/policy*.go.
+Each resource lists the node sets that could satisfy it, preferring the smallest, and these hints are merged. Source:
+upstream pkg/kubelet/cm/topologymanager/policy*.go.
 """
 
 import itertools
@@ -18,7 +18,7 @@ POLICIES = (NONE, BEST_EFFORT, RESTRICTED, SINGLE)
 
 class Hint(NamedTuple):
     nodes: Nodes | None
-    """None does not care."""
+    """None means no preference."""
     preferred: bool
 
 
@@ -34,11 +34,9 @@ def sets_of(nodes: Nodes) -> Iterator[Nodes]:
 
 def hints_for(nodes: Nodes, could: Callable[[Nodes], bool], can: Callable[[Nodes], bool]) -> list[Hint]:
     """
-    For one resource. Preferred are the sets as small as any that would do on an empty machine.
+    Return the hints for one resource. A set is preferred if it is as small as possible on an empty machine.
 
-    Args:
-        could: whether a set has enough at all.
-        can: whether it has enough left.
+    `could` tests whether a set has enough capacity in total, and `can` whether it has enough free.
     """
     least = next((len(chosen) for chosen in sets_of(nodes) if could(chosen)), len(nodes))
     return [Hint(chosen, len(chosen) == least) for chosen in sets_of(nodes) if can(chosen)]
@@ -50,20 +48,20 @@ def _mask(nodes: Nodes) -> int:
 
 def merge(policy: str, hints: Sequence[Sequence[Hint] | None], nodes: Nodes) -> tuple[Nodes | None, bool]:
     """
-    Where the container goes, None for anywhere, and whether the policy lets it.
+    Return the NUMA nodes for a container (None for any) and whether the policy admits it.
 
-    Args:
-        hints: of each resource; None for one that the container does not need.
-        nodes: all of the machine.
+    `hints` has one entry per resource, None if the container does not need it. `nodes` are all NUMA nodes.
     """
     if policy == NONE:
         return None, True
-    wishes = [[ANY] if found is None else list(found) or [Hint(None, False)] for found in hints]
+    candidates = [[ANY] if found is None else list(found) or [Hint(None, False)] for found in hints]
     if policy == SINGLE:
-        wishes = [[h for h in found if h.preferred and (h.nodes is None or len(h.nodes) == 1)] for found in wishes]
-    smallest = [min((len(h.nodes) for h in found if h.nodes is not None), default=0) for found in wishes]
+        candidates = [
+            [h for h in found if h.preferred and (h.nodes is None or len(h.nodes) == 1)] for found in candidates
+        ]
+    smallest = [min((len(h.nodes) for h in found if h.nodes is not None), default=0) for found in candidates]
     best: Hint | None = None
-    for chosen in itertools.product(*wishes):
+    for chosen in itertools.product(*candidates):
         sets = [hint.nodes for hint in chosen if hint.nodes is not None]
         together = nodes.intersection(*sets)
         if together:
@@ -77,7 +75,7 @@ def merge(policy: str, hints: Sequence[Sequence[Hint] | None], nodes: Nodes) -> 
 
 
 def _better(best: Hint, other: Hint, wanted: int) -> Hint:
-    """`wanted`: nodes that the resource needs which needs the most of them."""
+    """Return the better hint. `wanted` is the largest minimum node count of any resource."""
     if best.preferred != other.preferred:
         return best if best.preferred else other
     sizes = len(best.nodes or ()), len(other.nodes or ())

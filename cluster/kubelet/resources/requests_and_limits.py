@@ -1,7 +1,7 @@
 """
-Requests and limits: what a pod counts for on its node, its QoS class, and the cgroup settings of a container.
+Requests and limits: a pod's effective requests, its QoS class and a container's cgroup settings. No I/O.
 
-Pure. CPU is in millicores, everything else in the resource's own unit (bytes, pieces).
+CPU is in millicores; other resources are in bytes or counts.
 """
 
 import math
@@ -27,12 +27,12 @@ Amounts = dict[str, int]
 
 
 def is_extended(name: str) -> bool:
-    """A resource of somebody's own domain, like `example.com/gpu`."""
+    """Return whether the name is an extended resource, such as `example.com/gpu`."""
     return "/" in name and "kubernetes.io/" not in name and not name.startswith("requests.")
 
 
 def parse_amount(text: str | int | float) -> Decimal:
-    """`1500m`, `2Gi`, `1e3`. Raises QuantityError (a ValueError) for anything else."""
+    """Parse a quantity such as `1500m`, `2Gi` or `1e3`. Raises QuantityError (a ValueError)."""
     return Quantity.parse(text).decimal
 
 
@@ -45,7 +45,7 @@ def amounts(quantities: Mapping[str, str] | None) -> Amounts:
 
 def requests_of(container: Object) -> Amounts:
     resources = container.get("resources") or {}
-    # A limit without a request is the request; the apiserver defaults it, static pods do not pass there.
+    # The request defaults to the limit. The apiserver does this too, but not for static pods.
     return {**amounts(resources.get("limits")), **amounts(resources.get("requests"))}
 
 
@@ -53,11 +53,11 @@ def limits_of(container: Object) -> Amounts:
     return amounts((container.get("resources") or {}).get("limits"))
 
 
-def _together(pod: Object, each: Callable[[Object], Amounts]) -> Amounts:
+def _aggregate(pod: Object, each: Callable[[Object], Amounts]) -> Amounts:
     """
-    Of all containers: their sum, or the greatest moment of the init phase if that is more.
+    Return the sum over all containers, or the peak of the init phase if that is higher.
 
-    Sidecars run on beside everything that starts after them. Source: k8s.io/component-helpers/resource.
+    Sidecars run alongside every container that starts after them. Source: k8s.io/component-helpers/resource.
     """
     total: Amounts = {}
     for container in app_containers(pod):
@@ -77,19 +77,19 @@ def _together(pod: Object, each: Callable[[Object], Amounts]) -> Amounts:
 
 
 def pod_requests(pod: Object) -> Amounts:
-    """What the pod counts for on its node."""
-    total = {**_together(pod, requests_of), **amounts((pod["spec"].get("resources") or {}).get("requests"))}
+    """Return the pod's effective requests, including overhead."""
+    total = {**_aggregate(pod, requests_of), **amounts((pod["spec"].get("resources") or {}).get("requests"))}
     _add(total, amounts(pod["spec"].get("overhead")))
     return total
 
 
 def stated_limits(pod: Object) -> Amounts:
-    """All limits that are set, together."""
-    return {**_together(pod, limits_of), **amounts((pod["spec"].get("resources") or {}).get("limits"))}
+    """Return the combined limits that are set in the pod."""
+    return {**_aggregate(pod, limits_of), **amounts((pod["spec"].get("resources") or {}).get("limits"))}
 
 
 def qos_class(pod: Object) -> str:
-    """Guaranteed, Burstable or BestEffort. What the apiserver wrote wins."""
+    """Return Guaranteed, Burstable or BestEffort, preferring the value in the pod's status."""
     return str((pod.get("status") or {}).get("qosClass") or qos.qos_class(pod["spec"]))
 
 
@@ -105,22 +105,17 @@ def cpu_quota(millicores: int) -> int:
 
 
 def oom_score(pod: Object, container: Object, node_memory: int) -> int:
-    """
-    How early the kernel ends the container when memory runs out: -997 … 1000.
-
-    Args:
-        node_memory: bytes of memory the machine has.
-    """
+    """Return the container's oom_score_adj, from -997 to 1000. `node_memory` is the machine's memory in bytes."""
     quality = qos_class(pod)
     if quality == "Guaranteed" or (is_critical(pod) and pod["spec"].get("priorityClassName") == NODE_CRITICAL):
         return GUARANTEED_OOM_SCORE
     if quality == "BestEffort":
         return BEST_EFFORT_OOM_SCORE
-    asked = _memory(container)
+    requested = _memory(container)
     if any(container is c.spec and c.kind is ContainerKind.SIDECAR for c in init_containers(pod)):
-        # It goes no earlier than those that it serves.
-        asked = max(asked, min((_memory(c.spec) for c in app_containers(pod)), default=0))
-    share = 1000 - 1000 * (asked + _memory_left_over(pod)) // max(node_memory, 1)
+        # A sidecar must not be killed before the containers that it serves.
+        requested = max(requested, min((_memory(c.spec) for c in app_containers(pod)), default=0))
+    share = 1000 - 1000 * (requested + _memory_left_over(pod)) // max(node_memory, 1)
     # Between Guaranteed's floor (1000 - 997) and just below BestEffort.
     return max(3, min(999, share))
 
@@ -130,18 +125,23 @@ def _memory(container: Object) -> int:
 
 
 def _memory_left_over(pod: Object) -> int:
-    """Of what the pod requests as a whole, each container's part of what none of them requests."""
-    whole = amounts((pod["spec"].get("resources") or {}).get("requests")).get("memory", 0)
-    if not whole:
+    """Return each container's share of the pod-level memory request that no container requests."""
+    pod_level = amounts((pod["spec"].get("resources") or {}).get("requests")).get("memory", 0)
+    if not pod_level:
         return 0
-    return (whole - _together(pod, requests_of).get("memory", 0)) // len([*app_containers(pod), *init_containers(pod)])
+    return (pod_level - _aggregate(pod, requests_of).get("memory", 0)) // len(
+        [*app_containers(pod), *init_containers(pod)]
+    )
 
 
 def effective_limits(pod: Object, container: Object) -> Amounts:
-    """A container without a limit of CPU or memory has its pod's."""
-    whole = amounts((pod["spec"].get("resources") or {}).get("limits"))
+    """Return the container's limits, using the pod-level CPU and memory limits where it has none."""
+    pod_level = amounts((pod["spec"].get("resources") or {}).get("limits"))
     own = limits_of(container)
-    return {**{name: whole[name] for name in qos.COMPUTE if whole.get(name)}, **{k: v for k, v in own.items() if v}}
+    return {
+        **{name: pod_level[name] for name in qos.COMPUTE if pod_level.get(name)},
+        **{k: v for k, v in own.items() if v},
+    }
 
 
 def container_resources(pod: Object, container: Object, node_memory: int, *, cgroup_version: int = 1) -> LinuxResources:
@@ -152,19 +152,19 @@ def container_resources(pod: Object, container: Object, node_memory: int, *, cgr
         cpu_shares=cpu_shares(wanted.get("cpu", capped.get("cpu", 0))),
         memory_limit=capped.get("memory", 0),
         oom_score_adj=oom_score(pod, container, node_memory),
-        # Out of memory ends the container as a whole, not one of its processes.
+        # An OOM kill terminates all processes of the container, not just one.
         unified={"memory.oom.group": "1"} if cgroup_version == 2 else {},
     )
 
 
 def pod_limits(pod: Object) -> Amounts:
-    """Limits of the pod's cgroup: its own, and of the others those that every container has."""
-    whole = amounts((pod["spec"].get("resources") or {}).get("limits"))
+    """Return the limits of the pod's cgroup: the pod-level ones, and those that every container sets."""
+    pod_level = amounts((pod["spec"].get("resources") or {}).get("limits"))
     parts = [limits_of(c.spec) for c in (*app_containers(pod), *init_containers(pod))]
     return {
         name: amount
         for name, amount in stated_limits(pod).items()
-        if whole.get(name) or (parts and all(part.get(name) for part in parts))
+        if pod_level.get(name) or (parts and all(part.get(name) for part in parts))
     }
 
 

@@ -1,8 +1,8 @@
 """
-One pod's resources while it runs: what it asks for, what it was granted, and bringing that into force.
+In-place resize of one pod: track its desired and allocated resources and apply them.
 
-Its own cgroup is never narrower than its containers' on the way.
-Called by pods/worker.py; granted by resize_admission.py.
+During a resize, the pod's cgroup limits are never lower than its containers'. resize_admission.py decides on the
+allocation.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from cluster.kubelet.pods.accessors import find_container, uid_of
 from cluster.kubelet.pods.status import format_time
 from cluster.kubelet.pods.worker_context import NodeContext
-from cluster.kubelet.resources.allocation import Granted, PodResources, in_force, resources_of, with_resources
+from cluster.kubelet.resources.allocation import Granted, PodResources, enforced_resources, resources_of, with_resources
 from cluster.kubelet.resources.requests_and_limits import container_resources
 from cluster.kubelet.resources.resize_status import ResizeStatus
 from cluster.kubelet.runtime.interface import Container
@@ -20,7 +20,7 @@ from cluster.machinery.objects import Object
 
 
 class ResizeFailed(Exception):
-    """The containers keep what they have. Remedy: what the message says; it is tried again."""
+    """The resize could not be applied. The containers keep their resources, and it is retried."""
 
 
 class PodResize:
@@ -35,12 +35,12 @@ class PodResize:
         return resources_of(self.wanted) != self.resources.allocated
 
     def granted(self, pod: Object) -> Object:
-        """The newest object of the pod, with the resources that it may have."""
+        """Record the latest version of the pod and return it with its allocated resources."""
         self.wanted = pod
         return with_resources(pod, self.resources.allocated)
 
     def answer(self, refusal: str) -> bool:
-        """Whether the pod may have what it wants, or why not yet. Returns whether that is news."""
+        """Allocate the desired resources, or defer with the reason in `refusal`. Return whether anything changed."""
         if refusal:
             return self.status.deferred(self.wanted, refusal)
         self.resources.grant(resources_of(self.wanted))
@@ -48,7 +48,7 @@ class PodResize:
         return True
 
     async def act(self, pod: Object, runs: Sequence[Container]) -> None:
-        """Raises ResizeFailed, RuntimeFault, OSError."""
+        """Apply the allocated resources to running containers. Raises ResizeFailed, RuntimeFault or OSError."""
         try:
             await self._act(pod, runs)
         except ResizeFailed as failure:
@@ -76,12 +76,12 @@ class PodResize:
                 continue
             wanted = container_resources(pod, found.spec, node.memory_bytes, cgroup_version=node.cgroups.version)
             await node.runtime.update_resources(run.id, wanted)
-            await asyncio.to_thread(resources.note_in_force, run.name)
+            await asyncio.to_thread(resources.mark_actuated, run.name)
         await asyncio.to_thread(node.cgroups.ensure, pod)
 
 
 def _memory_limit(pod: Object, name: str, granted: Granted) -> int:
-    """Bytes; 0 for none."""
+    """Return the container's memory limit in bytes, or 0 if it has none."""
     then = with_resources(pod, {**resources_of(pod), **granted})
     found = find_container(then, name)
-    return in_force(then, found.spec)[1].get("memory", 0) if found is not None else 0
+    return enforced_resources(then, found.spec)[1].get("memory", 0) if found is not None else 0

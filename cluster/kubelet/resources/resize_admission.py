@@ -1,8 +1,8 @@
 """
-Grants what pods ask for beyond what they have, or puts it off until the node has room.
+Accept pod resizes, or defer them until the node has enough capacity.
 
-Called when a pod's spec changes, when others free their room, and now and then. `order` is pure.
-Source: upstream pkg/kubelet/allocation/allocation_manager.go.
+Runs when a pod's spec changes, when resources are freed, and periodically. Source: upstream
+pkg/kubelet/allocation/allocation_manager.go.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ RETRY_SECONDS = 30.0
 
 
 def order(wanted: Object, granted: Object, pending_since: str) -> tuple[bool, int, bool, str]:
-    """Who is served first: who wants no more than it has, then by priority and quality, then who has waited longest."""
+    """Return the sort key: resizes that do not grow first, then by priority, QoS class and time pending."""
     now, before = pod_requests(granted), pod_requests(wanted)
     grows = any(before.get(name, 0) > now.get(name, 0) for name in ("cpu", "memory"))
     priority = int(wanted["spec"].get("priority") or 0)
@@ -32,7 +32,7 @@ class PodResizes:
         self._poked = asyncio.Event()
 
     def poke(self) -> None:
-        """Somebody wants more, or needs less."""
+        """Trigger a new decision, because a pod requested a resize or freed resources."""
         self._poked.set()
 
     async def run(self) -> None:
@@ -44,9 +44,9 @@ class PodResizes:
             self.decide()
 
     def decide(self) -> None:
-        waiting = [w for w in self._workers.values() if w.takes_room and not w.is_ending and w.resize.is_wanted]
+        waiting = [w for w in self._workers.values() if w.holds_resources and not w.is_ending and w.resize.is_wanted]
         for worker in sorted(waiting, key=lambda w: order(w.resize.wanted, w.pod, w.resize.status.pending_since)):
-            others = [w.pod for w in self._workers.values() if w.takes_room and w is not worker]
+            others = [w.pod for w in self._workers.values() if w.holds_resources and w is not worker]
             allocatable = amounts((self._node().get("status") or {}).get("allocatable"))
             short = [] if is_critical(worker.pod) else shortages(worker.resize.wanted, others, allocatable)
-            worker.answer_resize(short[0].message if short else "")
+            worker.resolve_resize(short[0].message if short else "")

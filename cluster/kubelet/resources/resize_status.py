@@ -1,5 +1,5 @@
 """
-What a pod's status says of a resize: the conditions PodResizePending and PodResizeInProgress, and Events.
+Report a pod resize through the PodResizePending and PodResizeInProgress conditions and Events.
 
 Source: upstream pkg/kubelet/status and pkg/kubelet/events/resize.go.
 """
@@ -27,10 +27,10 @@ def resize_message(pod: Object, generation: int, prefix: str, error: str = "") -
 
 
 class ResizeStatus:
-    """Changes by what happens; each change that people should know of is an Event."""
+    """Tracks the resize conditions of one pod and records an Event for each significant change."""
 
     def __init__(self, pod: Object, now: Callable[[], str], event: Callable[[str, str, str], None]) -> None:
-        """`event` takes type, reason and message. Conditions that an earlier kubelet wrote are taken over."""
+        """`event` takes type, reason and message. Conditions from before a kubelet restart are kept."""
         self._now, self._event = now, event
         known = (pod.get("status") or {}).get("conditions") or ()
         self._conditions = {c["type"]: c for c in known if c["type"] in RESIZE_CONDITIONS}
@@ -44,7 +44,7 @@ class ResizeStatus:
         return str((self._conditions.get(PENDING) or {}).get("lastTransitionTime") or "")
 
     def deferred(self, pod: Object, message: str) -> bool:
-        """Returns whether that is news."""
+        """Mark the resize as deferred. Return whether the condition changed."""
         generation = int(pod["metadata"].get("generation") or 0)
         old = self._conditions.get(PENDING)
         self._set(PENDING, "Deferred", message, generation)
@@ -55,7 +55,7 @@ class ResizeStatus:
         return True
 
     def reverted(self) -> bool:
-        """The pod asks for what it has again. Returns whether that is news."""
+        """Clear the pending condition after the spec was reverted. Return whether it was set."""
         return self._conditions.pop(PENDING, None) is not None
 
     def started(self, pod: Object) -> None:
@@ -72,7 +72,7 @@ class ResizeStatus:
             self._event("Warning", "ResizeError", resize_message(pod, generation, "Pod resize error", error))
 
     def completed(self, pod: Object) -> bool:
-        """Nothing is left to do. Returns whether that is news."""
+        """Mark the resize as complete. Return whether one was in progress."""
         old = self._conditions.pop(IN_PROGRESS, None)
         if old is None:
             return False

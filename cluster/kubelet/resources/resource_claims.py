@@ -1,7 +1,7 @@
 """
-Which devices a pod claims, and whether it may have them: dynamic resource allocation, as far as objects tell. Pure.
+Resolve and validate a pod's ResourceClaims for Dynamic Resource Allocation. No I/O.
 
-Texts are upstream's (pkg/kubelet/cm/dra, k8s.io/dynamic-resource-allocation/resourceclaim).
+Messages match upstream (pkg/kubelet/cm/dra, k8s.io/dynamic-resource-allocation/resourceclaim).
 """
 
 from collections.abc import Iterator, Sequence
@@ -11,21 +11,21 @@ from cluster.machinery.objects import Object
 
 
 class DevicesMissing(Exception):
-    """A claim that cannot be prepared. Remedy: the message says it; the pod waits and is tried again."""
+    """A ResourceClaim cannot be prepared. The pod waits, and preparation is retried."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClaimName:
-    """Of one that a pod names."""
+    """The names of a ResourceClaim that a pod refers to."""
 
     wanted: str
-    """What the pod's containers call it."""
+    """The name in the pod's `spec.resourceClaims`, which containers refer to."""
     name: str
     made_for_pod: bool
 
 
 def claim_names(pod: Object) -> Iterator[ClaimName]:
-    """Those that were left out on purpose are not among them. Raises DevicesMissing."""
+    """Yield the pod's claims, except those that were deliberately not created. Raises DevicesMissing."""
     made = {s["name"]: s for s in (pod.get("status") or {}).get("resourceClaimStatuses") or ()}
     for wanted in pod["spec"].get("resourceClaims") or ():
         if wanted.get("resourceClaimName"):
@@ -40,7 +40,9 @@ def claim_names(pod: Object) -> Iterator[ClaimName]:
 
 def drivers_of(pod: Object, claim: Object | None, asked: ClaimName) -> set[str]:
     """
-    Who has to prepare it. Raises DevicesMissing for a claim that is not there, another's, or not allocated.
+    Return the drivers that must prepare the claim.
+
+    Raises DevicesMissing if it does not exist, is not allocated, or is not owned by and reserved for the pod.
     """
     if claim is None:
         text = f'resourceclaims.resource.k8s.io "{asked.name}" not found'
@@ -65,26 +67,26 @@ def drivers_of(pod: Object, claim: Object | None, asked: ClaimName) -> set[str]:
 @dataclass(frozen=True, slots=True)
 class PreparedDevice:
     requests: Sequence[str]
-    """Of the claim; none stands for all."""
+    """The claim's requests that the device satisfies. Empty means all."""
     cdi: Sequence[str]
 
 
 @dataclass(slots=True)
 class PreparedClaim:
-    """What this node knows of a claim."""
+    """The node's state for one ResourceClaim."""
 
     namespace: str
     name: str
     uid: str
     drivers: set[str]
     pods: set[str]
-    """uids of those that use it here."""
+    """UIDs of the local pods that use the claim."""
     devices: list[PreparedDevice] = field(default_factory=list)
     is_prepared: bool = False
 
 
 def cdi_devices(container: Object, pod: Object, claims: Sequence[PreparedClaim]) -> tuple[str, ...]:
-    """What the runtime is to give the container. Raises DevicesMissing."""
+    """Return the CDI devices to pass to the runtime for a container. Raises DevicesMissing."""
     names = {found.wanted: found.name for found in claim_names(pod)}
     by_name = {claim.name: claim for claim in claims}
     given: dict[str, None] = {}
@@ -96,7 +98,7 @@ def cdi_devices(container: Object, pod: Object, claims: Sequence[PreparedClaim])
             raise DevicesMissing(f"ResourceClaim {name} is not prepared")
         request = use.get("request") or ""
         for device in by_name[name].devices:
-            # A request of alternatives is told with the one that was taken: `gpu/large`.
+            # A prioritized request is reported with the chosen subrequest, such as `gpu/large`.
             told = {part for one in device.requests for part in (one, one.partition("/")[0])}
             if not request or not told or request in told:
                 given |= dict.fromkeys(device.cdi)

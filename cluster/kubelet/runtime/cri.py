@@ -1,7 +1,7 @@
 """
-CRI v1 over gRPC on the runtime's unix socket.
+CRI v1 client over gRPC on the runtime's Unix socket.
 
-With cri_messages.py the only module that knows the CRI; everybody else sees the dataclasses of interface.py.
+Only this module and cri_messages.py use CRI types. All other code uses the dataclasses of interface.py.
 """
 
 import uuid
@@ -48,12 +48,12 @@ _RUNTIME = "/runtime.v1.RuntimeService/"
 _IMAGES = "/runtime.v1.ImageService/"
 _EVENTS = "/containerd.services.events.v1.Events/Subscribe"
 _SNAPSHOTS = "/containerd.services.snapshots.v1.Snapshots/"
-_OF_PODS = (("containerd-namespace", "k8s.io"),)
+_K8S_NAMESPACE = (("containerd-namespace", "k8s.io"),)
 
-# Answers carry whole labels and annotations: a list of 500 containers passes grpc's 4 MiB. Upstream: 16 MiB.
+# With labels and annotations, a list of 500 containers exceeds gRPC's 4 MiB default. Upstream uses 16 MiB.
 MAX_MESSAGE_BYTES = 16 * 1024 * 1024
 CALL_SECONDS = 120.0
-"""Upstream's --runtime-request-timeout is 2 min; pulls, stops and execs have their own."""
+"""Matches upstream's --runtime-request-timeout. Pulls, stops and execs have their own timeouts."""
 PULL_SECONDS = 30 * 60.0
 
 
@@ -86,7 +86,7 @@ class CriRuntime:
         except GrpcError as error:
             raise RuntimeFault(error.details or error.code, error.code) from error
         except DecodeError as error:
-            raise RuntimeFault(f"the runtime's answer to {path} is no message: {error}", "INTERNAL") from error
+            raise RuntimeFault(f"cannot decode the runtime's response to {path}: {error}", "INTERNAL") from error
 
     async def version(self) -> RuntimeVersion:
         v = await self._call(_RUNTIME + "Version", cri.VersionRequest(version="0.1.0"), cri.VersionResponse)
@@ -107,11 +107,11 @@ class CriRuntime:
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
         request = cri.StopPodSandboxRequest(pod_sandbox_id=sandbox_id)
-        await self._gone_is_fine(_RUNTIME + "StopPodSandbox", request, cri.StopPodSandboxResponse)
+        await self._call_ignoring_not_found(_RUNTIME + "StopPodSandbox", request, cri.StopPodSandboxResponse)
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
         request = cri.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id)
-        await self._gone_is_fine(_RUNTIME + "RemovePodSandbox", request, cri.RemovePodSandboxResponse)
+        await self._call_ignoring_not_found(_RUNTIME + "RemovePodSandbox", request, cri.RemovePodSandboxResponse)
 
     async def sandbox_status(self, sandbox_id: str) -> Sandbox | None:
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id)
@@ -145,11 +145,11 @@ class CriRuntime:
     async def stop_container(self, container_id: str, grace: int) -> None:
         request = cri.StopContainerRequest(container_id=container_id, timeout=grace)
         path = _RUNTIME + "StopContainer"
-        await self._gone_is_fine(path, request, cri.StopContainerResponse, grace + CALL_SECONDS)
+        await self._call_ignoring_not_found(path, request, cri.StopContainerResponse, grace + CALL_SECONDS)
 
     async def remove_container(self, container_id: str) -> None:
         request = cri.RemoveContainerRequest(container_id=container_id)
-        await self._gone_is_fine(_RUNTIME + "RemoveContainer", request, cri.RemoveContainerResponse)
+        await self._call_ignoring_not_found(_RUNTIME + "RemoveContainer", request, cri.RemoveContainerResponse)
 
     async def list_containers(self, pod_uid: str = "") -> Sequence[ContainerSummary]:
         labels = {POD_UID_LABEL: pod_uid} if pod_uid else {}
@@ -177,7 +177,7 @@ class CriRuntime:
 
     async def exec_sync(self, container_id: str, command: Sequence[str], seconds: int) -> ExecResult:
         request = cri.ExecSyncRequest(container_id=container_id, cmd=command, timeout=seconds)
-        # The runtime ends the command at `seconds`; ours is the backstop should it not answer.
+        # The runtime enforces the timeout. This longer one applies if the runtime does not respond.
         limit = seconds + 10.0 if seconds else None
         answer = await self._call(_RUNTIME + "ExecSync", request, cri.ExecSyncResponse, limit)
         return ExecResult(answer.stdout, answer.stderr, answer.exit_code)
@@ -230,7 +230,7 @@ class CriRuntime:
     async def pull_image(self, reference: str, credentials: RegistryCredentials | None) -> str:
         request = cri.PullImageRequest(image=cri.ImageSpec(image=reference))
         if credentials is not None:
-            # No server_address: containerd drops logins whose server is not `https://` and the very host that it asks.
+            # Omit server_address: containerd ignores credentials unless it is exactly `https://` plus the queried host.
             request.auth.username, request.auth.password = credentials.username, credentials.password
         answer = await self._call(_IMAGES + "PullImage", request, cri.PullImageResponse, PULL_SECONDS)
         return str(answer.image_ref)
@@ -244,13 +244,13 @@ class CriRuntime:
         answer = await self._call(_IMAGES + "ImageStatus", request, cri.ImageStatusResponse)
         layers = orjson.loads(answer.info.get("info") or "{}").get("chainID")
         if not layers:
-            raise RuntimeFault("the runtime does not tell where an image's files are", "UNIMPLEMENTED")
+            raise RuntimeFault("the runtime does not report the image's layers", "UNIMPLEMENTED")
         name, key = await self._snapshotter(), f"image-volume-{uuid.uuid4()}"
         view = cri.ViewSnapshotRequest(snapshotter=name, key=key, parent=layers)
-        found = await self._call(_SNAPSHOTS + "View", view, cri.ViewSnapshotResponse, metadata=_OF_PODS)
-        # The mount shows the image's own layers: the view was only there to be told of them.
+        found = await self._call(_SNAPSHOTS + "View", view, cri.ViewSnapshotResponse, metadata=_K8S_NAMESPACE)
+        # The mount refers to the image's own layers. The view was needed only to find them.
         gone = cri.RemoveSnapshotRequest(snapshotter=name, key=key)
-        await self._call(_SNAPSHOTS + "Remove", gone, cri.RemoveSnapshotResponse, metadata=_OF_PODS)
+        await self._call(_SNAPSHOTS + "Remove", gone, cri.RemoveSnapshotResponse, metadata=_K8S_NAMESPACE)
         (mount,) = found.mounts
         return HostMount(mount.type, mount.source, tuple(mount.options))
 
@@ -278,7 +278,9 @@ class CriRuntime:
         except GrpcError as error:
             raise RuntimeFault(error.details or error.code, error.code) from error
 
-    async def _gone_is_fine(self, path: str, request: Any, answer: Any, seconds: float = CALL_SECONDS) -> None:
+    async def _call_ignoring_not_found(
+        self, path: str, request: Any, answer: Any, seconds: float = CALL_SECONDS
+    ) -> None:
         try:
             await self._call(path, request, answer, seconds)
         except RuntimeFault as error:

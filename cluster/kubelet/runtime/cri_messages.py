@@ -1,6 +1,4 @@
-"""
-CRI messages to and from the dataclasses of interface.py. Pure; only cri.py calls it.
-"""
+"""Convert between CRI messages and the dataclasses of interface.py."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any

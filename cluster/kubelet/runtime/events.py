@@ -1,7 +1,7 @@
 """
-Notices what happens in the runtime: lists it when its events say so, and every second anyway.
+Detect container changes by relisting the runtime on each event and every second (upstream's PLEG).
 
-A list compares with the one before; only pods whose containers changed are woken (upstream calls this PLEG).
+Each list is compared with the previous one, and only pods whose containers changed are woken.
 """
 
 import asyncio
@@ -14,10 +14,10 @@ from cluster.kubelet.runtime.interface import ContainerRuntime, RuntimeFault
 log = logging.getLogger(__name__)
 
 SETTLE_SECONDS = 0.03
-"""containerd tells of an exit at once; its CRI part notes it some milliseconds later."""
-SECOND_LOOK_SECONDS = 0.4
-AGAIN_SECONDS = 1.0
-"""Until events are asked for again, after the runtime broke off."""
+"""containerd emits an exit event immediately, but its CRI plugin records the exit a few milliseconds later."""
+FOLLOW_UP_SECONDS = 0.4
+RESUBSCRIBE_SECONDS = 1.0
+"""Delay before resubscribing after the event stream breaks."""
 
 PodState = frozenset[tuple[str, str]]
 
@@ -33,7 +33,7 @@ class RuntimeWatch:
         """
         Args:
             changed: called with the uid of a pod whose containers or sandbox changed.
-            seen: called after each list with the uids of all pods that the runtime holds anything of.
+            seen: called after each list with the uids of all pods that have a sandbox or container.
         """
         self._runtime, self._changed, self._seen = runtime, changed, seen
         self._interval = relist_interval
@@ -41,7 +41,7 @@ class RuntimeWatch:
         self._known: dict[str, PodState] = {}
 
     def poke(self) -> None:
-        """List soon."""
+        """Trigger a relist."""
         self._poked.set()
 
     async def run(self) -> None:
@@ -56,25 +56,25 @@ class RuntimeWatch:
                     self._poked.set()
             except RuntimeFault as error:
                 if error.code == "UNIMPLEMENTED":
-                    log.info("the runtime has no events; it is listed every %g s", self._interval)
+                    log.info("the runtime does not support events; relisting every %g s", self._interval)
                     return
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(RESUBSCRIBE_SECONDS)
 
     async def _keep_listing(self) -> None:
         while True:
-            second_look = self._poked.is_set()
+            needs_follow_up = self._poked.is_set()
             self._poked.clear()
             try:
                 await self.relist()
             except RuntimeFault as error:
                 log.warning("cannot list the runtime: %s", error)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(SECOND_LOOK_SECONDS if second_look else self._interval):
+                async with asyncio.timeout(FOLLOW_UP_SECONDS if needs_follow_up else self._interval):
                     await self._poked.wait()
                     await asyncio.sleep(SETTLE_SECONDS)
 
     async def relist(self) -> None:
-        """Raises RuntimeFault."""
+        """List the runtime and report the pods that changed. Raises RuntimeFault."""
         found: dict[str, set[tuple[str, str]]] = {}
         for sandbox in await self._runtime.list_sandboxes():
             found.setdefault(sandbox.uid, set()).add((sandbox.id, str(sandbox.ready)))

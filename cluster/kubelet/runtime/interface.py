@@ -1,8 +1,8 @@
 """
-The border to the container runtime: what the kubelet asks of it, and what it hears.
+The interface between the kubelet and the container runtime.
 
-`ContainerRuntime` is implemented by cri.py (CRI v1 over gRPC) and by the tests' fake. Names and
-meanings are the CRI's; times are nanoseconds since the epoch, 0 for "not yet".
+`ContainerRuntime` is implemented by cri.py and by a fake in the tests. Names and meanings follow the CRI. Times are
+nanoseconds since the epoch, or 0 if not set.
 """
 
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -26,9 +26,9 @@ GRACE_PERIOD_ANNOTATION = "io.kubernetes.pod.terminationGracePeriod"
 
 class RuntimeFault(Exception):
     """
-    The runtime refused a call. Remedy: shown to the user as the reason a container waits, and tried again.
+    A runtime call failed. The message may appear as a container's waiting reason, and the call is retried.
 
-    `code` is gRPC's status name (NOT_FOUND, UNAVAILABLE …); `message` the runtime's text.
+    `code` is the gRPC status name, such as NOT_FOUND or UNAVAILABLE.
     """
 
     def __init__(self, message: str, code: str = "UNKNOWN") -> None:
@@ -44,7 +44,7 @@ class ContainerState(StrEnum):
 
 
 class NamespaceMode(StrEnum):
-    """Whose Linux namespace: the pod's, the container's own, the node's, another container's."""
+    """Which Linux namespace to use: the pod's, the container's own, the node's or another container's."""
 
     POD = "POD"
     CONTAINER = "CONTAINER"
@@ -54,7 +54,7 @@ class NamespaceMode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class IdRange:
-    """The users (and groups) of the host that stand for 0 … length-1 in a user namespace."""
+    """The host user and group IDs that map to 0 … length-1 in a user namespace."""
 
     first: int
     length: int
@@ -133,7 +133,7 @@ class SandboxSpec:
     run_as_group: int | None = None
     supplemental_groups: tuple[int, ...] = ()
     strict_groups: bool = False
-    """The image's own groups do not count."""
+    """Whether to ignore the groups defined in the image."""
     selinux: Mapping[str, str] = field(default_factory=dict)
     """user, role, type and level."""
     seccomp: SecurityProfile | None = None
@@ -148,7 +148,7 @@ class Mount:
     propagation: str = "None"
     """None, HostToContainer or Bidirectional, as in the API."""
     recursive_read_only: bool = False
-    """What is mounted below cannot be written either."""
+    """Whether submounts are also read-only."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,7 +221,7 @@ class Sandbox:
 
 @dataclass(frozen=True, slots=True)
 class ContainerSummary:
-    """What a list says of a container: enough to see that something changed."""
+    """A container as returned by a list call, with enough fields to detect changes."""
 
     id: str
     sandbox_id: str
@@ -248,7 +248,7 @@ class Container:
     reason: str = ""
     message: str = ""
     image: str = ""
-    """The reference by which the image was asked for."""
+    """The image reference that was requested."""
     image_id: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
@@ -303,7 +303,7 @@ class RuntimeCondition:
 
 @dataclass(frozen=True, slots=True)
 class RuntimeHandler:
-    """What one way to run pods (runc, gVisor, Kata …) can do."""
+    """The features of one runtime handler, such as runc, gVisor or Kata."""
 
     name: str
     """Empty for the default."""
@@ -315,11 +315,11 @@ class RuntimeHandler:
 class RuntimeStatus:
     conditions: tuple[RuntimeCondition, ...] = ()
     handlers: tuple[RuntimeHandler, ...] = ()
-    """Runtimes of before CRI 1.31 tell none."""
+    """Empty for runtimes older than CRI 1.31."""
     supplemental_groups_policy: bool = False
 
     def recursive_read_only(self, handler: str = "") -> bool:
-        """Whether the handler can keep what is mounted below a mount from being written."""
+        """Return whether the handler supports recursive read-only mounts."""
         return any(h.name == handler and h.recursive_read_only_mounts for h in self.handlers)
 
 
@@ -345,7 +345,7 @@ class ContainerUsage:
     writable_layer_bytes: int
     writable_layer_inodes: int
     swap_usage: int | None = None
-    """None where the runtime does not say."""
+    """None if the runtime does not report it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -363,7 +363,7 @@ class RuntimeVersion:
 
 
 class ContainerRuntime(Protocol):
-    """Every method raises RuntimeFault when the runtime refuses or cannot be reached."""
+    """A container runtime. Every method raises RuntimeFault if the call fails or the runtime is unreachable."""
 
     async def version(self) -> RuntimeVersion: ...
 
@@ -378,7 +378,7 @@ class ContainerRuntime(Protocol):
     async def remove_sandbox(self, sandbox_id: str) -> None: ...
 
     async def sandbox_status(self, sandbox_id: str) -> Sandbox | None:
-        """None when it is gone."""
+        """Return the sandbox, or None if it does not exist."""
 
     async def list_sandboxes(self, pod_uid: str = "") -> Sequence[Sandbox]: ...
 
@@ -394,14 +394,14 @@ class ContainerRuntime(Protocol):
     async def list_containers(self, pod_uid: str = "") -> Sequence[ContainerSummary]: ...
 
     async def container_status(self, container_id: str) -> Container | None:
-        """None when it is gone."""
+        """Return the container, or None if it does not exist."""
 
     async def update_resources(self, container_id: str, resources: LinuxResources) -> None: ...
 
     async def reopen_log(self, container_id: str) -> None: ...
 
     async def exec_sync(self, container_id: str, command: Sequence[str], seconds: int) -> ExecResult:
-        """Raises RuntimeFault with code DEADLINE_EXCEEDED after `seconds`; 0 waits for ever."""
+        """Run a command. Raises RuntimeFault with DEADLINE_EXCEEDED after `seconds`; 0 means no timeout."""
 
     async def exec_url(
         self, container_id: str, command: Sequence[str], *, stdin: bool, stdout: bool, stderr: bool, tty: bool
@@ -423,14 +423,14 @@ class ContainerRuntime(Protocol):
     async def remove_image(self, reference: str) -> None: ...
 
     async def image_files(self, image_id: str) -> HostMount:
-        """What to mount to see the image's files; they stay as long as the image does."""
+        """Return a mount of the image's files, valid for as long as the image exists."""
 
     async def image_filesystem(self) -> FilesystemUsage | None: ...
 
     def events(self) -> AsyncIterator[None]:
         """
-        One item whenever a container may have changed; says nothing of which.
+        Yield whenever any container may have changed.
 
-        Raises RuntimeFault with code UNIMPLEMENTED when the runtime tells nothing: poll it instead.
+        Raises RuntimeFault with code UNIMPLEMENTED if the runtime has no events and must be polled.
         """
         ...

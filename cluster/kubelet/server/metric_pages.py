@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 class MetricPages:
     def __init__(self, kubelet: Kubelet, rates: Rates, volumes: VolumeStatistics) -> None:
         self._kubelet, self._rates, self._volumes = kubelet, rates, volumes
-        self._highest = cadvisor.Highest()
+        self._highest = cadvisor.HighWaterMarks()
         series.NODE_NAME.set(1, kubelet.settings.node_name)
         series.CONFIG_ERROR.set(0)
 

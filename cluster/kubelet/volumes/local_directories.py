@@ -218,9 +218,9 @@ class LocalDirectories:
         return Room(capacity, free - owed - capacity * RESERVED_SHARE // 100, promised)
 
     def _used(self, name: str) -> int:
-        again_at, found = self._measured.get(name, (0.0, 0))
+        retry_at, found = self._measured.get(name, (0.0, 0))
         began = time.monotonic()
-        if began >= again_at:
+        if began >= retry_at:
             found = bytes_below(self._root / name)
             ended = time.monotonic()
             self._measured[name] = (ended + max(FRESH_SECONDS, (ended - began) * SHARE_OF_TIME), found)

@@ -199,7 +199,7 @@ async def test_a_killed_containerd_costs_no_container(api: "Api", host: Containe
 async def test_a_pod_stays_ready_while_its_container_gets_another_image(
     node: NodeUnderTest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(replacements, "MOMENT", TIMEOUT)
+    monkeypatch.setattr(replacements, "MAX_DELAY", TIMEOUT)
     await node.create("changing", "containers: [{name: main, command: [sleep, '1000']}]")
     by_digest = (await node.until("changing", is_ready))["status"]["containerStatuses"][0]["imageID"]
     other = {"spec": {"containers": [{"name": "main", "image": by_digest}]}}

@@ -65,9 +65,9 @@ async def test_the_greediest_pod_is_evicted_and_no_other(
             while (await node.run("greedy", ["test", "-e", "/done"]))[0]:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
         await asyncio.sleep(0 if resource == "memory" else 10.5)  # the runtime measures disk every ten seconds
-        assert await node.kubelet.eviction.look() is None
+        assert await node.kubelet.eviction.check() is None
         left[resource] = 50 << 20
-        chosen = await node.kubelet.eviction.look()
+        chosen = await node.kubelet.eviction.check()
         assert chosen is not None
         left[resource] = GIB
         pod = await node.until("greedy", lambda p: p["status"].get("phase") == "Failed")
@@ -77,7 +77,7 @@ async def test_the_greediest_pod_is_evicted_and_no_other(
         assert is_running(await node.get("modest"))
         await node.create("late", "containers: [{name: main, command: [sleep, '1000']}]")
         await node.until("late", lambda p: p["status"].get("phase") == "Failed")
-        await node.kubelet.eviction.look()
+        await node.kubelet.eviction.check()
         await node.create("later", "containers: [{name: main, command: [sleep, '1000']}]")
         await node.until("later", is_running)
 

@@ -31,9 +31,9 @@ def test_ends_of_containers_are_counted_once() -> None:
     ended = Container(
         "1", "", "main", 0, ContainerState.EXITED, exit_code=139, reason="Odd", finished_at=time.time_ns()
     )
-    series.count_end(ContainerKind.APP, ended)
-    series.count_end(ContainerKind.SIDECAR, ended)
-    series.count_end(ContainerKind.APP, replace(ended, finished_at=1))  # before this kubelet began
+    series.count_exit(ContainerKind.APP, ended)
+    series.count_exit(ContainerKind.SIDECAR, ended)
+    series.count_exit(ContainerKind.APP, replace(ended, finished_at=1))  # before this kubelet began
     assert {line for line in told("kubelet_terminated_containers_total") if "Odd" in line} == {
         f'kubelet_terminated_containers_total{{container_type="{kind}",exit_code="139",reason="Odd"}} 1'
         for kind in ("container", "init_container")

@@ -101,7 +101,7 @@ class Cluster:
                 service=lambda key: self.objects.get(("Service", key)),
                 secret=lambda key: self.objects.get(("Secret", key)),
                 labels=lambda namespace: self.labels.get(namespace, {}),
-                doorways={
+                bindings={
                     key_of(one): ServiceBinding(
                         (f"192.0.2.{number}",),
                         {spec["port"]: number * 100_000 + spec["port"] for spec in one["spec"]["listeners"]},

@@ -3,9 +3,9 @@
 from cluster.api.ingress_names import GATEWAY_SERVICE_LABEL
 from cluster.ingress.gateway.gateway_service import (
     FIRST_PORT,
+    bindings,
     desired_services,
     differs,
-    doorways,
     service_name,
     slice_of_node,
     stale_services,
@@ -43,7 +43,7 @@ def test_every_gateway_has_ports_of_its_own_and_keeps_them() -> None:
         "b-hanse": {80: FIRST_PORT + 2},
     }
     cluster.apply(gateway("0x", 80) + gateway("a", 443, 8080))
-    again = desired_services(cluster.translated().gateways, doorways(first))
+    again = desired_services(cluster.translated().gateways, bindings(first))
     assert places(again) == {
         "gateway-0x-hanse": {80: FIRST_PORT + 3},
         "a-hanse": {443: FIRST_PORT + 1, 8080: FIRST_PORT + 4},
@@ -55,11 +55,11 @@ def test_every_gateway_has_ports_of_its_own_and_keeps_them() -> None:
 def test_a_gateway_is_reached_where_its_service_says() -> None:
     cluster = Cluster(gateway("a", 80))
     (service,) = desired_services(cluster.translated().gateways, {})
-    assert doorways([served(service, "192.0.2.7")]) == {
+    assert bindings([served(service, "192.0.2.7")]) == {
         Key("shop", "a"): ServiceBinding(("192.0.2.7",), {80: FIRST_PORT})
     }
     service["metadata"]["labels"].pop(GATEWAY_SERVICE_LABEL)
-    assert doorways([service]) == {}
+    assert bindings([service]) == {}
 
 
 def test_infrastructure_and_address_reach_the_service() -> None:

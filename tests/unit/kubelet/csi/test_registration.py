@@ -44,7 +44,7 @@ async def test_a_driver_that_is_another_by_now_takes_the_place_of_the_first() ->
         registry = PluginRegistry(Path(made, "plugins_registry"), {"CSIPlugin": drivers})
         for rack in ("rack", "shelf"):
             async with DirectoryDriver(Path(made), mounts=False, place=rack).running() as driver:
-                await registry.look()
+                await registry.scan()
                 assert driver.told == [""]
                 assert [entry["topologyKeys"] for entry in api.drivers] == [[f"topology.{NAME}/{rack}"]]
         await drivers.close()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.kubelet.csi.requests import CsiSource, capability, kubelet_gives_group, of_claim, of_pod_volume
+from cluster.kubelet.csi.requests import CsiSource, capability, kubelet_applies_fs_group, of_claim, of_pod_volume
 from cluster.kubelet.volumes.claims import BoundVolume
 
 
@@ -29,7 +29,7 @@ def test_access_modes(mode, coarse, fine):
     ],
 )
 def test_who_gives_files_to_the_group(policy, source, given):
-    assert kubelet_gives_group(CsiSource("d", "h", "n", **source), policy) is given
+    assert kubelet_applies_fs_group(CsiSource("d", "h", "n", **source), policy) is given
 
 
 def test_a_claims_volume_and_a_pods_own():

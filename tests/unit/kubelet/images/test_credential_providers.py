@@ -9,7 +9,13 @@ import pytest
 
 from cluster.kubelet.configuration import SettingsError
 from cluster.kubelet.images.credential_provider_config import GROUP, load_providers
-from cluster.kubelet.images.credential_providers import Account, CredentialProviders, PluginFailed, ask, read_answer
+from cluster.kubelet.images.credential_providers import (
+    Account,
+    CredentialProviders,
+    PluginFailed,
+    parse_response,
+    run_plugin,
+)
 from cluster.machinery.objects import Object
 
 POD: Object = {"metadata": {"name": "p", "namespace": "ns", "uid": "u"}, "spec": {"serviceAccountName": "builder"}}
@@ -142,7 +148,7 @@ def test_an_answer_that_is_none_is_told_without_what_is_in_it(folder: Path, text
     [provider] = load_providers(str(configured(folder)), str(folder))
 
     with pytest.raises(PluginFailed, match=said) as fault:
-        read_answer(provider, text.encode())
+        parse_response(provider, text.encode())
 
     assert "secret" not in str(fault.value)
 
@@ -152,7 +158,7 @@ async def test_a_plugin_that_fails_is_quoted_and_the_image_pulled_without_it(fol
     [provider] = load_providers(str(configured(folder)), str(folder))
 
     with pytest.raises(PluginFailed, match="exit status 3: no role"):
-        await ask(provider, "r.example.com/team/web", Account())
+        await run_plugin(provider, "r.example.com/team/web", Account())
     assert await providers(folder).logins(POD, "r.example.com/team/web") == []
 
 

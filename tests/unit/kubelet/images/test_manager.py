@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.kubelet.images.manager import name_fault, pull_policy, registry_of
+from cluster.kubelet.images.manager import name_error, pull_policy, registry_of
 
 
 @pytest.mark.parametrize(
@@ -19,19 +19,19 @@ from cluster.kubelet.images.manager import name_fault, pull_policy, registry_of
     ],
 )
 def test_good_names_are_taken(name: str) -> None:
-    assert name_fault(name) == ""
+    assert name_error(name) == ""
 
 
 @pytest.mark.parametrize("name", ["", "a b", "-a", "a:", "a//b", "a@sha256:1", "x:" + "t" * 129, "http://a/b"])
 def test_bad_names_are_refused(name: str) -> None:
-    assert name_fault(name) == "invalid reference format"
+    assert name_error(name) == "invalid reference format"
 
 
 @pytest.mark.parametrize(
     ("name", "shown"), [("Web:1", "library/Web"), ("me/Web", "me/Web"), ("r.io/me/Web:1", "me/Web")]
 )
 def test_capitals_are_named(name: str, shown: str) -> None:
-    assert name_fault(name) == f"invalid reference format: repository name ({shown}) must be lowercase"
+    assert name_error(name) == f"invalid reference format: repository name ({shown}) must be lowercase"
 
 
 def test_policy_follows_the_tag_where_none_is_given() -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cluster.kubelet.node import cgroup_usage
-from cluster.kubelet.node.cadvisor import Highest, measure, render
+from cluster.kubelet.node.cadvisor import HighWaterMarks, measure, render
 from cluster.kubelet.node.cgroup_usage import Counters, container_directories, read_counters, read_network
 from cluster.kubelet.resources.cgroups import CgroupTree
 from cluster.kubelet.runtime.interface import Container, ContainerState, ContainerUsage
@@ -48,7 +48,9 @@ def version_2(mount: Path) -> Path:
 
 def test_containers_have_the_labels_that_rules_select_by(tmp_path: Path) -> None:
     version_2(tmp_path)
-    containers, networks = measure(CgroupTree(tmp_path), [(POD, CONTAINER)], [(POD, "s1")], {"c1": USED}, Highest())
+    containers, networks = measure(
+        CgroupTree(tmp_path), [(POD, CONTAINER)], [(POD, "s1")], {"c1": USED}, HighWaterMarks()
+    )
     text = render(containers, networks, cores=4, memory=1024)
     known = 'id="/kubepods/besteffort/podu1/c1",image="web:1",name="c1",namespace="default",pod="web"'
     assert f'container_cpu_usage_seconds_total{{container="main",cpu="total",{known}}} 2.5' in text
@@ -103,7 +105,7 @@ def test_bytes_on_disks_are_known_where_version_1_counts_none(tmp_path: Path, mo
 
 
 def test_what_a_shell_wrote_does_not_go_with_it() -> None:
-    highest = Highest()
+    highest = HighWaterMarks()
     for written, told in ((500, 500), (20, 500), (600, 600)):
         counted = Counters(disks={"/dev/vda": {"fs_writes_bytes_total": written}})
         assert highest.of("c1", counted).disks == {"/dev/vda": {"fs_writes_bytes_total": told}}

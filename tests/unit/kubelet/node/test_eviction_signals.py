@@ -39,7 +39,7 @@ def test_by_default_memory_disk_and_inodes_are_kept_free() -> None:
 def test_memory_is_mended_before_a_disk() -> None:
     pressures = Pressures(thresholds_of({"nodefs.available": "10%", "memory.available": "100"}, {}, {}, {}))
 
-    found = pressures.judge(seen(NODEFS=99, MEMORY=99), 0)
+    found = pressures.evaluate(seen(NODEFS=99, MEMORY=99), 0)
 
     assert [(s.resource, s.available, s.wanted) for s in found] == [("memory", 99, 100), ("ephemeral-storage", 99, 100)]
     assert set(pressures.conditions) == {"MemoryPressure", "DiskPressure"}
@@ -49,45 +49,45 @@ def test_memory_is_mended_before_a_disk() -> None:
 def test_whatever_a_disk_lacks_is_disk_pressure(signal: str) -> None:
     pressures = Pressures(thresholds_of({Signal[signal].value: "5%"}, {}, {}, {}))
 
-    assert pressures.judge(seen(**{signal: 50}), 0) == []
-    assert pressures.judge(seen(**{signal: 49}), 1) != []
+    assert pressures.evaluate(seen(**{signal: 50}), 0) == []
+    assert pressures.evaluate(seen(**{signal: 49}), 1) != []
     assert pressures.conditions == ("DiskPressure",)
 
 
 def test_a_soft_threshold_tells_at_once_and_waits_before_a_pod_goes() -> None:
     pressures = Pressures(thresholds_of({}, {"memory.available": "20%"}, {"memory.available": 90}, {}))
 
-    assert pressures.judge(seen(MEMORY=100), 0) == []
+    assert pressures.evaluate(seen(MEMORY=100), 0) == []
     assert pressures.conditions == ("MemoryPressure",)
-    assert pressures.judge(seen(MEMORY=100), 89) == []
-    assert [s.grace for s in pressures.judge(seen(MEMORY=100), 90)] == [90]
+    assert pressures.evaluate(seen(MEMORY=100), 89) == []
+    assert [s.grace for s in pressures.evaluate(seen(MEMORY=100), 90)] == [90]
 
 
 def test_a_moment_of_relief_begins_the_grace_anew() -> None:
     pressures = Pressures(thresholds_of({}, {"memory.available": "20%"}, {"memory.available": 90}, {}))
-    pressures.judge(seen(MEMORY=100), 0)
-    pressures.judge(seen(MEMORY=300), 80)
+    pressures.evaluate(seen(MEMORY=100), 0)
+    pressures.evaluate(seen(MEMORY=300), 80)
 
-    assert pressures.judge(seen(MEMORY=100), 100) == []
+    assert pressures.evaluate(seen(MEMORY=100), 100) == []
 
 
 def test_pods_go_until_more_than_the_threshold_is_free() -> None:
     pressures = Pressures(thresholds_of({"nodefs.available": "100"}, {}, {}, {"nodefs.available": "50"}))
 
-    assert pressures.judge(seen(NODEFS=120), 0) == [], "nothing was short yet"
-    assert pressures.judge(seen(NODEFS=99), 1) != []
-    assert pressures.judge(seen(NODEFS=149), 2) != []
-    assert pressures.judge(seen(NODEFS=150), 3) == []
-    assert pressures.judge(seen(NODEFS=149), 4) == []
+    assert pressures.evaluate(seen(NODEFS=120), 0) == [], "nothing was short yet"
+    assert pressures.evaluate(seen(NODEFS=99), 1) != []
+    assert pressures.evaluate(seen(NODEFS=149), 2) != []
+    assert pressures.evaluate(seen(NODEFS=150), 3) == []
+    assert pressures.evaluate(seen(NODEFS=149), 4) == []
 
 
 def test_a_condition_lasts_for_its_transition_period() -> None:
     pressures = Pressures(thresholds_of({"pid.available": "10%"}, {}, {}, {}), transition_seconds=300)
-    pressures.judge(seen(PIDS=1), 0)
+    pressures.evaluate(seen(PIDS=1), 0)
 
-    assert pressures.judge(seen(PIDS=900), 299) == []
+    assert pressures.evaluate(seen(PIDS=900), 299) == []
     assert pressures.conditions == ("PIDPressure",)
-    pressures.judge(seen(PIDS=900), 300)
+    pressures.evaluate(seen(PIDS=900), 300)
     assert pressures.conditions == ()
 
 
@@ -114,8 +114,8 @@ def test_images_on_the_disk_of_the_node_are_judged_by_it() -> None:
     ],
 )
 def test_only_what_lies_on_the_full_disk_counts(signal: Signal, apart: bool, images_go: bool, parts: set[str]) -> None:
-    assert reclaims_images(signal, images_apart=apart) == images_go
-    assert set(parts_of(signal, images_apart=apart)) == parts
+    assert reclaims_images(signal, separate_image_fs=apart) == images_go
+    assert set(parts_of(signal, separate_image_fs=apart)) == parts
 
 
 def test_a_configuration_adds_to_the_defaults() -> None:

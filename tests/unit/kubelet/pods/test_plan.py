@@ -4,7 +4,7 @@ from typing import Any
 
 from cluster.kubelet.backoff import BackOff
 from cluster.kubelet.pods.accessors import container_hash, crash_key
-from cluster.kubelet.pods.plan import Observation, PodPlan, ProbeFindings, observe, plan_pod
+from cluster.kubelet.pods.plan import Observation, PodPlan, ProbeResults, observe, plan_pod
 from cluster.kubelet.runtime.interface import HASH_ANNOTATION, Container, ContainerState, Sandbox
 from cluster.machinery.objects import Object
 
@@ -34,9 +34,9 @@ def plan(
     *runs: Container,
     sandboxes: tuple[Sandbox, ...] = (sandbox(),),
     backoff: BackOff | None = None,
-    probes: ProbeFindings | None = None,
+    probes: ProbeResults | None = None,
 ) -> PodPlan:
-    return plan_pod(p, observe(sandboxes, runs), probes or ProbeFindings(), backoff or BackOff(), NOW)
+    return plan_pod(p, observe(sandboxes, runs), probes or ProbeResults(), backoff or BackOff(), NOW)
 
 
 def started(result: PodPlan) -> list[tuple[str, int]]:
@@ -73,7 +73,7 @@ def test_a_failed_init_container_ends_a_pod_that_never_restarts() -> None:
 def test_a_sidecar_must_have_started_before_the_rest() -> None:
     p = pod(init=(SIDECAR,))
     assert started(plan(p, run("side"))) == []
-    assert started(plan(p, run("side"), probes=ProbeFindings(started=frozenset({"side-id"})))) == [("main", 0)]
+    assert started(plan(p, run("side"), probes=ProbeResults(started=frozenset({"side-id"})))) == [("main", 0)]
 
 
 def test_a_sidecar_that_ends_is_started_again_beside_running_containers() -> None:
@@ -92,7 +92,7 @@ def test_the_first_restart_is_immediate_and_the_second_waits() -> None:
     assert started(result) == []
     assert result.waiting["main"].reason == "CrashLoopBackOff"
     assert result.waiting["main"].message == "back-off 10s restarting failed container=main pod=p_ns(u)"
-    assert result.again_at == NOW + 10
+    assert result.retry_at == NOW + 10
     mended = pod()
     mended["spec"]["containers"][0]["image"] = "better"
     assert started(plan(mended, run("main", EXITED, 1, attempt=1), backoff=backoff)) == [("main", 2)]
@@ -105,7 +105,7 @@ def test_restart_on_failure_leaves_a_success_alone() -> None:
 
 
 def test_a_failed_liveness_probe_ends_the_container() -> None:
-    result = plan(pod(), run("main"), probes=ProbeFindings(failed={"main-id": "liveness"}))
+    result = plan(pod(), run("main"), probes=ProbeResults(failed={"main-id": "liveness"}))
     assert [k.message for k in result.kill] == ["Container main failed liveness probe, will be restarted"]
 
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from cluster.kubelet.pods.admission import PodAdmission
-from cluster.kubelet.pods.predicates import NodeAbilities, Refusal, ability_refusal, refusals
+from cluster.kubelet.pods.predicates import NodeCapabilities, Refusal, capability_refusal, refusals
 from cluster.kubelet.resources.device_plugins import DevicePlugins
 from cluster.kubelet.resources.exclusive_resources import ExclusiveResources
 from cluster.machinery.objects import Object
@@ -73,7 +73,7 @@ def test_extended_resources_are_those_of_the_node_object() -> None:
     ],
 )
 def test_what_the_node_cannot_do_is_refused(spec: Object, wanted: str) -> None:
-    found = ability_refusal(pod(**spec), NodeAbilities(unsafe_sysctls=("net.core.*",)))
+    found = capability_refusal(pod(**spec), NodeCapabilities(unsafe_sysctls=("net.core.*",)))
     assert (found.reason if found else "") == wanted
 
 
@@ -83,9 +83,9 @@ async def judge(asking: Object, known: Object, current: Object, others: tuple[Ob
 
     admission = PodAdmission(
         node=lambda: known,
-        ask_node=ask,
+        fetch_node=ask,
         others=lambda _: others,
-        abilities=NodeAbilities,
+        capabilities=NodeCapabilities,
         pressure=lambda _: None,
         devices=DevicePlugins(Path("/nowhere"), set),
         exclusive=ExclusiveResources((None, None), "none", "container", set),

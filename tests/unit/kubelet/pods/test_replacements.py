@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cluster.kubelet.pods.plan import Observation
-from cluster.kubelet.pods.replacements import MOMENT, Replacements
+from cluster.kubelet.pods.replacements import MAX_DELAY, Replacements
 from cluster.kubelet.runtime.interface import Container, ContainerState
 
 SECOND = 10**9
@@ -19,11 +19,11 @@ NEW = replace(MADE, state=ContainerState.RUNNING, started_at=100 * SECOND)
     ("spec", "runs", "now", "seconds"),
     [
         pytest.param({}, [RUNS], 100.5, 0, id="it takes its time to end"),
-        pytest.param({}, [ENDED], 100.5, MOMENT - 0.5, id="it has ended"),
-        pytest.param({}, [MADE, ENDED], 100.5, MOMENT - 0.5, id="the new one is made"),
+        pytest.param({}, [ENDED], 100.5, MAX_DELAY - 0.5, id="it has ended"),
+        pytest.param({}, [MADE, ENDED], 100.5, MAX_DELAY - 0.5, id="the new one is made"),
         pytest.param({}, [NEW, ENDED], 100.5, 0, id="the new one runs"),
         pytest.param({}, [replace(NEW, state=ContainerState.EXITED), ENDED], 100.5, 0, id="the new one has crashed"),
-        pytest.param({}, [ENDED], 100 + MOMENT, 0, id="its image is long in coming"),
+        pytest.param({}, [ENDED], 100 + MAX_DELAY, 0, id="its image is long in coming"),
         pytest.param({}, [ENDED], 50, 0, id="the clock was set back"),
         pytest.param({}, [replace(ENDED, id="other")], 100.5, 0, id="another run has ended"),
         pytest.param({"readinessProbe": {"exec": {}}}, [ENDED], 100.5, 0, id="it has a probe"),
@@ -32,4 +32,4 @@ NEW = replace(MADE, state=ContainerState.RUNNING, started_at=100 * SECOND)
 def test_silence(spec, runs, now, seconds) -> None:
     replacements = Replacements()
     replacements.begin(spec, RUNS)
-    assert replacements.silence(Observation(containers=tuple(runs)), now) == seconds
+    assert replacements.status_delay(Observation(containers=tuple(runs)), now) == seconds

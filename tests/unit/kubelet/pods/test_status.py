@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from cluster.kubelet.pods.plan import Observation, ProbeFindings, Waiting, observe
+from cluster.kubelet.pods.plan import Observation, ProbeResults, Waiting, observe
 from cluster.kubelet.pods.reported_runs import with_remembered
 from cluster.kubelet.pods.status import StatusInputs, build_status
 from cluster.kubelet.runtime.interface import Container, ContainerState, Sandbox
@@ -45,7 +45,7 @@ def condition(built: Object, kind: str) -> Object:
     return next(c for c in built["conditions"] if c["type"] == kind)
 
 
-READY = ProbeFindings(started=frozenset({"main0"}), ready=frozenset({"main0"}))
+READY = ProbeResults(started=frozenset({"main0"}), ready=frozenset({"main0"}))
 
 
 def test_a_running_ready_pod() -> None:
@@ -61,7 +61,7 @@ def test_a_running_ready_pod() -> None:
 
 
 def test_an_unready_container_is_named() -> None:
-    built = status(pod(), seen(run()), probes=ProbeFindings(started=frozenset({"main0"})))
+    built = status(pod(), seen(run()), probes=ProbeResults(started=frozenset({"main0"})))
     assert condition(built, "Ready")["reason"] == "ContainersNotReady"
     assert condition(built, "Ready")["message"] == "containers with unready status: [main]"
 
@@ -148,7 +148,7 @@ def test_a_condition_keeps_its_transition_time_while_its_status_stays() -> None:
     first = status(pod(), seen(run()), probes=READY)
     for c in first["conditions"]:
         c["lastTransitionTime"] = "2020-01-01T00:00:00Z"
-    again = status({**pod(), "status": first}, seen(run()), probes=ProbeFindings(started=frozenset({"main0"})))
+    again = status({**pod(), "status": first}, seen(run()), probes=ProbeResults(started=frozenset({"main0"})))
     assert condition(again, "Initialized")["lastTransitionTime"] == "2020-01-01T00:00:00Z"
     assert condition(again, "Ready")["lastTransitionTime"] == "2026-01-02T03:04:05Z"
 

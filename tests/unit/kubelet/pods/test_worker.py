@@ -9,7 +9,7 @@ from cluster.client.rest import ApiClient
 from cluster.kubelet.configuration import KubeletSettings
 from cluster.kubelet.kubelet import Kubelet
 from cluster.kubelet.pods.api_objects import ApiObjects
-from cluster.kubelet.pods.worker import FAULT_SECONDS, LONGEST_FAULT_SECONDS, PodWorker
+from cluster.kubelet.pods.worker import MAX_RETRY_SECONDS, RETRY_SECONDS, PodWorker
 from cluster.kubelet.volumes.volume import NodeFull
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
@@ -35,7 +35,7 @@ async def test_an_unforeseen_error_is_told_and_tried_again_later(
     monkeypatch.setattr(PodWorker, "_pass", fail)
     tried = worker(tmp_path)
     waits = [await tried._turn() for _ in range(6)]
-    assert waits == [FAULT_SECONDS, 4.0, 8.0, 16.0, LONGEST_FAULT_SECONDS, LONGEST_FAULT_SECONDS]
+    assert waits == [RETRY_SECONDS, 4.0, 8.0, 16.0, MAX_RETRY_SECONDS, MAX_RETRY_SECONDS]
     assert "nobody thought of this" in caplog.text
 
 
@@ -77,7 +77,7 @@ async def test_a_pod_whose_volumes_do_not_fit_here_fails(tmp_path: Path, monkeyp
     assert (refused.last_status["phase"], refused.last_status["reason"]) == ("Failed", "VolumeAttachmentLimitExceeded")
     assert refused.last_status["message"].startswith("Pod was rejected: Node has reached its volume attachment limit")
     assert refused.has_ended
-    assert not refused.takes_room
+    assert not refused.holds_resources
 
 
 async def test_a_kubelet_that_starts_leaves_alone_what_was_over(tmp_path: Path) -> None:

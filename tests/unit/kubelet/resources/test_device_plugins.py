@@ -131,7 +131,7 @@ async def test_a_plugins_devices_reach_containers_and_stay_theirs(tmp_path):
         with pytest.raises(grpc.aio.AioRpcError, match="not supported by kubelet"):
             await plugin.register(version="v1alpha")
         await plugin.register()
-        await until(lambda: plugins.room() == {GPU: (3, 2)})
+        await until(lambda: plugins.capacity() == {GPU: (3, 2)})
         await allocate(plugins, pod("p2"), frozenset({1}))
         await allocate(plugins, pod("p1"))
         given = await plugins.given(pod("p2"), "train")
@@ -144,10 +144,10 @@ async def test_a_plugins_devices_reach_containers_and_stay_theirs(tmp_path):
         await allocate(plugins, pod("p3"))
         assert (await plugins.given(pod("p3"), "train")).env == {"GPUS": "gpu1"}
         await plugin.server.stop(0)
-        await until(lambda: plugins.room() == {GPU: (3, 0)})
+        await until(lambda: plugins.capacity() == {GPU: (3, 0)})
     async with running(tmp_path, active) as plugins:  # the kubelet was started anew, the plugin not yet
-        await until(plugins.room)
-        assert plugins.room() == {GPU: (0, 0)}
+        await until(plugins.capacity)
+        assert plugins.capacity() == {GPU: (0, 0)}
         assert plugins.holds(pod("p3")) == {GPU}
         with pytest.raises(DevicesUnavailable, match="cannot allocate unregistered device"):
             await allocate(plugins, pod("p4"))

@@ -41,7 +41,7 @@ def test_a_container_restarts_only_where_its_policy_says_so(wanted: Object, acti
 
 def test_what_was_granted_outlives_the_kubelet(tmp_path: Path) -> None:
     first = PodResources(tmp_path, pod("1"))
-    first.note_in_force("main")
+    first.mark_actuated("main")
     second = PodResources(tmp_path, pod("4"))
     assert with_resources(pod("4"), second.allocated) == pod("1")
     second.grant(resources_of(pod("4")))
