@@ -34,13 +34,13 @@ from cluster.apiserver.flags.options import Options
 from cluster.apiserver.flow_control.controller import FlowControl
 from cluster.apiserver.in_flight import InFlight
 from cluster.apiserver.monitoring.connection import Prometheus
-from cluster.apiserver.monitoring.metric_answers import MetricAnswers
+from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
 from cluster.apiserver.monitoring.pages import PrometheusPages
 from cluster.apiserver.monitoring.targets import NODES_PATH, PODS_PATH, node_targets, pod_targets
 from cluster.apiserver.non_resource import health
 from cluster.apiserver.non_resource.health_checks import own_checks
 from cluster.apiserver.non_resource.metrics import RequestMetrics
-from cluster.apiserver.non_resource.routes import PageServer
+from cluster.apiserver.non_resource.routes import NonResourceHandler
 from cluster.apiserver.profile import CLUSTER, Profile
 from cluster.apiserver.reads.list import Lister
 from cluster.apiserver.reads.watch import Watcher, WatchStream
@@ -187,9 +187,9 @@ class Apiserver:
         }
         return PrometheusPages(self.prometheus, targets) if self.prometheus is not None else None
 
-    def _metric_answers(self) -> MetricAnswers | None:
+    def _custom_metrics_api(self) -> CustomMetricsApi | None:
         pods = partial(self.registry.list, PODS)
-        return MetricAnswers(self.prometheus, pods) if self.prometheus is not None else None
+        return CustomMetricsApi(self.prometheus, pods) if self.prometheus is not None else None
 
     def _webhook_client(self) -> "WebhookClient":
         """Return the client shared by all webhooks, creating it on first use."""
@@ -222,7 +222,9 @@ class Apiserver:
         checks = health.Health(own_checks(self.cache, self.background.booted, lambda: self.in_flight.draining))
         tokens, prometheus = self.security.token_pages, self._prometheus_pages()
         more = self.views.pages if self.views is not None else None
-        pages = PageServer(checks, metrics, tokens, self.advertised, self.custom, self.aggregator, prometheus, more)
+        pages = NonResourceHandler(
+            checks, metrics, tokens, self.advertised, self.custom, self.aggregator, prometheus, more
+        )
         return RequestHandler(
             registry=self.registry,
             verbs=self.verbs,
@@ -230,7 +232,7 @@ class Apiserver:
             authenticate=self.security.authenticate,
             authorizer=self.security.authorizer,
             pages=pages,
-            reviews=ReviewServer(self.security.reviews, self.backend, self._metric_answers()),
+            reviews=ReviewServer(self.security.reviews, self.backend, self._custom_metrics_api()),
             aggregator=self.aggregator,
             in_flight=self.in_flight,
             request_timeout=self.options.request_timeout,

@@ -73,12 +73,12 @@ class InFlight:
             return None if seat is None else self._enter(seat, flow, read=False)
         return self._enter(None, None, read=False) if self._running[False] < self._limits[False] else None
 
-    async def enter(self, asked: Attributes, seconds: float) -> Slot:
+    async def enter(self, attributes: Attributes, seconds: float) -> Slot:
         """Acquire a slot for a request whose timeout is `seconds`. Raises TooManyRequests, possibly after waiting."""
-        read = asked.verb in _READS
+        read = attributes.verb in _READS
         if self.flow_control is not None:
-            flow = self.flow_control.classify(asked)
-            seat = await self.flow_control.enter(flow, self.flow_control.width(asked), seconds)
+            flow = self.flow_control.classify(attributes)
+            seat = await self.flow_control.enter(flow, self.flow_control.width(attributes), seconds)
             return self._enter(seat, flow, read=read)
         if self._running[read] >= self._limits[read]:
             raise TooManyRequests("Too many requests, please try again later.", retry_after=1)

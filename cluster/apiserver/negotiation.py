@@ -1,7 +1,7 @@
 """
-In which form a client wants its answer: the Accept header.
+Content negotiation with the Accept header.
 
-Pure. JSON is what we speak; clients that prefer protobuf name JSON second and are served that.
+Pure functions. Clients that prefer protobuf also list JSON, and are served JSON.
 """
 
 import functools
@@ -14,7 +14,7 @@ OBJECT, TABLE, PARTIAL = "object", "table", "partial"
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """`shape` says what is made of objects; `version` is meta.k8s.io's, for Table and PartialObjectMetadata."""
+    """A response format. `shape` is the representation; `version` is the meta.k8s.io version of that representation."""
 
     shape: str = OBJECT
     version: str = "v1"
@@ -23,18 +23,18 @@ class View:
 
 _SHAPES = {"Table": TABLE, "PartialObjectMetadata": PARTIAL, "PartialObjectMetadataList": PARTIAL}
 WATCHED = "application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch"
-"""In which forms a watch can be had; YAML has no end of a document that could be told in a stream."""
+"""The media types for watches. YAML is not offered, because its documents cannot be delimited in a stream."""
 _AVAILABLE = "application/json, application/yaml, application/vnd.kubernetes.protobuf"
 
 
 @functools.lru_cache(256)
 def negotiate(accept: str, *, transforms: bool = True, available: str = _AVAILABLE) -> View:
     """
-    The first clause, by weight, that we can serve. Raises NotAcceptable when there is none.
+    Return the supported format with the highest weight. Raises NotAcceptable if there is none.
 
     Args:
-        transforms: whether Table and PartialObjectMetadata make sense for this request.
-        available: media types named in the refusal.
+        transforms: Whether Table and PartialObjectMetadata are available for this request.
+        available: The media types to list in the error.
     """
     if not accept:
         return View()

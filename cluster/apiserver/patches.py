@@ -1,8 +1,7 @@
 """
-PATCH in its four forms: JSON patch, merge patch, strategic merge patch and server-side apply.
+The four PATCH types: JSON patch, merge patch, strategic merge patch and server-side apply.
 
-A patch is computed anew on every retry, from the object as it is then; so it does not fail for a conflict unless it
-names a resourceVersion itself.
+A patch is reapplied to the current object on every retry, so it causes a conflict only if it sets a resourceVersion.
 """
 
 from collections.abc import Awaitable, Callable
@@ -39,10 +38,10 @@ _ALL = (JSON_PATCH, MERGE, STRATEGIC, APPLY)
 
 async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subresource: str = "") -> tuple[Entry, int]:
     """
-    What is stored afterwards, and the status of the answer: an apply makes what is not there.
+    Apply the patch and return the stored entry and the HTTP status. Server-side apply creates a missing object.
 
     Args:
-        check_creation: Whether the user may make the object. Raises Forbidden.
+        check_creation: Raises Forbidden if the user may not create the object.
 
     Raises:
         BadRequest, Conflict, Invalid, UnsupportedMediaType
@@ -68,17 +67,17 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
         result = patched(media, call, copy_object(old), document)
 
         def refusal(why: str) -> ApiError:
-            whole = patched(media, call, copy_object(old), document)  # with what `normalize` takes away
-            return _unusable(resource, media, document, whole, why)
+            unpruned = patched(media, call, copy_object(old), document)  # includes the fields that `normalize` removed
+            return _invalid_patch(resource, media, document, unpruned, why)
 
         try:
             faults = rules.normalize(resource, result, call.given_empty)
         except BadRequest as error:
             raise refusal(getattr(error, "converting" if media == STRATEGIC else "cause", error.message)) from None
         if len(faults) > 1 and media != STRATEGIC and not call.kind.custom:
-            whole = patched(media, call, copy_object(old), document)
-            faults = in_reading_order(patched_text.as_json(resource.shape, whole, document).encode(), faults)
-        _judge([*repeated, *faults], options, call, refusal)
+            unpruned = patched(media, call, copy_object(old), document)
+            faults = in_reading_order(patched_text.as_json(resource.shape, unpruned, document).encode(), faults)
+        _check_field_validation([*repeated, *faults], options, call, refusal)
         write_options.check_name(call.route.name, result)
         return result
 
@@ -88,8 +87,8 @@ async def patch(writer: Writer, call: Call, check_creation: CheckCreation, subre
     return entry, 200
 
 
-def _judge(faults: list[str], options: Object, call: Call, refusal: Callable[[str], ApiError]) -> None:
-    """Unknown and repeated fields, as the field validation has it; Invalid, not a BadRequest as in objects."""
+def _check_field_validation(faults: list[str], options: Object, call: Call, refusal: Callable[[str], ApiError]) -> None:
+    """Handle unknown and duplicate fields according to fieldValidation. For patches, Strict raises Invalid."""
     level = options.get("fieldValidation") or write_options.WARN
     if faults and level == write_options.STRICT:
         raise refusal(f"strict decoding error: {', '.join(faults)}")
@@ -98,8 +97,8 @@ def _judge(faults: list[str], options: Object, call: Call, refusal: Callable[[st
 
 
 def parse(media: str, data: bytes) -> tuple[Any, list[str]]:
-    """The patch, and its repeated fields. Raises BadRequest."""
-    expected, goes_into = (list, "[]handlers.jsonPatchOp") if media == JSON_PATCH else (dict, "map[string]interface {}")
+    """Return the parsed patch and its duplicate fields. Raises BadRequest."""
+    expected, go_type = (list, "[]handlers.jsonPatchOp") if media == JSON_PATCH else (dict, "map[string]interface {}")
     try:
         document, repeated = decode_json(data)
     except ValueError as error:
@@ -108,13 +107,13 @@ def parse(media: str, data: bytes) -> tuple[Any, list[str]]:
         raise BadRequest("Invalid JSON Patch")
     if not isinstance(document, expected):
         raise BadRequest(
-            f"error decoding patch: json: cannot unmarshal {go_kind(document)} into Go value of type {goes_into}"
+            f"error decoding patch: json: cannot unmarshal {go_kind(document)} into Go value of type {go_type}"
         )
     return document, [f"json patch {fault}" for fault in repeated] if media == JSON_PATCH else repeated
 
 
 def patched(media: str, call: Call, old: Object, document: Any) -> Object:
-    """`old` with the patch applied; may change `old`."""
+    """Return `old` with the patch applied. `old` may be modified."""
     from cluster.machinery.patches import json_patch, merge_patch, strategic_merge
 
     if media == JSON_PATCH:
@@ -124,12 +123,12 @@ def patched(media: str, call: Call, old: Object, document: Any) -> Object:
     else:
         result = strategic_merge.apply(call.kind.resource, old, document)
     if not isinstance(result, dict):
-        raise BadRequest(f"the patch makes a {go_kind(result)} of the object")
+        raise BadRequest(f"the result of the patch is of type {go_kind(result)}, not an object")
     return result
 
 
-def _unusable(resource: Resource, media: str, document: Any, patched: Object, why: str) -> ApiError:
-    """A patch whose result is no object of its kind."""
+def _invalid_patch(resource: Resource, media: str, document: Any, patched: Object, why: str) -> ApiError:
+    """Return the error for a patch whose result is not a valid object of its kind."""
     if media == STRATEGIC:
         shown = quoted(as_go_prints(document))
     else:
@@ -150,7 +149,7 @@ async def _apply(
     if not isinstance(applied, dict):
         why = f"json: cannot unmarshal {go_kind(applied)} into Go value of type map[string]interface {{}}"
         raise BadRequest(f"error decoding YAML: {why}")
-    # Not normalized: what the server would fill in must not become the applier's. Unknown fields are refused by apply.
+    # Not normalized, so that the applier does not own fields the server fills in. Apply rejects unknown fields.
     write_options.check_strictness(resource, options, duplicates, call.warnings)
     if (applied.get("metadata") or {}).get("name"):
         write_options.check_name(route.name, applied)
@@ -184,5 +183,5 @@ async def _apply(
         try:
             entry = await writer.create(kind, route.namespace, obj, context)
         except AlreadyExists:
-            continue  # somebody else made it meanwhile: then this is a change of theirs
+            continue  # created concurrently; retry as an update
         return entry, 201

@@ -1,6 +1,4 @@
-"""
-An apiserver as a process: from its arguments to its exit code.
-"""
+"""The apiserver's process entry point: parses the arguments, runs the server and returns the exit code."""
 
 import gc
 import logging
@@ -20,12 +18,12 @@ def run(
     arguments: Sequence[str], program: str = "kube-apiserver", profile: "Callable[[], Profile] | None" = None
 ) -> int:
     """
-    Until SIGTERM or SIGINT. Returns the exit code.
+    Run until SIGTERM or SIGINT and return the exit code.
 
     Args:
-        profile: makes that of something else than a cluster; called once the arguments are known to be good.
+        profile: Creates a profile other than the cluster's. It is called after the arguments have been validated.
     """
-    gc.disable()  # what imports leave behind is little, and looking for it would take a tenth of the start
+    gc.disable()  # imports leave little garbage, and collecting it would take a tenth of the startup time
     parsed = options.parse(list(arguments), program)
     logging.basicConfig(
         level=logging.DEBUG if parsed.verbosity >= 4 else logging.INFO,
@@ -34,14 +32,14 @@ def run(
     from cluster.apiserver import app
     from cluster.apiserver.profile import CLUSTER
 
-    made = profile() if profile is not None else CLUSTER
-    # Objects live long here and are no cycles; frequent full collections would only cost time.
+    selected = profile() if profile is not None else CLUSTER
+    # Objects here are long-lived and not cyclic, so frequent full collections would only cost time.
     gc.freeze()
     gc.set_threshold(50_000, 20, 100)
     gc.enable()
     failed = False
     try:
-        uvloop.run(app.serve(parsed, made))
+        uvloop.run(app.serve(parsed, selected))
     except* (OSError, ValueError) as faults:
         failed = True
         for fault in faults.exceptions:

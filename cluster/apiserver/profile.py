@@ -1,7 +1,7 @@
 """
-What a control plane of another sort, served by this engine, has differently from a cluster.
+Profiles adapt the apiserver to control planes other than a cluster's, such as a federation.
 
-A cluster's own apiserver runs with `CLUSTER`: what is stored, and what its nodes use.
+A cluster's apiserver uses `CLUSTER`, which serves stored objects and the resource metrics API.
 """
 
 from collections.abc import Callable, Mapping
@@ -28,74 +28,74 @@ from cluster.machinery.objects import Object
 
 
 class Pages(Protocol):
-    """What is no API resource. Who may `get` or `post` a path is decided before."""
+    """A handler for non-resource URLs. Requests are authorized before they reach it."""
 
     def serves(self, path: str) -> bool:
-        """Whether the path is one of theirs."""
+        """Return whether this handler serves the path."""
 
     async def serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
         """Raises ApiError."""
 
 
 class Views(Protocol):
-    """Kinds whose objects lie elsewhere."""
+    """Serves resources whose objects are not in this server's store."""
 
     @property
     def pages(self) -> Pages | None:
-        """What else those tell who have the objects."""
+        """The non-resource URLs that these views also serve, if any."""
 
     async def serve(self, call: Call) -> web.StreamResponse:
-        """Any request on these kinds and their subresources. Raises ApiError."""
+        """Serve a request for these resources or their subresources. Raises ApiError."""
 
     async def run(self) -> None:
-        """What there is to do besides answering, for as long as the server runs."""
+        """Run background work for the lifetime of the server."""
 
     async def close(self) -> None:
-        """The server stops: what still runs ends."""
+        """Stop any remaining work at shutdown."""
 
 
 class PublicPages(Protocol):
-    """Static pages that anybody may read: they hold nothing of anybody's."""
+    """Static pages that are served without authentication. They contain no user data."""
 
     def find(self, request: web.BaseRequest) -> web.Response | None:
-        """None for a path that is none of theirs."""
+        """Return the page, or None if the path is not a public page."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Profile:
     definitions: tuple[Object, ...] = ()
-    """CustomResourceDefinitions, established, that are served and neither stored nor changed by anybody."""
+    """Established CustomResourceDefinitions that are served, but are not stored and cannot be changed."""
     replaceable: frozenset[str] = frozenset()
-    """Groups of these that others may take: with a definition of the same kinds, or with a server of their own."""
+    """Groups of `definitions` that users can take over with their own CRDs or an extension API server."""
     namespaces: tuple[str, ...] = ()
-    """Which are there besides the usual ones, and stay like these."""
+    """Additional system namespaces, which cannot be deleted."""
     only_stores: bool = False
-    """Nobody works on what is stored: Services get no addresses and ports, and there is no Service `kubernetes`."""
+    """Objects are only stored: Services get no cluster IPs or node ports, and there is no `kubernetes` Service."""
     plugins_off: frozenset[str] = frozenset()
-    """Admission plugins that would wait for controllers which do not run here."""
+    """Admission plugins to disable because they depend on controllers that do not run here."""
     plugins: tuple[type[Plugin], ...] = ()
-    """Admission plugins besides a cluster's."""
+    """Additional admission plugins."""
     authorizer: Callable[[ObjectReader], UserAuthorizer] | None = None
-    """For users whose rights hang on what is stored, as a kubelet's do."""
+    """An authorizer for users whose permissions depend on stored objects, as a kubelet's do."""
     token_sources: tuple[Callable[[Options], TokenSource], ...] = ()
-    """Who knows tokens besides those that the flags name."""
+    """Token authenticators in addition to those that the flags configure."""
     strategies: Mapping[str, MakeStrategy] = field(default_factory=dict)
-    """By `Resource.qualified`."""
+    """Strategy overrides, keyed by `Resource.qualified`."""
     views: Callable[[Registry, Authorizer, Kubelets], Views] | None = None
     viewed: frozenset[tuple[str, str]] = frozenset()
-    """(group, plural) of kinds that `views` serves: they can be read and not written."""
+    """(group, plural) of the read-only resources that `views` serves."""
     connected: frozenset[tuple[str, str, str]] = frozenset()
-    """(group, plural, subresource) of connections that `views` serves, of kinds that are otherwise stored."""
+    """(group, plural, subresource) of the connect subresources that `views` serves for stored resources."""
     public: Callable[[Options], PublicPages] | None = None
 
     @property
     def groups(self) -> frozenset[str]:
-        """Of the definitions: nobody else may define kinds in them."""
+        """The groups of `definitions` in which users cannot create CRDs."""
         return frozenset(definition["spec"]["group"] for definition in self.definitions) - self.replaceable
 
     @property
     def resources(self) -> tuple[Resource, ...]:
-        """Every built-in resource, as discovery tells it."""
+        """All built-in resources, as reported in discovery."""
         if not any((one.group, one.plural) in self.viewed for one in ALL):
             return ALL
         return tuple(

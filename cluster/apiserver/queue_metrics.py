@@ -1,4 +1,4 @@
-"""What is told of a controller inside the apiserver, under the names that all controllers' queues have."""
+"""The standard workqueue metrics for controllers that run inside the apiserver."""
 
 import time
 from bisect import bisect_left
@@ -7,12 +7,12 @@ _BUCKETS = (0.001, 0.01, 0.1, 1.0, 10.0)
 
 
 class QueueMetrics:
-    """Of a queue that holds one thing at most: that there is work."""
+    """Metrics for a queue with at most one item, which signals pending work."""
 
     def __init__(self, name: str) -> None:
         self._label = f'name="{name}"'
         self._since = 0.0
-        """When the work that waits came; 0 while there is none."""
+        """The time when the pending item was added; 0 if the queue is empty."""
         self._adds = 0
         self._waits = [0] * (len(_BUCKETS) + 1)
         self._waited = 0.0
@@ -29,7 +29,7 @@ class QueueMetrics:
             self._waited += waited
 
     def lines(self) -> list[str]:
-        """Prometheus' text form."""
+        """Return the metrics in the Prometheus text format."""
         name, total, buckets = "workqueue_queue_duration_seconds", 0, []
         for bound, count in zip((*(f"{one:g}" for one in _BUCKETS), "+Inf"), self._waits, strict=True):
             total += count

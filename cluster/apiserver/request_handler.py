@@ -1,6 +1,4 @@
-"""
-One request from the socket to the answer: who asks, for what, whether they may, and then the verb.
-"""
+"""The request pipeline: routing, authentication, authorization, flow control and dispatch to the verb."""
 
 import asyncio
 import logging
@@ -42,7 +40,7 @@ class Authenticate(Protocol):
 
 
 class RequestHandler:
-    """The aiohttp handler. `pages` serve what is no API resource."""
+    """The aiohttp request handler. `pages` serves the non-resource URLs."""
 
     def __init__(
         self,
@@ -63,7 +61,7 @@ class RequestHandler:
         connected: frozenset[tuple[str, str, str]] = frozenset(),
         public: PublicPages | None = None,
     ) -> None:
-        """`viewed` are the kinds, by group and plural, that `views` serve; of the `connected` one subresource."""
+        """`views` serves the `viewed` resources (group, plural) and the `connected` subresources."""
         self._registry = registry
         self._verbs = verbs
         self.subresources = subresources
@@ -110,7 +108,7 @@ class RequestHandler:
 
     async def _serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
         if self._public is not None and not found.resource and (page := self._public.find(request)) is not None:
-            return page  # whoever asks: a browser has no login before it has the page
+            return page  # unauthenticated, because a browser needs the page before it can log in
         user = await (self._user(request) if self._audit is None else self._audited_user(request, found, self._audit))
         attributes = _attributes(found, user)
         decision = await self._authorizer.authorize(attributes)
@@ -120,16 +118,16 @@ class RequestHandler:
             raise refusal(attributes, decision.reason)
         if found.verb == "watch" or found.subresource in _LONG_RUNNING:
             return await self._run(request, attributes, found)
-        place = await self._in_flight.enter(attributes, seconds_allowed(found, self._request_timeout))
+        slot = await self._in_flight.enter(attributes, seconds_allowed(found, self._request_timeout))
         if self._aggregator.remote and self._aggregator.find(found) is not None:
-            # However slow that server is, ours has room for others.
-            place.delegate()
+            # Release the seat, so that a slow extension API server does not block other requests.
+            slot.delegate()
         try:
             response = await self._run(request, attributes, found)
         finally:
-            place.leave()
-        if place.flow is not None and not response.prepared:
-            response.headers.update(place.flow.headers)
+            slot.leave()
+        if slot.flow is not None and not response.prepared:
+            response.headers.update(slot.flow.headers)
         return response
 
     async def _run(self, request: web.BaseRequest, attributes: Attributes, found: Route) -> web.StreamResponse:
@@ -137,18 +135,18 @@ class RequestHandler:
         if self._aggregator.remote:
             other = self._aggregator.find(found)
             if other is not None:
-                _let_go_on(request)
+                _send_continue(request)
                 return await other.serve(request, found, user)
         if not found.resource:
             return await self._pages.serve(request, found, user)
         if not segments_are_safe(found):
-            raise BadRequest(f"the path {found.path!r} holds a name that no object can have")
+            raise BadRequest(f"the path {found.path!r} contains an invalid object name")
         long_running = found.verb == "watch" or found.subresource in _LONG_RUNNING
         if attributes.verb not in _READS and not long_running and (request.content_length or 0) > BODY_LIMIT:
-            raise too_large()  # before a byte of it is awaited
-        _let_go_on(request)
+            raise too_large()  # reject before reading the body
+        _send_continue(request)
         if found.subresource in _SESSIONS and found.verb == "get":
-            # A WebSocket begins with a GET, but who may only read Pods shall not run programs in them.
+            # A WebSocket starts with a GET, but read access to Pods must not allow running commands in them.
             session = replace(attributes, verb="create")
             decision = await self._authorizer.authorize(session)
             if not decision.allowed:
@@ -160,27 +158,27 @@ class RequestHandler:
         return await impersonated(user, request.headers, self._authorizer)
 
     async def _audited_user(self, request: web.BaseRequest, found: Route, audit: "Audit") -> UserInfo:
-        asked = _attributes(found, ANONYMOUS)
-        audit.remember(request, asked)
+        attributes = _attributes(found, ANONYMOUS)
+        audit.remember(request, attributes)
         user = await self._authenticate(request)
         long_running = found.verb == "watch" or found.subresource in _LONG_RUNNING
-        await audit.begin(request, replace(asked, user=user), long_running=long_running)
-        acting = await impersonated(user, request.headers, self._authorizer)
-        if acting is not user:
-            audit.impersonated(request, acting)
-        return acting
+        await audit.begin(request, replace(attributes, user=user), long_running=long_running)
+        effective_user = await impersonated(user, request.headers, self._authorizer)
+        if effective_user is not user:
+            audit.impersonated(request, effective_user)
+        return effective_user
 
     async def _resource(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse:
         kind = self._registry.find(found.group, found.version, found.resource)
         if kind is None:
             if (found.group, found.resource, found.verb) == ("", "bindings", "create") and found.namespace:
-                # The first API's way to assign a Pod; the name is in the body.
+                # The legacy bindings resource; the Pod's name is in the body.
                 pods = self._registry.kind(PODS)
                 return await binding_and_eviction.bind(self._verbs, Call(request, found, user, pods))
             special = await self._reviews.serve(request, found, user)
             if special is not None:
                 return special
-            # Perhaps another apiserver serves it since a moment ago, and its definition is still on the way to us.
+            # The CRD may have just been created through another apiserver and not be in the cache yet.
             kind = await self._registry.find_current(found.group, found.version, found.resource)
             if kind is None:
                 return responses.no_such_page(found.path)
@@ -202,7 +200,7 @@ class RequestHandler:
             if (
                 self._views is not None
                 and (found.group, found.resource) in self._viewed
-                and not (kind.custom and "create" in kind.resource.verbs)  # else somebody has defined and stores them
+                and not (kind.custom and "create" in kind.resource.verbs)  # a user's CRD has taken over the group
             ):
                 return await self._views.serve(call)
             if found.subresource:
@@ -224,13 +222,13 @@ def _attributes(found: Route, user: UserInfo) -> Attributes:
 
 
 class Audit(Protocol):
-    """Who writes down what is asked; None where nothing is written down."""
+    """The audit recorder."""
 
-    def remember(self, request: web.BaseRequest, asked: Attributes) -> None:
-        """What is asked, before it is known by whom."""
+    def remember(self, request: web.BaseRequest, attributes: Attributes) -> None:
+        """Save the request's attributes before authentication."""
 
     async def begin(self, request: web.BaseRequest, attributes: Attributes, *, long_running: bool) -> None:
-        """It is known who asks. Raises InternalError when it cannot be written down and has to be."""
+        """Start auditing an authenticated request. Raises InternalError if a mandatory event cannot be stored."""
 
     def impersonated(self, request: web.BaseRequest, user: UserInfo) -> None: ...
 
@@ -239,7 +237,7 @@ class Audit(Protocol):
     def failed(self, request: web.BaseRequest, fault: Exception) -> None: ...
 
     def annotations(self, request: web.BaseRequest) -> dict[str, str]:
-        """Where admission writes what it has to say."""
+        """Return the mapping to which admission adds audit annotations."""
 
 
 class Pages(Protocol):
@@ -248,11 +246,11 @@ class Pages(Protocol):
 
 class Reviews(Protocol):
     async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse | None:
-        """None when it is none of the kinds that are answered but not stored."""
+        """Serve a virtual (unstored) resource, or return None for any other resource."""
 
 
-def _let_go_on(request: web.BaseRequest) -> None:
-    """A client with a big body asks first, and this is the answer; refusals come instead of it."""
+def _send_continue(request: web.BaseRequest) -> None:
+    """Send 100 Continue if the client is waiting for it. A rejected request gets its error instead."""
     if request.headers.get("Expect", "").lower() == "100-continue" and request.transport is not None:
         request.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
@@ -261,11 +259,11 @@ def _prefers_yaml(request: web.BaseRequest) -> bool:
     try:
         return negotiate(request.headers["Accept"]).yaml and request.rel_url.path.startswith("/api")
     except ApiError:
-        return False  # the refusal itself, in JSON
+        return False  # the NotAcceptable error itself is sent as JSON
 
 
 def _name_in_selector(found: Route) -> str:
-    """A list or watch of one name counts as asking for that name."""
+    """Return the name in a `metadata.name` field selector, which is authorized like a request for that name."""
     selector = found.query.get("fieldSelector", "")
     if found.verb in ("list", "watch", "deletecollection") and selector.startswith("metadata.name="):
         name = selector[len("metadata.name=") :].lstrip("=")

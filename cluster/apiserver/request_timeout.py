@@ -1,5 +1,5 @@
 """
-How long an ordinary request may take: the server's `--request-timeout`, or less when the client says so.
+The timeout of a request: the server's `--request-timeout`, or the client's `timeout` if that is shorter.
 
 Source: k8s.io/apiserver, pkg/endpoints/filters/request_deadline.go.
 """
@@ -11,7 +11,7 @@ from cluster.machinery.status_errors import BadRequest
 
 
 def seconds_allowed(found: Route, longest: float) -> float:
-    """Raises BadRequest for a `timeout` parameter that is no duration; 0 and more than `longest` mean `longest`."""
+    """Return the timeout in seconds; 0 and larger values mean `longest`. Raises BadRequest for an invalid duration."""
     text = found.query.get("timeout", "")
     if not text:
         return longest

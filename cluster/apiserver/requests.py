@@ -1,7 +1,7 @@
 """
-Who asks for what: the values that authentication, authorization and admission pass on.
+The data types and interfaces that authentication, authorization and admission share.
 
-Called by the apiserver's handlers. Pure data; the names and meanings are upstream's.
+The names and meanings are upstream's.
 """
 
 from collections.abc import Mapping, Sequence
@@ -27,12 +27,12 @@ class UserInfo:
 
 ANONYMOUS = UserInfo("system:anonymous", ("system:unauthenticated",))
 LOOPBACK = UserInfo("system:apiserver", ("system:masters", "system:authenticated"))
-"""The apiserver itself, when it writes its own objects."""
+"""The identity for the apiserver's own writes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Attributes:
-    """What is asked. A non-resource request has `path` and an empty `resource`."""
+    """The attributes of a request for authorization. A non-resource request has a `path` and an empty `resource`."""
 
     user: UserInfo
     verb: str
@@ -40,12 +40,12 @@ class Attributes:
     group: str = ""
     version: str = ""
     resource: str = ""
-    """Plural."""
+    """The plural resource name."""
     subresource: str = ""
     namespace: str = ""
     name: str = ""
     path: str = ""
-    """URL path; always set, decisive only for a non-resource request."""
+    """The URL path. It is always set, but only authorizes non-resource requests."""
     label_selector: str = ""
     field_selector: str = ""
 
@@ -58,9 +58,9 @@ class Attributes:
 class Decision:
     allowed: bool
     reason: str = ""
-    """For the log and for SubjectAccessReview's status; never needed to understand a 403."""
+    """For the log and the status of a SubjectAccessReview. A 403 must be understandable without it."""
     denied: bool = False
-    """True ends the chain of authorizers; False and not allowed means "no opinion"."""
+    """True stops the authorizer chain. Neither allowed nor denied means "no opinion"."""
 
 
 class Authorizer(Protocol):
@@ -69,55 +69,55 @@ class Authorizer(Protocol):
 
 class ObjectReader(Protocol):
     """
-    Read-only view of what is stored, from the watch cache: no I/O, a few milliseconds late at most.
+    Read-only access to the watch cache: no I/O, and at most a few milliseconds stale.
 
-    The objects are shared; nobody may change them.
+    The returned objects are shared and must not be modified.
     """
 
     def get(self, resource: Resource, namespace: str, name: str) -> Object | None: ...
 
     def list(self, resource: Resource, namespace: str = "") -> Sequence[Object]:
-        """All objects of the resource, or those of one namespace."""
+        """Return all objects of the resource, or those in one namespace."""
 
     def version(self, resource: Resource) -> int:
-        """A number that changes whenever any object of the resource does: the key of derived caches."""
+        """Return a number that changes whenever any object of the resource does, for invalidating derived caches."""
 
     async def get_current(self, resource: Resource, namespace: str, name: str) -> Object | None:
-        """As `get`, but never older than the moment of the call (one quorum read)."""
+        """Like `get`, but consistent: the result includes all earlier writes (one quorum read)."""
 
 
 class ObjectWriter(Protocol):
-    """The registry's write path for the apiserver's own objects: validated and stored, not admitted or authorized."""
+    """The write path for the apiserver's own objects, with validation but without admission or authorization."""
 
     async def create(self, resource: Resource, obj: Object) -> Object:
         """Raises AlreadyExists, Invalid."""
 
     async def update(self, resource: Resource, obj: Object, subresource: str = "") -> Object:
         """
-        Change the object, or its `status`; with `metadata.resourceVersion` as precondition when it is set.
+        Update the object or its `status`. `metadata.resourceVersion`, if set, is a precondition.
 
-        Raises NotFound, Conflict, Invalid.
+        Raises NotFound, Conflict or Invalid.
         """
 
 
 @dataclass(slots=True)
 class Reinvocation:
     """
-    What webhooks and policies that change objects keep of one request between two rounds of the chain.
+    The per-request state of mutating webhooks and policies across reinvocation.
 
-    There is a second round when one of them has changed what others had already seen, and never a third.
+    The chain runs a second time, but never a third, if an object is mutated after an earlier plugin has seen it.
     """
 
     wanted: bool = False
     second: bool = False
-    """The chain runs for the second time."""
+    """Whether this is the second pass."""
     state: dict[str, Any] = field(default_factory=dict)
-    """By plugin name, whatever that plugin needs."""
+    """Plugin-specific state, by plugin name."""
 
 
 @dataclass(slots=True)
 class AdmissionRequest:
-    """One write on its way in. Mutating plugins change `obj` in place; validating ones only raise."""
+    """A request in admission. Mutating plugins modify `obj` in place; validating plugins only raise errors."""
 
     operation: str
     """CREATE, UPDATE, DELETE or CONNECT."""
@@ -125,39 +125,39 @@ class AdmissionRequest:
     subresource: str
     namespace: str
     name: str
-    """Empty on a create with generateName, until the name is made."""
+    """Empty for a create with generateName until the name has been generated."""
     obj: Object | None
     """
-    None on DELETE. For a subresource that has a kind of its own, that object: Binding, Scale, Eviction, TokenRequest;
-    on CONNECT the options, PodExecOptions and the like.
+    None for DELETE. For a subresource with its own kind, that object (Binding, Scale, Eviction, TokenRequest). For
+    CONNECT, the options, such as PodExecOptions.
     """
     old: Object | None
-    """None on CREATE. Never changed by plugins."""
+    """None for CREATE. Plugins must not modify it."""
     user: UserInfo
     dry_run: bool = False
     options: Object = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
     """Sent to the client as Warning headers."""
     annotations: dict[str, str] = field(default_factory=dict)
-    """For the audit log; keys are `plugin.example/what`."""
+    """Audit annotations, with keys of the form `plugin.example/key`."""
     reinvocation: Reinvocation | None = None
-    """Made by the first plugin that needs it."""
+    """Created by the first plugin that needs it."""
     changed: bool = False
-    """A webhook or policy has changed the object: what only the server may set has to be put right again."""
+    """Set if a webhook or policy mutated the object, so that server-managed fields must be reset."""
 
 
 class Admission(Protocol):
-    """The whole chain, as the registry sees it."""
+    """The admission chain, as the registry uses it."""
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        """Raises ApiError (mostly Forbidden or Invalid) to refuse."""
+        """Mutate the object. Raises ApiError (usually Forbidden or Invalid) to reject the request."""
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Runs after the object is defaulted, mutated and validated. Raises ApiError to refuse."""
+        """Validate the object after defaulting, mutation and schema validation. Raises ApiError to reject it."""
 
 
 def user_info(user: UserInfo) -> Object:
-    """As the API shows a user."""
+    """Return the user in its API form."""
     info: Object = {"username": user.name}
     if user.uid:
         info["uid"] = user.uid
@@ -169,7 +169,7 @@ def user_info(user: UserInfo) -> Object:
 
 
 def refuse(request: AdmissionRequest, why: str) -> Forbidden:
-    """`pods "x" is forbidden: why`, for the object of the request; without a name its generateName is shown."""
+    """Return the error `pods "x" is forbidden: why` for the request's object, using generateName if it has no name."""
     metadata = metadata_of(request)
     name = request.name or metadata.get("name") or metadata.get("generateName") or "Unknown"
     return forbidden(request.resource.group, request.resource.plural, name, why)

@@ -1,6 +1,4 @@
-"""
-Answers as aiohttp responses: bytes that are ready, Status objects, and what a client gets when something fails.
-"""
+"""Builds aiohttp responses from encoded bodies, Status objects and errors."""
 
 import logging
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -26,14 +24,14 @@ log = logging.getLogger(__name__)
 JSON = "application/json"
 YAML = "application/yaml"
 LARGE = 1 << 20  # bytes
-_OWN_GROUPS = frozenset(resource.group for resource in resources.ALL)
+_BUILT_IN_GROUPS = frozenset(resource.group for resource in resources.ALL)
 _NO_CACHE = "no-cache, private"
 
 
 def body(
     data: bytes, *, status: int = 200, headers: Mapping[str, str] | None = None, content_type: str = JSON
 ) -> web.Response:
-    """`data` as it is."""
+    """Return a response with `data` as its body."""
     return web.Response(
         body=data,
         status=status,
@@ -43,10 +41,12 @@ def body(
 
 def pieces(data: list[bytes], *, whole: bool = False) -> web.Response:
     """
-    One body of many, which `data` loses. Large ones go out piece by piece: together they would be in memory twice.
+    Return a response whose body is the parts in `data`, which is consumed.
+
+    Large bodies are streamed, because joining them would double their memory use.
 
     Args:
-        whole: put them together whatever their size, for who reads the body once more.
+        whole: Always join the parts, for callers that read the body again.
     """
     if whole or sum(map(len, data)) < LARGE:
         return body(b"".join(data))
@@ -62,10 +62,10 @@ def pieces(data: list[bytes], *, whole: bool = False) -> web.Response:
 
 
 def as_yaml(response: web.StreamResponse) -> web.StreamResponse:
-    """The same object as YAML, keys sorted; what is no JSON object stays as it is."""
+    """Convert a JSON response to YAML with sorted keys. Other responses are unchanged."""
     if not isinstance(response, web.Response) or response.content_type != JSON or not isinstance(response.body, bytes):
         return response
-    from cluster.machinery import yaml_document  # few clients ask for it
+    from cluster.machinery import yaml_document  # few clients request YAML
 
     response.body = yaml_document.dump(orjson.loads(response.body)).encode()
     response.headers["Content-Type"] = YAML
@@ -91,14 +91,14 @@ def page_not_found() -> web.Response:
 
 
 def no_such_page(path: str) -> web.Response:
-    """Below a group of our own a Status, elsewhere a line of text."""
+    """Return a 404: a Status under a built-in API group, otherwise plain text."""
     parts = path.split("/")
-    own = path.startswith("/api/") or (path.startswith("/apis/") and len(parts) > 3 and parts[2] in _OWN_GROUPS)
+    own = path.startswith("/api/") or (path.startswith("/apis/") and len(parts) > 3 and parts[2] in _BUILT_IN_GROUPS)
     return error(path_not_found()) if own else page_not_found()
 
 
 def as_api_error(fault: Exception) -> ApiError:
-    """What a client is told about any failure. Faults of our own are logged with their trace, never shown."""
+    """Convert any exception to an API error. Internal errors are logged with a traceback; their message is withheld."""
     if isinstance(fault, ApiError):
         return fault
     if isinstance(fault, StoreError):
@@ -116,15 +116,15 @@ def as_api_error(fault: Exception) -> ApiError:
             return Timeout("Timeout: request did not complete within the allotted timeout", code=504)
         return ServiceUnavailable("the store is not available, try again", retry_after=1)
     if isinstance(fault, web.RequestPayloadError):
-        return BadRequest("the request body ends early or is badly framed")
+        return BadRequest("the request body is truncated or malformed")
     if isinstance(fault, TimeoutError):
         return Timeout("Timeout: request did not complete within the allotted timeout")
-    log.error("a request failed inside the apiserver", exc_info=fault)
+    log.error("internal error while serving a request", exc_info=fault)
     return InternalError(f"Internal error occurred: {type(fault).__name__}")
 
 
 def add_warnings(response: web.StreamResponse, warnings: Sequence[str]) -> None:
-    """One Warning header each, as RFC 7234 has it; equal ones once."""
+    """Add an RFC 7234 Warning header for each distinct warning."""
     for warning in dict.fromkeys(warnings):
-        shown = warning.replace("\\", "\\\\").replace('"', '\\"').replace("\n", " ").replace("\r", " ")
-        response.headers.add("Warning", f'299 - "{shown}"')
+        escaped = warning.replace("\\", "\\\\").replace('"', '\\"').replace("\n", " ").replace("\r", " ")
+        response.headers.add("Warning", f'299 - "{escaped}"')

@@ -1,7 +1,6 @@
 """
-Questions that are posted as objects: who am I, may I, may they, is this token good. Nothing is stored.
+The review APIs: TokenReview, SelfSubjectReview, and the access and rules reviews. Reviews are not stored.
 
-Called by   the registry for creates of the resources in REVIEWS.
 Source: kubernetes, pkg/registry/authentication and pkg/registry/authorization.
 """
 
@@ -29,7 +28,7 @@ REVIEWS = frozenset(
         ("authorization.k8s.io", "selfsubjectrulesreviews"),
     }
 )
-"""(group, plural) of what `Reviews.handle_review` answers."""
+"""(group, plural) of the resources that `Reviews.handle_review` serves."""
 
 
 def _now() -> dt.datetime:
@@ -50,11 +49,11 @@ class Reviews:
 
     async def handle_review(self, resource: Resource, obj: Object, user: UserInfo, namespace: str = "") -> Object:
         """
-        Answer a posted review with the object to send back (201): what was asked, with `status`.
+        Evaluate a review and return it with its `status`.
 
         Raises:
-            Invalid, BadRequest: The question is incomplete or contradicts itself.
-            NotFound: The resource is no review.
+            Invalid, BadRequest: The review is incomplete or inconsistent.
+            NotFound: The resource is not a review.
         """
         match resource.plural:
             case "tokenreviews":
@@ -63,18 +62,18 @@ class Reviews:
                 return self._self(obj, user)
             case "subjectaccessreviews":
                 _check(resource, obj)
-                return await self._access(obj, _asked_user(obj))
+                return await self._access(obj, _subject(obj))
             case "localsubjectaccessreviews":
                 _require_namespace(obj, namespace)
                 _check(resource, obj)
-                return await self._access(obj, _asked_user(obj))
+                return await self._access(obj, _subject(obj))
             case "selfsubjectaccessreviews":
                 _check(resource, obj)
                 return await self._access(obj, user)
             case "selfsubjectrulesreviews":
                 return self._rules(obj, user)
             case _:
-                raise NotFound(f"{resource.qualified} is no review")
+                raise NotFound(f"{resource.qualified} is not a review resource")
 
     async def _token(self, obj: Object) -> Object:
         spec = obj.get("spec") or {}
@@ -98,13 +97,13 @@ class Reviews:
         return {**obj, "metadata": metadata, "status": {"userInfo": user_info(user)}}
 
     async def _access(self, obj: Object, user: UserInfo) -> Object:
-        decision = await self._authorizer.authorize(_question(obj, user))
+        decision = await self._authorizer.authorize(_attributes(obj, user))
         status: Object = {"allowed": decision.allowed}
         if decision.denied:
             status["denied"] = True
         if decision.reason:
             status["reason"] = decision.reason
-        if unread := _unread_selectors(obj):
+        if unread := _selector_errors(obj):
             status["evaluationError"] = ", ".join(unread)
         return {**obj, "status": status}
 
@@ -124,15 +123,15 @@ class Reviews:
                 status["nonResourceRules"].append(urls)
         if error:
             status["evaluationError"] = error
-        # Upstream answers with a new object: neither the asked spec nor any metadata comes back.
+        # Upstream returns a new object, without the submitted spec or metadata.
         return {"kind": obj["kind"], "apiVersion": obj["apiVersion"], "metadata": {}, "spec": {}, "status": status}
 
 
-def _unread_selectors(obj: Object) -> list[str]:
-    """Selectors of a newer client's, with operators that nobody here knows: they narrow nothing."""
-    asked, found = (obj.get("spec") or {}).get("resourceAttributes") or {}, []
+def _selector_errors(obj: Object) -> list[str]:
+    """Return errors for selectors with unknown operators, which newer clients may send. They are ignored."""
+    attributes, found = (obj.get("spec") or {}).get("resourceAttributes") or {}, []
     for key in ("fieldSelector", "labelSelector"):
-        operators = [one.get("operator") for one in (asked.get(key) or {}).get("requirements") or ()]
+        operators = [one.get("operator") for one in (attributes.get(key) or {}).get("requirements") or ()]
         known = [operator in SET_OPERATORS for operator in operators]
         if not all(known):
             how = "partially ignored" if any(known) else "ignored"
@@ -142,37 +141,37 @@ def _unread_selectors(obj: Object) -> list[str]:
 
 def _check(resource: Resource, obj: Object) -> None:
     if faults := validate_access_review(obj):
-        # Upstream's internal objects have forgotten of which kind they are.
+        # Upstream's error has no kind here, because its internal objects have none.
         raise invalid(resource.group, "", "", [fault.as_cause() for fault in faults])
 
 
-def _asked_user(obj: Object) -> UserInfo:
+def _subject(obj: Object) -> UserInfo:
     spec = obj.get("spec") or {}
     extra = {key.lower(): tuple(values or ()) for key, values in (spec.get("extra") or {}).items()}
     return UserInfo(spec.get("user") or "", tuple(spec.get("groups") or ()), spec.get("uid") or "", extra)
 
 
-def _question(obj: Object, user: UserInfo) -> Attributes:
+def _attributes(obj: Object, user: UserInfo) -> Attributes:
     spec = obj.get("spec") or {}
-    if asked := spec.get("resourceAttributes"):
+    if attributes := spec.get("resourceAttributes"):
         return Attributes(
             user=user,
-            verb=asked.get("verb") or "",
-            group=asked.get("group") or "",
-            version=asked.get("version") or "",
-            resource=asked.get("resource") or "",
-            subresource=asked.get("subresource") or "",
-            namespace=asked.get("namespace") or "",
-            name=asked.get("name") or "",
-            label_selector=_selector(asked.get("labelSelector")),
-            field_selector=_selector(asked.get("fieldSelector")),
+            verb=attributes.get("verb") or "",
+            group=attributes.get("group") or "",
+            version=attributes.get("version") or "",
+            resource=attributes.get("resource") or "",
+            subresource=attributes.get("subresource") or "",
+            namespace=attributes.get("namespace") or "",
+            name=attributes.get("name") or "",
+            label_selector=_selector(attributes.get("labelSelector")),
+            field_selector=_selector(attributes.get("fieldSelector")),
         )
-    asked = spec.get("nonResourceAttributes") or {}
-    return Attributes(user=user, verb=asked.get("verb") or "", path=asked.get("path") or "")
+    attributes = spec.get("nonResourceAttributes") or {}
+    return Attributes(user=user, verb=attributes.get("verb") or "", path=attributes.get("path") or "")
 
 
 def _selector(selector: Object | None) -> str:
-    """A selector as text: `rawSelector` as it is, or requirements spelled out; one of several values is `in`."""
+    """Format a selector as a string, from `rawSelector` or from its requirements."""
     if not selector:
         return ""
     if raw := selector.get("rawSelector"):
@@ -193,7 +192,7 @@ def _selector(selector: Object | None) -> str:
             case "DoesNotExist":
                 terms.append(f"!{key}")
             case _:
-                continue  # unknown operators narrow nothing: upstream drops them too
+                continue  # as upstream, ignore unknown operators
     return ",".join(terms)
 
 

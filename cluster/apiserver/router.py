@@ -1,7 +1,7 @@
 """
-What a URL and a method ask for.
+Parses a request's method and URL into a verb and a resource.
 
-Pure. Source of the rules: k8s.io/apiserver, pkg/endpoints/request/requestinfo.go.
+Pure functions. Source of the rules: k8s.io/apiserver, pkg/endpoints/request/requestinfo.go.
 """
 
 from collections.abc import Mapping
@@ -12,16 +12,16 @@ from cluster.apiserver.requests import Attributes, UserInfo
 from cluster.machinery.status_errors import BadRequest
 
 Query = Mapping[str, str]
-"""Decoded parameters; of a repeated one the first, as upstream takes it."""
+"""The decoded query parameters. As upstream, the first value of a repeated parameter is used."""
 
 _VERBS = {"POST": "create", "GET": "get", "HEAD": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
-# Not namespaces below /namespaces/NAME/, but parts of the Namespace itself.
+# Subresources of a Namespace, as opposed to namespaced resources under /namespaces/NAME/.
 _NAMESPACE_SUBRESOURCES = frozenset({"status", "finalize"})
 
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """A request taken apart. `resource` is empty for everything that is no API resource."""
+    """A parsed request. `resource` is empty for non-resource URLs."""
 
     method: str
     path: str
@@ -34,10 +34,10 @@ class Route:
     name: str = ""
     subresource: str = ""
     tail: str = ""
-    """What follows the subresource, for proxies: `/healthz` or empty."""
+    """The rest of the path after the subresource, for proxies: e.g. `/healthz`, or empty."""
 
     def flag(self, name: str) -> bool:
-        """A boolean parameter as upstream reads it: present and neither empty-false, 0 nor false."""
+        """Return a boolean parameter as upstream reads it: true if present, unless its value is 0 or false."""
         value = self.query.get(name)
         return value is not None and value not in ("false", "0", "False", "FALSE", "f", "F")
 
@@ -52,7 +52,7 @@ def parse_query(text: str) -> Query:
 
 
 def route(method: str, raw_path: str, query_string: str) -> Route:
-    """Raises BadRequest for a path that is no UTF-8 or holds what no name may hold."""
+    """Parse a request. Raises BadRequest if the path is not valid UTF-8 or contains a NUL character."""
     query = parse_query(query_string)
     try:
         path = unquote(raw_path, errors="strict") if "%" in raw_path else raw_path
@@ -60,7 +60,7 @@ def route(method: str, raw_path: str, query_string: str) -> Route:
         raise BadRequest("the URL is not UTF-8") from None
     if "\0" in path:
         raise BadRequest("the URL contains a NUL character")
-    # Split before decoding: a name with an encoded slash is a bad name, not a longer path.
+    # Split before decoding, so that an encoded slash makes an invalid name rather than a new segment.
     parts = [unquote(p) for p in raw_path.split("/") if p]
     plain = Route(method, path, method.lower(), query)
     if len(parts) >= 3 and parts[0] == "api":
@@ -97,7 +97,7 @@ def route(method: str, raw_path: str, query_string: str) -> Route:
 
 
 def segments_are_safe(route: Route) -> bool:
-    """Names that could leave their place in the store: `.`, `..`, a slash, a percent sign."""
+    """Return False for names that could escape their key prefix: `.`, `..`, or any with a slash or percent sign."""
     return all(
         part not in (".", "..") and "/" not in part and "%" not in part
         for part in (route.namespace, route.name, route.subresource)
@@ -107,7 +107,7 @@ def segments_are_safe(route: Route) -> bool:
 def attributes_of(
     route: Route, user: UserInfo, name: str = "", label_selector: str = "", field_selector: str = ""
 ) -> Attributes:
-    """What authorizers are asked about a request; without a name about the requests for every one."""
+    """Return the authorization attributes of a request. Without `name`, they cover all names."""
     return Attributes(
         user=user,
         verb=route.verb,

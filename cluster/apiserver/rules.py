@@ -1,6 +1,4 @@
-"""
-The rules of the API that the write path applies: shapes, defaults, validation and field ownership.
-"""
+"""The API rules that the write path applies: schemas, defaults, validation and field ownership."""
 
 import functools
 from collections.abc import Sequence
@@ -20,17 +18,19 @@ __all__ = ["apply_defaults", "managed_fields", "normalize", "validate_create", "
 
 def normalize(resource: Resource, obj: Object, empty: list[GivenEmpty] | None = None) -> list[str]:
     """
-    In place; returns faults of strict decoding. Raises BadRequest on wrong types.
+    Normalize an object in place and return its strict decoding errors. Raises BadRequest for wrong types.
 
     Args:
-        empty: Filled with the lists and maps that were given, and empty.
+        empty: Receives the lists and maps that were explicitly empty.
     """
     return schemas().normalize(resource, obj, empty)
 
 
 @functools.cache
 def zero_status(resource: Resource) -> Object | None:
-    """The status that upstream's types write for an object without one; shared, copy before use."""
+    """
+    Return the status that upstream serializes for an object without one. The result is shared; copy it before use.
+    """
     probe: Object = {"kind": resource.kind, "apiVersion": resource.api_version, "metadata": {}, "status": {}}
     normalize(resource, probe)
     return probe.get("status")

@@ -1,6 +1,4 @@
-"""
-Who may in: authentication, authorization and token signing, put together from the flags.
-"""
+"""Builds authentication, authorization and token signing from the flags."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -48,7 +46,7 @@ class Security:
         return user
 
     def watch_files(self, files: FileChanges) -> None:
-        """Take up changed CAs, tokens and ServiceAccount keys."""
+        """Reload the CAs, tokens, ServiceAccount keys and configuration files when they change."""
         options = self.options
         files.on_change("the token file", [options.token_auth_file], self._reload_tokens)
         files.on_change(
@@ -80,7 +78,7 @@ class Security:
 
 
 def _peer(request: web.BaseRequest) -> bytes | None:
-    """The client's verified certificate, read once a connection."""
+    """Return the client's verified certificate, if any."""
     transport = request.transport
     tls = transport.get_extra_info("ssl_object") if transport is not None else None
     if tls is None:
@@ -90,7 +88,7 @@ def _peer(request: web.BaseRequest) -> bytes | None:
 
 
 def build(options: Options, registry: Registry, profile: Profile = CLUSTER) -> Security:
-    """Reads the files that the flags name. Raises OSError or ValueError for one that is missing or wrong."""
+    """Build the components from the configured files. Raises OSError or ValueError for a missing or invalid file."""
     keys = _verification_keys(options)
     uses = LegacyTokenUse(registry)
     issuers = options.service_account_issuer
@@ -135,7 +133,7 @@ def _verification_keys(options: Options) -> list[VerificationKey]:
 
 
 def _token_pages(options: Options, issuer: TokenIssuer | None, keys: list[VerificationKey]) -> dict[str, bytes]:
-    """What others need to check our tokens by themselves."""
+    """Return the issuer discovery documents, which let other systems verify ServiceAccount tokens."""
     if issuer is None or not options.service_account_issuer[0].startswith("https://"):
         return {}
     own = f"https://{options.advertise_address}:{options.secure_port}{_JWKS_PATH}"

@@ -1,5 +1,5 @@
 """
-The apiserver's TLS: its certificate, made when none is given, and the optional one of the client.
+The apiserver's TLS configuration: its serving certificate (self-signed by default) and optional client certificates.
 """
 
 import functools
@@ -21,7 +21,7 @@ NAMES = (
 
 
 def serving_files(options: Options, service_address: str) -> tuple[str, str]:
-    """Paths of certificate and key; apiserver.crt and .key in cert-dir are made when they are not there."""
+    """Return the certificate and key paths. Without a configured certificate, create one in cert-dir if needed."""
     if options.tls_cert_file:
         return options.tls_cert_file, options.tls_private_key_file
     directory = Path(options.cert_dir)
@@ -34,7 +34,7 @@ def serving_files(options: Options, service_address: str) -> tuple[str, str]:
 
 
 def server_context(options: Options, certificate: str, key: str) -> ssl.SSLContext:
-    """TLS 1.2 or newer; a client may show a certificate of the cluster's or the front proxy's CA, and need not."""
+    """Return a TLS 1.2+ context that accepts, but does not require, certificates from the client or front proxy CA."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.load_cert_chain(certificate, key)
@@ -47,5 +47,5 @@ def server_context(options: Options, certificate: str, key: str) -> ssl.SSLConte
 
 
 def serving_context(options: Options, certificate: str, key: str) -> RenewedContext:
-    """Made anew by `renew`: the apiserver watches its files already."""
+    """Return a context that is reloaded by `renew`. The apiserver already watches the files."""
     return RenewedContext.of(functools.partial(server_context, options, certificate, key))

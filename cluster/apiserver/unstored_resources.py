@@ -1,6 +1,4 @@
-"""
-Resources that are answered and never stored: access and token reviews, component statuses, metrics of Prometheus.
-"""
+"""Virtual resources that are served but never stored: reviews, component statuses and Prometheus-backed metrics."""
 
 from datetime import UTC, datetime
 
@@ -9,7 +7,7 @@ from aiohttp import web
 from cluster.api import printers, resources
 from cluster.apiserver import responses, rules, write_options
 from cluster.apiserver.call import manager_of
-from cluster.apiserver.monitoring.metric_answers import MetricAnswers
+from cluster.apiserver.monitoring.custom_metrics import CustomMetricsApi
 from cluster.apiserver.negotiation import TABLE, negotiate
 from cluster.apiserver.registry.generic import now_text
 from cluster.apiserver.requests import UserInfo
@@ -24,13 +22,13 @@ _UNTRACKED = frozenset({"selfsubjectreviews", "selfsubjectrulesreviews"})
 
 
 class ReviewServer:
-    def __init__(self, reviews: Reviews, etcd: Backend, metrics: MetricAnswers | None = None) -> None:
+    def __init__(self, reviews: Reviews, etcd: Backend, metrics: CustomMetricsApi | None = None) -> None:
         self._metrics = metrics
         self._reviews = reviews
         self._etcd = etcd
 
     async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse | None:
-        """None for a resource that nobody knows."""
+        """Serve a virtual resource, or return None for any other resource."""
         if self._metrics is not None and (measured := await self._metrics.serve(found)) is not None:
             return measured
         resource = resources.by_path(found.group, found.version, found.resource)

@@ -1,8 +1,4 @@
-"""
-The verbs on resources: from a routed request to the registry, and the answer back.
-
-Called by request_handler.py for authenticated and authorized requests.
-"""
+"""The verb handlers: pass an authenticated and authorized request to the registry and build the response."""
 
 from functools import partial
 
@@ -50,7 +46,7 @@ class Verbs:
                 return await self.write(call)
 
     async def write(self, call: Call) -> web.Response:
-        """The verbs that change something, where the resource has them."""
+        """Serve a mutating verb that the resource supports."""
         match call.route.verb:
             case "create":
                 return await self.create(call)
@@ -65,20 +61,22 @@ class Verbs:
             case _:
                 raise method_not_allowed()
 
-    def answer(self, call: Call, entry: Entry, status: int = 200) -> web.Response:
+    def respond(self, call: Call, entry: Entry, status: int = 200) -> web.Response:
         view = call.view()
-        return self.told(call, responses.body(representations.one(call.kind, entry, view, call.include), status=status))
+        return self.with_warnings(
+            call, responses.body(representations.one(call.kind, entry, view, call.include), status=status)
+        )
 
     @staticmethod
-    def told(call: Call, response: web.Response) -> web.Response:
-        """The answer, with what there is to warn of."""
+    def with_warnings(call: Call, response: web.Response) -> web.Response:
+        """Add the request's warnings to the response."""
         responses.add_warnings(response, call.warnings)
         return response
 
-    # Reading.
+    # Reads.
 
     async def read(self, kind: Kind, namespace: str, name: str, resource_version: str = "") -> Entry:
-        """One object, as new as `resource_version` asks. Raises NotFound, Timeout."""
+        """Read one object, at least as recent as `resource_version`. Raises NotFound or Timeout."""
         await self.lister.fresh(resource_version)
         entry = kind.cache.get(namespace, name)
         if entry is None:
@@ -93,7 +91,7 @@ class Verbs:
         list_options.check_version(version)
         entry = await self.read(kind, route.namespace, route.name, version)
         shown = kind.whole(entry) if view.shape == OBJECT else representations.one(kind, entry, view, call.include)
-        return self.told(call, responses.body(shown))
+        return self.with_warnings(call, responses.body(shown))
 
     async def list_objects(self, call: Call) -> web.Response:
         route, kind = call.route, call.kind
@@ -101,7 +99,7 @@ class Verbs:
         options = list_options.parse(route)
         matches = selection.build(kind.resource, options.label_selector, options.field_selector)
         data = await self.lister.body(kind, route.namespace, options, matches, view, call.include)
-        return self.told(call, responses.body(data))
+        return self.with_warnings(call, responses.body(data))
 
     async def watch(self, call: Call) -> web.StreamResponse:
         route, kind = call.route, call.kind
@@ -112,10 +110,10 @@ class Verbs:
         matches = selection.build(kind.resource, options.label_selector, options.field_selector, route.name)
         return await self.watcher.serve(call.http, kind, route.namespace, options, matches, view, call.include)
 
-    # Writing.
+    # Writes.
 
     async def decode(self, call: Call, options: Object, kind: Kind | None = None) -> Object:
-        """The request's object, normalized. Raises BadRequest; warns about or refuses unknown fields."""
+        """Decode and normalize the request's object, applying fieldValidation. Raises BadRequest."""
         resource = (kind or call.kind).resource
         data = await call.request.read()
         decoded = decode_body(data, call.request.headers.get("Content-Type", ""), resource.kind)
@@ -131,12 +129,12 @@ class Verbs:
         call.view()
         options = write_options.check_write(call.route, "CreateOptions")
         obj = await self.decode(call, options)
-        call.kind.note_text(obj, await call.request.read())
+        call.kind.inspect_body(obj, await call.request.read())
         entry = await self.writer.create(call.kind, call.route.namespace, obj, call.context(options))
-        return self.answer(call, entry, 201)
+        return self.respond(call, entry, 201)
 
     async def check_creation(self, call: Call) -> None:
-        """Who changes an object that is not there makes it, and has to be allowed to. Raises Forbidden."""
+        """Authorize the create that results from updating a missing object. Raises Forbidden."""
         route, resource = call.route, call.kind.resource
         wanted = Attributes(
             user=call.user,
@@ -162,7 +160,7 @@ class Verbs:
 
         async def make(old: Object) -> Object:
             wanted: Object = orjson.loads(data)
-            call.kind.note_text(wanted, body)
+            call.kind.inspect_body(wanted, body)
             if old:
                 check_conditions(call.kind, wanted["metadata"], old["metadata"])
             return wanted
@@ -173,7 +171,7 @@ class Verbs:
                 entry = await self.writer.update(
                     call.kind, route.namespace, route.name, make, context, subresource=subresource
                 )
-                return self.answer(call, entry)
+                return self.respond(call, entry)
             except NotFound:
                 if subresource or not call.kind.strategy.create_on_update:
                     raise
@@ -183,12 +181,12 @@ class Verbs:
             try:
                 entry = await self.writer.create(call.kind, route.namespace, wanted, context)
             except AlreadyExists:
-                continue  # somebody else made it meanwhile
-            return self.answer(call, entry, 201)
+                continue  # created concurrently; retry as an update
+            return self.respond(call, entry, 201)
 
     async def patch(self, call: Call, subresource: str = "") -> web.Response:
         entry, status = await patches.patch(self.writer, call, partial(self.check_creation, call), subresource)
-        return self.answer(call, entry, status)
+        return self.respond(call, entry, status)
 
     async def delete_options(self, call: Call) -> Object:
         data = await call.request.read()
@@ -204,14 +202,14 @@ class Verbs:
         options = await self.delete_options(call)
         entry, gone = await self.writer.delete(kind, route.namespace, route.name, options, call.context(options))
         if not gone or kind.strategy.returns_deleted:
-            return self.answer(call, entry)
+            return self.respond(call, entry)
         resource = kind.resource
         details: Object = {"name": entry.name}
         if resource.group:
             details["group"] = resource.group
         details |= {"kind": resource.plural, "uid": entry.uid}
         status = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details}
-        return self.told(call, responses.json(status))
+        return self.with_warnings(call, responses.json(status))
 
     async def delete_collection(self, call: Call) -> web.Response:
         route, kind = call.route, call.kind
@@ -225,5 +223,5 @@ class Verbs:
             try:
                 await self.writer.delete(kind, entry.namespace, entry.name, options, context)
             except NotFound:
-                continue  # gone meanwhile
-        return self.told(call, responses.body(representations.many(kind, entries, meta, view, call.include)))
+                continue  # already deleted
+        return self.with_warnings(call, responses.body(representations.many(kind, entries, meta, view, call.include)))

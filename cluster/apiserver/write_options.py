@@ -1,7 +1,7 @@
 """
-The parameters of create, update, patch and delete, checked.
+Parses and validates the options of create, update, patch and delete.
 
-Pure. Texts: k8s.io/apimachinery, pkg/apis/meta/v1/validation.
+Pure functions. Source of the messages: k8s.io/apimachinery, pkg/apis/meta/v1/validation.
 """
 
 from cluster.api.resources import Resource
@@ -26,7 +26,7 @@ def _dry_run_causes(values: list[str]) -> Causes:
 
 
 def check_write(route: Route, kind: str) -> Object:
-    """The options of a create, update or patch as an object (`kind` CreateOptions …). Raises Invalid."""
+    """Return the options of a create, update or patch as an object of `kind`, e.g. CreateOptions. Raises Invalid."""
     query = route.query
     options: Object = {"kind": kind, "apiVersion": "meta.k8s.io/v1"}
     causes: Causes = []
@@ -54,7 +54,7 @@ def check_write(route: Route, kind: str) -> Object:
 
 
 def check_patch(route: Route, *, apply: bool) -> Object:
-    """As check_write, with what server-side apply demands."""
+    """Like `check_write`, with the additional rules for server-side apply."""
     options = check_write(route, "PatchOptions")
     causes: Causes = []
     if apply:
@@ -74,9 +74,9 @@ class _DeleteOptions:
 
 def normalize_delete(body: Object) -> None:
     """
-    Bring DeleteOptions from a body into their shape, in place; unknown fields are dropped.
+    Normalize DeleteOptions from a request body in place, dropping unknown fields.
 
-    Every group has them under its own version, so that one does not count. Raises BadRequest.
+    The apiVersion is ignored, because every group has its own DeleteOptions. Raises BadRequest.
     """
     kind = body.get("kind") or _DeleteOptions.kind
     if kind != _DeleteOptions.kind:
@@ -89,7 +89,7 @@ def normalize_delete(body: Object) -> None:
 
 
 def check_delete(route: Route, body: Object) -> Object:
-    """DeleteOptions from the body (normalize_delete), else from the URL. Raises BadRequest, Invalid."""
+    """Return DeleteOptions from the normalized body, or else from the URL. Raises BadRequest or Invalid."""
     options: Object = {"kind": "DeleteOptions", "apiVersion": "meta.k8s.io/v1"}
     query = route.query
     if body:
@@ -118,7 +118,7 @@ def check_delete(route: Route, body: Object) -> Object:
 
 
 def check_name(name: str, obj: Object) -> None:
-    """Raises BadRequest when the object says it is another one than the URL."""
+    """Raise BadRequest if the object's name does not match the URL."""
     given = (obj.get("metadata") or {}).get("name") or ""
     if not given:
         raise BadRequest(f"the name of the object ({name} based on URL) was undeterminable: name must be provided")
@@ -127,7 +127,7 @@ def check_name(name: str, obj: Object) -> None:
 
 
 def check_strictness(resource: Resource, options: Object, faults: list[str], warnings: list[str]) -> None:
-    """Unknown and repeated fields, as `fieldValidation` has it: ignored, warned of, or refused by a BadRequest."""
+    """Handle unknown and duplicate fields according to `fieldValidation`: ignore them, warn or raise BadRequest."""
     if not faults:
         return
     level = options.get("fieldValidation") or WARN

@@ -23,7 +23,7 @@ _VALIDATING = resources.named("validatingwebhookconfigurations.admissionregistra
 
 
 class Dispatcher(Protocol):
-    async def do(self, request: AdmissionRequest) -> None:
+    async def dispatch(self, request: AdmissionRequest) -> None:
         """Call the webhooks. Raises ApiError to reject the request."""
 
 
@@ -52,21 +52,21 @@ class Webhooks:
 
         plugin_context = self._around
         counts = self._counts = self._counts or metrics.WebhookMetrics()
-        caller = calls.Asking(
+        caller = calls.WebhookCaller(
             "admit", plugin_context.reader, plugin_context.authorizer, self._client(), self._versions, counts
         )
         configured = hooks.ConfiguredHooks(plugin_context.reader, _MUTATING)
-        return dispatcher.Mutating(MutatingAdmissionWebhook.name, configured, caller, self._versions)
+        return dispatcher.MutatingDispatcher(MutatingAdmissionWebhook.name, configured, caller, self._versions)
 
     def validating(self) -> Dispatcher:
         from cluster.apiserver.webhooks import calls, dispatcher, hooks, metrics
 
         plugin_context = self._around
         counts = self._counts = self._counts or metrics.WebhookMetrics()
-        caller = calls.Asking(
+        caller = calls.WebhookCaller(
             "validating", plugin_context.reader, plugin_context.authorizer, self._client(), self._versions, counts
         )
-        return dispatcher.Validating(hooks.ConfiguredHooks(plugin_context.reader, _VALIDATING), caller)
+        return dispatcher.ValidatingDispatcher(hooks.ConfiguredHooks(plugin_context.reader, _VALIDATING), caller)
 
 
 class _LazyDispatcher:
@@ -102,7 +102,7 @@ class MutatingAdmissionWebhook(Plugin):
 
     async def mutate(self, request: AdmissionRequest) -> None:
         if (current := self._lazy.current()) is not None:
-            await current.do(request)
+            await current.dispatch(request)
 
 
 class ValidatingAdmissionWebhook(Plugin):
@@ -114,4 +114,4 @@ class ValidatingAdmissionWebhook(Plugin):
 
     async def validate(self, request: AdmissionRequest) -> None:
         if (current := self._lazy.current()) is not None:
-            await current.do(request)
+            await current.dispatch(request)

@@ -175,10 +175,10 @@ class ExtensionServer:
             return ""
         return f"failing or missing response from {url}: bad status from {url}: {status}"
 
-    async def _update_condition(self, verdict: Availability) -> bool:
+    async def _update_condition(self, availability: Availability) -> bool:
         """Update the Available condition if it changed. Return False if the update must be retried."""
         present = self._registry.get(API_SERVICES, "", self.name)
-        changed = with_availability(present, verdict, dt.datetime.now(dt.UTC)) if present else None
+        changed = with_availability(present, availability, dt.datetime.now(dt.UTC)) if present else None
         if changed is None:
             return True
         try:
@@ -186,10 +186,10 @@ class ExtensionServer:
         except (Conflict, NotFound):
             return False  # another apiserver wrote the condition, or the object is changing
         except (ApiError, StoreError, TimeoutError) as error:
-            log.warning("cannot set the condition of APIService %s to %s: %s", self.name, verdict.reason, error)
+            log.warning("cannot set the condition of APIService %s to %s: %s", self.name, availability.reason, error)
             return False
-        if not verdict.passed:
-            log.warning("APIService %s is not available: %s", self.name, verdict.message)
+        if not availability.passed:
+            log.warning("APIService %s is not available: %s", self.name, availability.message)
         return True
 
     # Discovery and OpenAPI.

@@ -86,7 +86,7 @@ class Remote:
         except CannotConnectError as error:
             return responses.text(f"{error}\n", 500)
         onward = headers.onward(request.headers, request.remote or "")
-        headers.with_only(onward, identity(user), _IDENTITY)
+        headers.replace_headers(onward, identity(user), _IDENTITY)
         manner = Manner(_unreachable, _timeout(found), refuse_redirects=True, session=self._connections())
         return await forward(request, target, onward, manner)
 
@@ -99,7 +99,7 @@ class Remote:
         Raises CannotConnectError (also if the body is too large), aiohttp.ClientError or TimeoutError.
         """
         sent = CIMultiDict(wanted)
-        headers.with_only(sent, identity(AGGREGATOR_USER), _IDENTITY)
+        headers.replace_headers(sent, identity(AGGREGATOR_USER), _IDENTITY)
         async with self._connections().get(
             f"https://{target.authority}{path}",
             headers=sent,

@@ -57,7 +57,7 @@ class Converter:
             return conversion_review.converted(answer, self._version, uid, objects, api_version)
         except CallError as error:
             raise _failed(f"{what} failed: {error}") from None
-        except conversion_review.BadAnswerError as error:
+        except conversion_review.BadResponseError as error:
             raise _failed(f"{what} {error}") from None
 
     async def entries(self, entries: Sequence[Entry], api_version: str) -> list[Entry]:

@@ -63,7 +63,7 @@ class CustomKind(Kind):
         obj["apiVersion"] = version
         return obj
 
-    async def bring(self, obj: Object) -> Object:
+    async def to_version(self, obj: Object) -> Object:
         resource, found = self.resource, copy_object(obj)
         if found["apiVersion"] != resource.api_version:
             if self.converter is not None:

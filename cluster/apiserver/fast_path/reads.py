@@ -18,7 +18,7 @@ from cluster.apiserver.flow_control.controller import list_width
 from cluster.apiserver.in_flight import InFlight, Slot
 from cluster.apiserver.negotiation import OBJECT, PARTIAL, View
 from cluster.apiserver.reads import list_options, representations, selection
-from cluster.apiserver.reads.list import Lister, for_memory
+from cluster.apiserver.reads.list import Lister, is_served_from_cache
 from cluster.apiserver.reads.list_options import ListOptions
 from cluster.apiserver.reads.selection import Matches
 from cluster.apiserver.registry.kinds import Kind
@@ -193,7 +193,7 @@ class FastReads:
         if kind is None or found.name or (found.namespace and not kind.resource.namespaced):
             return None
         options = list_options.parse(found)
-        if not for_memory(options) or options.resource_version not in ("", "0"):
+        if not is_served_from_cache(options) or options.resource_version not in ("", "0"):
             return None
         matches = selection.build(kind.resource, options.label_selector, options.field_selector)
         ended = self.in_flight.ended_with(found, 200)

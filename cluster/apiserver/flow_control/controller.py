@@ -80,7 +80,8 @@ class FlowControl:
             self._configure()
         user = attributes.user
         key = (
-            user.name, user.groups, attributes.verb, attributes.group, attributes.resource, attributes.subresource, attributes.namespace,
+            user.name, user.groups, attributes.verb, attributes.group, attributes.resource,
+            attributes.subresource, attributes.namespace,
             "" if attributes.is_resource else attributes.path,
         )  # fmt: skip
         found = self._flow_cache.get(key)

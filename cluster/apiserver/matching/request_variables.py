@@ -11,7 +11,7 @@ from cluster.machinery.objects import Object
 
 
 def request_value(request: AdmissionRequest, matched_as: Resource | None = None) -> Object:
-    """Build `request`. `matched_as` is the resource that matched a rule, if its version differs from the requested one."""
+    """Build `request`. `matched_as` is the resource that matched a rule, if that is not the requested version."""
     resource = matched_as or request.resource
     request_kind = _request_kind(request)
     value: Object = {

@@ -1,8 +1,7 @@
 """
-From a kubelet's /metrics/resource to what is used: counters at two moments make a rate. Pure.
+Computes resource usage from a kubelet's /metrics/resource. Two counter samples give a rate. Pure functions.
 
-Source of the rules, which points count and which are left out: kubernetes-sigs/metrics-server, pkg/scraper and
-pkg/storage.
+Source of the rules for which samples are used: kubernetes-sigs/metrics-server, pkg/scraper and pkg/storage.
 """
 
 import math
@@ -12,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 FRESH_SECONDS = 10.0
-"""So long a container has to run before its start counts as its first point."""
+"""The minimum age of a container before its start time is used as its first sample."""
 _LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 _NODE = {"node_cpu_usage_seconds_total": "cpu", "node_memory_working_set_bytes": "memory"}
 _CONTAINER = {
@@ -25,7 +24,7 @@ PodName = tuple[str, str]
 
 
 class Point(NamedTuple):
-    """Counters at one moment; seconds and bytes."""
+    """The counters at one point in time, in seconds and bytes."""
 
     at: float
     cpu: float
@@ -34,16 +33,16 @@ class Point(NamedTuple):
 
 
 @dataclass(slots=True)
-class Reading:
-    """All that one node said at once."""
+class Scrape:
+    """The result of one scrape of a node."""
 
     node: Point | None = None
     pods: dict[PodName, dict[str, Point | None]] = field(default_factory=dict)
-    """By container; None for one whose counters are not all there yet."""
+    """By Pod and container. The point is None if some of the container's counters are still missing."""
 
 
 class Usage(NamedTuple):
-    """`cpu` in nanocores, `memory` in bytes, both of the `window` seconds before `at`."""
+    """`cpu` in nanocores and `memory` in bytes, for the `window` seconds before `at`."""
 
     cpu: int
     memory: int
@@ -52,14 +51,14 @@ class Usage(NamedTuple):
 
 
 class _Samples(dict[str, float]):
-    """Of one node or container, by what they measure; `at` is the CPU sample's moment."""
+    """The samples of one node or container by measure. `at` is the time of the CPU sample."""
 
 
-def read(text: str, now: float) -> Reading:
+def read(text: str, now: float) -> Scrape:
     """
-    Samples without a moment of their own are of `now`.
+    Parse a scrape. Samples without a timestamp get `now`.
 
-    Raises ValueError for text that is no Prometheus exposition.
+    Raises ValueError if the text is not in the Prometheus exposition format.
     """
     node = _Samples()
     containers: dict[tuple[str, str, str], _Samples] = {}
@@ -69,37 +68,37 @@ def read(text: str, now: float) -> Reading:
             if not brace:
                 name, _, rest = line.partition(" ")
                 if (measure := _NODE.get(name)) is not None:
-                    _take(node, measure, rest, now)
+                    _add_sample(node, measure, rest, now)
             elif (measure := _CONTAINER.get(name)) is not None:
-                said, _, values = rest.rpartition("}")
-                labels = dict(_LABEL.findall(said))
+                label_text, _, values = rest.rpartition("}")
+                labels = dict(_LABEL.findall(label_text))
                 key = labels.get("namespace", ""), labels.get("pod", ""), labels.get("container", "")
-                _take(containers.setdefault(key, _Samples()), measure, values, now)
-    found = Reading(_point(node))
+                _add_sample(containers.setdefault(key, _Samples()), measure, values, now)
+    found = Scrape(_point(node))
     for (namespace, pod, container), samples in containers.items():
         found.pods.setdefault((namespace, pod), {})[container] = _point(samples)
     return found
 
 
-def _take(samples: _Samples, measure: str, values: str, now: float) -> None:
-    text, *moment = values.split()
+def _add_sample(samples: _Samples, measure: str, values: str, now: float) -> None:
+    text, *timestamp = values.split()
     value = float(text)
     if not math.isfinite(value):
-        raise ValueError(f"a sample is {text}")
+        raise ValueError(f"invalid sample value {text}")
     samples[measure] = value
     if measure == "cpu":
-        samples["at"] = min(max(int(moment[0]) / 1000, 0.0), now) if moment else now
+        samples["at"] = min(max(int(timestamp[0]) / 1000, 0.0), now) if timestamp else now
 
 
 def _point(samples: _Samples) -> Point | None:
-    """None when a counter is missing or says nothing: whatever runs has used something."""
+    """Return None if a counter is missing or zero. Anything that is running has nonzero usage."""
     if not samples.get("cpu") or not samples.get("memory"):
         return None
     return Point(samples["at"], samples["cpu"], samples["memory"], samples.get("start", 0.0))
 
 
 def usage(last: Point | None, before: Point | None) -> Usage | None:
-    """None when the two are not of one run, or not of two moments."""
+    """Return the usage between two points, or None if they span a restart or have the same time."""
     if last is None or before is None or last.at <= before.at or last.cpu < before.cpu or last.start > before.at:
         return None
     window = last.at - before.at
@@ -110,23 +109,26 @@ class NodePoints:
     """The last two points of a node and of each of its containers."""
 
     def __init__(self) -> None:
-        self._last = Reading()
+        self._last = Scrape()
         self.node: Usage | None = None
         self.pods: Mapping[PodName, Mapping[str, Usage]] = {}
-        """Those of which every container could be measured."""
+        """The Pods that have usage for every container."""
 
-    def add(self, reading: Reading, fresh_for: float) -> None:
-        """`fresh_for`: the age in seconds up to which a container's start may stand for the point that it lacks."""
-        if reading.node is None or self._last.node is None or reading.node.at > self._last.node.at:
-            self.node = usage(reading.node, self._last.node)
+    def add(self, scrape: Scrape, fresh_for: float) -> None:
+        """
+        Add a scrape. For a container younger than `fresh_for` seconds, the start time serves as the previous point.
+        """
+        if scrape.node is None or self._last.node is None or scrape.node.at > self._last.node.at:
+            self.node = usage(scrape.node, self._last.node)
         pods: dict[PodName, Mapping[str, Usage]] = {}
-        for name, containers in reading.pods.items():
+        for name, containers in scrape.pods.items():
             known, earlier = self._last.pods.get(name, {}), self.pods.get(name, {})
             found: dict[str, Usage] = {}
             for container, point in containers.items():
                 before = known.get(container)
                 if point is not None and before is not None and point.at == before.at and container in earlier:
-                    found[container] = earlier[container]  # the runtime has not counted again since
+                    # the runtime has not updated its counters since the last scrape
+                    found[container] = earlier[container]
                     continue
                 if point is not None and (before is None or before.at < point.start):
                     age = point.at - point.start
@@ -136,8 +138,8 @@ class NodePoints:
             if len(found) == len(containers):
                 pods[name] = found
         self.pods = pods
-        self._last = reading
+        self._last = scrape
 
     def hide(self) -> None:
-        """The node is silent: nothing is known of it until it speaks again."""
+        """Clear the node's usage until it is scraped successfully again."""
         self.node, self.pods = None, {}

@@ -1,8 +1,8 @@
 """
-Asks every kubelet what its node and containers have used so far.
+Scrapes the resource usage of nodes and containers from every kubelet.
 
-Often while somebody wants to know, else rarely: a cluster at rest costs next to nothing, and still has a first point
-when the question comes.
+Scrapes are frequent while clients request metrics and rare otherwise. An idle cluster therefore costs almost nothing,
+but has a first sample when a request arrives.
 """
 
 import asyncio
@@ -21,16 +21,16 @@ from cluster.machinery.status_errors import ApiError
 log = logging.getLogger(__name__)
 
 PERIOD_SECONDS = 15.0
-AT_REST_SECONDS = 60.0
-WANTED_SECONDS = 180.0
-"""After the last question it is still asked often for so long."""
+IDLE_PERIOD_SECONDS = 60.0
+ACTIVE_SECONDS = 180.0
+"""How long frequent scraping continues after the last request."""
 NODE_SECONDS = 10.0
-"""A node that has not answered by then is silent for this round; the others do not wait for it."""
-ANSWER_SECONDS = 3.0
-"""Who asks after a rest waits so long at most for newer figures."""
+"""The scrape timeout for one node. A slow node does not delay the others."""
+REFRESH_WAIT_SECONDS = 3.0
+"""How long the first request after an idle period waits for a new scrape."""
 _BODY_LIMIT = 32 << 20
-_APART_SECONDS = 0.005
-"""From one node to the next, so that a hundred answers do not come at once."""
+_STAGGER_SECONDS = 0.005
+"""The delay between starting consecutive scrapes, so that the responses do not all arrive together."""
 
 
 class Kubelets(Protocol):
@@ -45,29 +45,29 @@ class Scraper:
         self._kubelets = kubelets
         self._nodes = nodes
         self.points: dict[str, NodePoints] = {}
-        self._silent: set[str] = set()
-        self._asked = -WANTED_SECONDS
-        self._began = -AT_REST_SECONDS
+        self._failing: set[str] = set()
+        self._last_request = -ACTIVE_SECONDS
+        self._began = -IDLE_PERIOD_SECONDS
         self._wanted = asyncio.Event()
         self._done = asyncio.Event()
 
     async def fresh(self) -> None:
-        """Return when the figures are of the last period, or cannot be had by now."""
-        self._asked = time.monotonic()
-        if self._asked - self._began < PERIOD_SECONDS + 1:
+        """Wait until the metrics are from the last period, or until the wait times out."""
+        self._last_request = time.monotonic()
+        if self._last_request - self._began < PERIOD_SECONDS + 1:
             return
         self._done.clear()
         self._wanted.set()
         try:
-            async with asyncio.timeout(ANSWER_SECONDS):
+            async with asyncio.timeout(REFRESH_WAIT_SECONDS):
                 await self._done.wait()
         except TimeoutError:
-            log.debug("some kubelets take their time; answering with what is there")
+            log.debug("some kubelets are slow to respond; serving the available metrics")
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Scrape until cancelled."""
         async with aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=2 * AT_REST_SECONDS),
+            connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=2 * IDLE_PERIOD_SECONDS),
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=aiohttp.ClientTimeout(total=NODE_SECONDS),
         ) as session:
@@ -84,28 +84,34 @@ class Scraper:
                 self._wanted.clear()
 
     def _is_due(self) -> bool:
-        """Rarely at rest, unless a node has come of which nothing is known yet."""
+        """Return whether to scrape now. Idle clusters are scraped rarely, unless a node has no metrics yet."""
         if self._wanted.is_set():
             return True
         now = time.monotonic()
         if now - self._began < PERIOD_SECONDS:
             return False
-        return now - self._asked < WANTED_SECONDS or now - self._began >= AT_REST_SECONDS or self._lacks_a_node()
+        return (
+            now - self._last_request < ACTIVE_SECONDS
+            or now - self._began >= IDLE_PERIOD_SECONDS
+            or self._has_unscraped_node()
+        )
 
-    def _lacks_a_node(self) -> bool:
-        told = {name for name, points in self.points.items() if points.node is not None}
-        return any(has_kubelet(node) and node["metadata"]["name"] not in told | self._silent for node in self._nodes())
+    def _has_unscraped_node(self) -> bool:
+        scraped = {name for name, points in self.points.items() if points.node is not None}
+        return any(
+            has_kubelet(node) and node["metadata"]["name"] not in scraped | self._failing for node in self._nodes()
+        )
 
     async def _round(self, session: aiohttp.ClientSession) -> None:
         since, self._began = time.monotonic() - self._began, time.monotonic()
         names = [node["metadata"]["name"] for node in self._nodes() if has_kubelet(node)]
         for gone in self.points.keys() - set(names):
             del self.points[gone]
-        self._silent &= set(names)
+        self._failing &= set(names)
         async with asyncio.TaskGroup() as tasks:
             for name in names:
                 tasks.create_task(self._scrape(session, name, max(since, PERIOD_SECONDS)))
-                await asyncio.sleep(_APART_SECONDS)
+                await asyncio.sleep(_STAGGER_SECONDS)
 
     async def _scrape(self, session: aiohttp.ClientSession, name: str, since: float) -> None:
         points = self.points.setdefault(name, NodePoints())
@@ -116,24 +122,24 @@ class Scraper:
                 points.add(read(await _text(answer), time.time()), since)
         except (ApiError, aiohttp.ClientError, OSError, TimeoutError, ValueError) as error:
             points.hide()
-            if name not in self._silent:
-                log.warning("node %s does not say what it uses: %s", name, str(error) or type(error).__name__)
-            self._silent.add(name)
+            if name not in self._failing:
+                log.warning("cannot scrape resource metrics from node %s: %s", name, str(error) or type(error).__name__)
+            self._failing.add(name)
             return
-        self._silent.discard(name)
+        self._failing.discard(name)
 
 
 async def _text(answer: aiohttp.ClientResponse) -> str:
-    """Raises ValueError when there is no end of it."""
+    """Read the response body. Raises ValueError if it is too large."""
     body = bytearray()
     async for chunk in answer.content.iter_chunked(1 << 16):
         body += chunk
         if len(body) > _BODY_LIMIT:
-            raise ValueError(f"its answer is longer than {_BODY_LIMIT} bytes")
+            raise ValueError(f"the response is larger than {_BODY_LIMIT} bytes")
     return body.decode()
 
 
 def has_kubelet(node: Object) -> bool:
-    """Whether the node says where its kubelet listens; one without a machine has none."""
+    """Return whether the node reports a kubelet port. A Node object without a machine does not."""
     endpoints = (node.get("status") or {}).get("daemonEndpoints") or {}
     return bool((endpoints.get("kubeletEndpoint") or {}).get("Port"))

@@ -1,6 +1,4 @@
-"""
-Answers to `get` and `list` of NodeMetrics and PodMetrics.
-"""
+"""Serves `get` and `list` for NodeMetrics and PodMetrics."""
 
 import datetime as dt
 from collections.abc import Iterable, Mapping
@@ -27,7 +25,7 @@ _VERBS = frozenset({"get", "list"})
 
 
 class MetricsApi:
-    """Satisfies `cluster.apiserver.profile.Views`."""
+    """Implements `cluster.apiserver.profile.Views`."""
 
     pages = None
 
@@ -39,7 +37,7 @@ class MetricsApi:
         await self._scraper.run()
 
     async def close(self) -> None:
-        """Nothing runs but `run`."""
+        """Do nothing: `run` is the only background activity."""
 
     async def serve(self, call: Call) -> web.StreamResponse:
         route, resource = call.route, call.kind.resource
@@ -71,7 +69,7 @@ class MetricsApi:
         cache = self._registry.kind(resources.NODES).cache
         for name, points in sorted(self._scraper.points.items()):
             if points.node is not None and (entry := cache.get("", name)) is not None:
-                yield entry, {**_moment(points.node), "usage": _amounts(points.node)}
+                yield entry, {**_timestamp_and_window(points.node), "usage": _amounts(points.node)}
 
     def _pods(self, namespace: str) -> Iterable[tuple[Entry, Object]]:
         cache = self._registry.kind(resources.PODS).cache
@@ -86,10 +84,10 @@ class MetricsApi:
                 continue
             bound_to = selection.field_values(resources.PODS, entry).get("spec.nodeName")
             for node, containers in found[pod]:
-                if node == bound_to:  # another node's word on it counts nothing
+                if node == bound_to:  # ignore metrics from nodes that the Pod is not bound to
                     oldest = min(containers.values(), key=lambda used: used.at)
                     listed = [{"name": name, "usage": _amounts(used)} for name, used in sorted(containers.items())]
-                    yield entry, {**_moment(oldest), "containers": listed}
+                    yield entry, {**_timestamp_and_window(oldest), "containers": listed}
 
 
 def _metrics(entry: Entry, used: Object, now: str) -> Object:
@@ -102,7 +100,7 @@ def _metrics(entry: Entry, used: Object, now: str) -> Object:
     return {"metadata": metadata, **used}
 
 
-def _moment(used: Usage) -> Object:
+def _timestamp_and_window(used: Usage) -> Object:
     at = dt.datetime.fromtimestamp(used.at, dt.UTC)
     return {"timestamp": format_time(at), "window": f"{used.window:.3f}".rstrip("0").rstrip(".") + "s"}
 

@@ -1,1 +1,1 @@
-"""The cluster's Prometheus, for whoever may ask it."""
+"""Access to the cluster's Prometheus for authorized users."""

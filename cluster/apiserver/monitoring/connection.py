@@ -1,4 +1,4 @@
-"""The way to the cluster's Prometheus, which takes connections of apiservers alone."""
+"""The client for the cluster's Prometheus, which accepts connections only from apiservers."""
 
 import ssl
 from typing import Any
@@ -15,11 +15,11 @@ from cluster.net.connection_errors import why
 from cluster.net.server_verification import verifying_context
 
 PREFIX = "/prometheus"
-_QUESTION_SECONDS = 20.0
+_QUERY_SECONDS = 20.0
 
 
 class Prometheus:
-    """`url` is its own, without the prefix."""
+    """A Prometheus client. `url` is the server's URL without the path prefix."""
 
     def __init__(self, url: str, options: Options) -> None:
         self._url = URL(url)
@@ -35,27 +35,29 @@ class Prometheus:
             self._session = new_session()
         return self._session
 
-    async def query(self, question: str) -> list[dict[str, Any]]:
-        """What an instant query finds: `metric` with its labels, and `value`. Raises ServiceUnavailable."""
+    async def query(self, promql: str) -> list[dict[str, Any]]:
+        """Run an instant query and return its series (`metric` labels and `value`). Raises ServiceUnavailable."""
         target = self.target(f"{PREFIX}/api/v1/query")
         try:
             async with self.session().post(
                 URL(f"https://{target.authority}{target.path}", encoded=True),
-                data=urlencode({"query": question}),
+                data=urlencode({"query": promql}),
                 headers={"Content-Type": "application/x-www-form-urlencoded"},
                 ssl=target.tls or True,
-                timeout=aiohttp.ClientTimeout(total=_QUESTION_SECONDS),
+                timeout=aiohttp.ClientTimeout(total=_QUERY_SECONDS),
             ) as answer:
                 body = await answer.read()
             return list(orjson.loads(body)["data"]["result"])
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            raise ServiceUnavailable(f"Prometheus at {target.authority} does not answer: {why(error)}") from error
+            raise ServiceUnavailable(f"Prometheus at {target.authority} is unreachable: {why(error)}") from error
         except (ValueError, KeyError, TypeError) as error:
-            said = body[:200].decode(errors="replace")
-            raise ServiceUnavailable(f"Prometheus at {target.authority} has no answer: {said}") from error
+            excerpt = body[:200].decode(errors="replace")
+            raise ServiceUnavailable(
+                f"Prometheus at {target.authority} returned an invalid response: {excerpt}"
+            ) from error
 
     def _context(self) -> ssl.SSLContext:
-        """Prometheus' certificate is of the CA that kubelets' are of; ours is the one that other API servers see."""
+        """Return the TLS context: verify with the kubelet CA and present the front proxy client certificate."""
         if self._tls is None:
             context = verifying_context(cafile=self._options.kubelet_certificate_authority)
             if self._options.proxy_client_cert_file:
@@ -64,7 +66,7 @@ class Prometheus:
         return self._tls
 
     def reload_certificate(self) -> None:
-        """The files changed: read them for the next connection."""
+        """Reload the certificate files for the next connection."""
         self._tls = None
 
     async def close(self) -> None:

@@ -1,8 +1,7 @@
 """
-/prometheus/…: passed on to the cluster's Prometheus, which knows no users and takes connections of apiservers alone.
+Proxies /prometheus/… to the cluster's Prometheus, which has no users and accepts only apiservers as clients.
 
-Who may `get` or `post` a path is decided before, as for every other page.
-Not here    what Prometheus asks in its turn (targets.py).
+Requests are authorized beforehand, like any other non-resource URL. targets.py builds the service discovery responses.
 """
 
 from collections.abc import Callable, Mapping
@@ -22,8 +21,10 @@ _SECONDS = 60.0
 
 class PrometheusPages:
     """
+    Serves the Prometheus proxy and the service discovery endpoints.
+
     Args:
-        targets: What it is told of whom it can ask, by path.
+        targets: By path, a function that returns the scrape targets.
     """
 
     def __init__(self, prometheus: Prometheus, targets: Mapping[str, Callable[[], bytes]]) -> None:
@@ -35,13 +36,13 @@ class PrometheusPages:
 
     async def serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
         """Raises ApiError."""
-        if (told := self._targets.get(found.path.rstrip("/"))) is not None:
-            return responses.body(told())
+        if (render_targets := self._targets.get(found.path.rstrip("/"))) is not None:
+            return responses.body(render_targets())
         if found.method not in _METHODS:
             raise method_not_allowed()
         if ".." in found.path.split("/"):
-            # What is allowed was decided by this path; Prometheus might read it as another one.
-            raise BadRequest(f"the path {found.path!r} leads elsewhere")
+            # The request was authorized for this path, but Prometheus might normalize it to a different one.
+            raise BadRequest(f"the path {found.path!r} must not contain '..'")
         onward = headers.onward(request.headers, request.remote or "")
         target = self._prometheus.target(request.rel_url.raw_path_qs)
         manner = Manner(_unreachable, _SECONDS, session=self._prometheus.session())
@@ -49,4 +50,4 @@ class PrometheusPages:
 
 
 def _unreachable(target: Target, why: str) -> ApiError:
-    return ServiceUnavailable(f"Prometheus at {target.authority} does not answer: {why}")
+    return ServiceUnavailable(f"Prometheus at {target.authority} is unreachable: {why}")

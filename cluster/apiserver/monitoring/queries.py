@@ -1,8 +1,8 @@
 """
-From a metric that an autoscaler names to what Prometheus is asked. Pure.
+Translates an autoscaler's metric name to a PromQL query. Pure functions.
 
-A name stands for the series that is called so; or, for counters, for how fast `NAME_total` or `NAME_seconds_total`
-grows: the rules that prometheus-adapter has by default.
+A name matches the series with that name or, for counters, the rate of `NAME_total` or `NAME_seconds_total`. These are
+prometheus-adapter's default rules.
 """
 
 import json
@@ -15,7 +15,7 @@ from cluster.machinery.status_errors import BadRequest
 _NAME = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _LABEL = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]*")
 _RATE = "2m"
-"""Four scrapes: one may be lost."""
+"""The rate window covers four scrapes, so that one can be missed."""
 
 
 def is_metric(name: str) -> bool:
@@ -24,26 +24,26 @@ def is_metric(name: str) -> bool:
 
 def object_query(metric: str, label: str, namespace: str, name: str, selector: Selector) -> str:
     """
-    One value an object.
+    Return a query with one value per object.
 
     Args:
-        label: That names such objects, as `pod` does.
-        name: Of the one object that is meant; `*` for each.
+        label: The label that identifies the objects, such as `pod`.
+        name: The object's name, or `*` for all objects.
     """
     wanted = [f"namespace={_quoted(namespace)}", *matchers(selector)]
     if label != "namespace":
         wanted.append(f'{label}!=""' if name == "*" else f"{label}={_quoted(name)}")
-    found = _kinds(metric, wanted)
+    found = _candidate_queries(metric, wanted)
     return " or ".join(f"sum by ({label}) ({one})" for one in found)
 
 
 def external_query(metric: str, namespace: str, selector: Selector) -> str:
-    """Every series of the metric that is of this namespace or of none."""
+    """Return a query for all series of the metric that are in this namespace or have no namespace."""
     wanted = [f"namespace=~{_quoted(re.escape(namespace) + '|')}", *matchers(selector)]
-    return " or ".join(_kinds(metric, wanted))
+    return " or ".join(_candidate_queries(metric, wanted))
 
 
-def _kinds(metric: str, wanted: Sequence[str]) -> list[str]:
+def _candidate_queries(metric: str, wanted: Sequence[str]) -> list[str]:
     def series(name: str) -> str:
         return "{" + ",".join([f'__name__="{name}"', *wanted]) + "}"
 
@@ -56,13 +56,13 @@ def _kinds(metric: str, wanted: Sequence[str]) -> list[str]:
 
 
 def matchers(selector: Selector) -> list[str]:
-    """Raises BadRequest for what Prometheus cannot be asked."""
+    """Convert a selector to PromQL label matchers. Raises BadRequest if PromQL cannot express it."""
     return [f"{_label(one)}{_matcher(one)}" for one in selector.requirements]
 
 
 def _label(requirement: Requirement) -> str:
     if not _LABEL.fullmatch(requirement.key):
-        raise BadRequest(f"{requirement.key!r} is no label of Prometheus")
+        raise BadRequest(f"{requirement.key!r} is not a valid Prometheus label name")
     return requirement.key
 
 
@@ -76,9 +76,9 @@ def _matcher(requirement: Requirement) -> str:
             values = "|".join(re.escape(value) for value in sorted(requirement.values))
             return f"{'=~' if requirement.operator == 'in' else '!~'}{_quoted(values)}"
         case _:
-            raise BadRequest(f"Prometheus does not select by {requirement.operator}")
+            raise BadRequest(f"Prometheus does not support the selector operator {requirement.operator}")
 
 
 def _quoted(text: str) -> str:
-    """As a string of PromQL, whose escapes are Go's."""
+    """Quote a PromQL string, which uses Go's escapes."""
     return json.dumps(text, ensure_ascii=False)

@@ -1,8 +1,8 @@
 """
-Whom Prometheus can ask, in the form that it follows (http_sd_configs). Whoever reads it needs no right to read objects.
+Prometheus HTTP service discovery (http_sd_configs). The reader needs no permission to read Nodes or Pods.
 
-    /metrics/nodes    every node's kubelet
-    /metrics/pods     Pods that want to be asked: the annotation prometheus.io/scrape is "true"
+- /metrics/nodes: the kubelet of every node
+- /metrics/pods: Pods whose prometheus.io/scrape annotation is "true"
 """
 
 import re
@@ -20,8 +20,10 @@ _PORT = re.compile(r"[0-9]{1,5}")
 
 def node_targets(nodes: Iterable[Object], address_of: Callable[[str], tuple[str, int]]) -> bytes:
     """
+    Return the kubelet scrape targets.
+
     Args:
-        address_of: Host and port of a node's kubelet; raises ApiError for one that has not told any yet.
+        address_of: Returns the host and port of a node's kubelet, or raises ApiError if it has reported none.
     """
     found = []
     for node in nodes:
@@ -29,13 +31,13 @@ def node_targets(nodes: Iterable[Object], address_of: Callable[[str], tuple[str,
         try:
             host, port = address_of(name)
         except ApiError:
-            continue  # it has just come, or goes: there is nothing to ask
+            continue  # the node is joining or being deleted
         found.append({"targets": [_authority(host, port)], "labels": {"instance": name, "node": name}})
     return orjson.dumps(found)
 
 
 def pod_targets(pods: Iterable[Object]) -> bytes:
-    """Port, path and scheme may stand in annotations too; the port is the first that a container names."""
+    """Return the Pod scrape targets. Annotations can set port, path and scheme; the default is the first TCP port."""
     found = []
     for pod in pods:
         annotations, status = pod["metadata"].get("annotations") or {}, pod.get("status") or {}

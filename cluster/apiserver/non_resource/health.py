@@ -1,5 +1,5 @@
 """
-/healthz, /livez and /readyz: each check by name, with upstream's texts.
+Serves /healthz, /livez and /readyz and their individual checks, with upstream's output.
 
 Source: k8s.io/apiserver, pkg/server/healthz.
 """
@@ -12,7 +12,7 @@ from aiohttp import web
 from cluster.apiserver import responses
 
 Check = Callable[[], Awaitable[str]]
-"""An empty text when healthy, else the reason."""
+"""Returns an empty string if healthy, otherwise the reason."""
 
 
 async def ping() -> str:
@@ -26,7 +26,7 @@ class Health:
         self._checks = checks
 
     async def serve(self, path: str, query_string: str) -> web.Response | None:
-        """None when the path is none of ours."""
+        """Serve a health endpoint, or return None for any other path."""
         endpoint, _, name = path.strip("/").partition("/")
         checks = self._checks.get(endpoint)
         if checks is None:

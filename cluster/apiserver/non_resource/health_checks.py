@@ -1,6 +1,4 @@
-"""
-What /healthz, /livez and /readyz look at in this server.
-"""
+"""The checks behind /healthz, /livez and /readyz."""
 
 import asyncio
 from collections.abc import Callable
@@ -15,21 +13,21 @@ STORE_SECONDS = 2.0
 def own_checks(
     cacher: Cacher, has_booted: asyncio.Event, stopping: Callable[[], bool]
 ) -> dict[str, dict[str, health.Check]]:
-    """By page and name."""
+    """Return the checks by endpoint and name."""
 
     async def etcd() -> str:
         try:
             async with asyncio.timeout(STORE_SECONDS):
                 await cacher.read_revision()
         except (StoreError, TimeoutError) as error:
-            return f"etcd does not answer: {error}"
+            return f"etcd is not responding: {error}"
         return ""
 
     async def booted() -> str:
         return "" if has_booted.is_set() else "not finished"
 
     async def cache() -> str:
-        return "" if cacher.ready else "the cache is still being filled"
+        return "" if cacher.ready else "the watch cache has not synced yet"
 
     async def shutdown() -> str:
         return "process is shutting down" if stopping() else ""

@@ -1,6 +1,4 @@
-"""
-What /metrics tells, in Prometheus text form, under upstream's names.
-"""
+"""The /metrics endpoint, in the Prometheus text format and with upstream's metric names."""
 
 import asyncio
 from bisect import bisect_left
@@ -11,10 +9,10 @@ from cluster.apiserver.router import Route
 
 _BUCKETS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
 _FEW_BUCKETS = frozenset({"0.1", "1", "5", "30", "+Inf"})
-"""Of the durations that boards seldom ask for: each bucket is a series for every kind and verb."""
+"""Fewer buckets for the histogram that dashboards rarely use. Each bucket is one series per resource and verb."""
 Labels = tuple[str, str, str, str, str, str]
 _VERBS = {"create": "POST", "update": "PUT"}
-"""Where upstream counts by the HTTP method."""
+"""The verbs that upstream labels with the HTTP method."""
 
 
 class Durations:
@@ -30,31 +28,31 @@ class Durations:
         self.buckets[bisect_left(_BUCKETS, seconds)] += 1
         self.sum += seconds
 
-    def lines(self, name: str, shown: str, bounds: Container[str] | None = None) -> list[str]:
-        """`shown`: the labels; `bounds`: the buckets that are told, all without it."""
+    def lines(self, name: str, label_text: str, bounds: Container[str] | None = None) -> list[str]:
+        """Render the histogram. `label_text` has the labels; `bounds` selects the buckets (default: all)."""
         running, found = 0, []
         for bound, number in zip((*(f"{one:g}" for one in _BUCKETS), "+Inf"), self.buckets, strict=True):
             running += number
             if bounds is None or bound in bounds:
-                found.append(f'{name}_bucket{{{shown},le="{bound}"}} {running}')
-        return [*found, f"{name}_sum{{{shown}}} {self.sum:.6f}", f"{name}_count{{{shown}}} {running}"]
+                found.append(f'{name}_bucket{{{label_text},le="{bound}"}} {running}')
+        return [*found, f"{name}_sum{{{label_text}}} {self.sum:.6f}", f"{name}_count{{{label_text}}} {running}"]
 
 
 class RequestMetrics:
     """Counts requests and their durations. Watches are counted and not timed."""
 
     def __init__(self, gauges: Mapping[str, float] | None = None) -> None:
-        """`gauges`: more values to tell, by name with labels; read anew each time."""
+        """`gauges` holds additional gauges by name and labels. It is read on every scrape."""
         self._more = {} if gauges is None else gauges
         self._totals: dict[tuple[Labels, int], int] = defaultdict(int)
         self._durations: dict[Labels, Durations] = {}
         self.gauges: dict[str, float] = {}
         self.others: list[Callable[[], list[str]]] = []
-        """Lines about what is counted elsewhere."""
+        """Callbacks that return the metric lines of other components."""
         self.figures: Callable[[], Mapping[str, float]] | None = None
-        """More counters, asked when they are shown."""
+        """A callback that returns additional counters on every scrape."""
         self.lines: list[Callable[[], list[str]]] = []
-        """More text, in the same form, asked when it is shown."""
+        """Callbacks that return additional lines on every scrape."""
 
     def count(self, found: Route, status: int, seconds: float) -> None:
         labels = _labels(found)
@@ -69,7 +67,7 @@ class RequestMetrics:
         return known
 
     def counter(self, found: Route, status: int) -> Callable[[float], None]:
-        """`count` for many requests of one kind, without finding the series each time."""
+        """Return a faster form of `count` for one route and status, which looks up the series only once."""
         labels = _labels(found)
         key, totals, add = (labels, status), self._totals, self.durations(labels).add
 
@@ -82,18 +80,18 @@ class RequestMetrics:
     def render(self) -> str:
         lines = [*_head("apiserver_request_total", "counter")]
         for (labels, status), total in self._totals.items():
-            lines.append(f'apiserver_request_total{{{_shown(labels)},code="{status}"}} {total}')
-        # The second one is what service levels are judged by.
+            lines.append(f'apiserver_request_total{{{_format_labels(labels)},code="{status}"}} {total}')
+        # The second histogram is the one used for SLOs.
         for name, bounds in (
             ("apiserver_request_duration_seconds", _FEW_BUCKETS),
             ("apiserver_request_sli_duration_seconds", None),
         ):
             lines += _head(name, "histogram")
             for labels, durations in self._durations.items():
-                lines += durations.lines(name, _shown(labels), bounds)
+                lines += durations.lines(name, _format_labels(labels), bounds)
         for other in self.others:
-            lines += _helped(other())
-        import psutil  # start-up shall not wait for it
+            lines += _with_help(other())
+        import psutil  # imported lazily to keep startup fast
 
         process = psutil.Process()
         times = process.cpu_times()
@@ -105,17 +103,17 @@ class RequestMetrics:
             "process_open_fds": process.num_fds(),
             "go_goroutines": len(asyncio.all_tasks()),
         }
-        told = ""
+        previous_name = ""
         for name, value in (self.figures() if self.figures is not None else {}).items():
             lines += [*_head(name, "counter"), f"{name} {value:g}"]
         for name, value in gauges.items():
             bare = name.partition("{")[0]
-            lines += [f"{name} {value}"] if bare == told else [*_head(bare, "gauge"), f"{name} {value}"]
-            told = bare
+            lines += [f"{name} {value}"] if bare == previous_name else [*_head(bare, "gauge"), f"{name} {value}"]
+            previous_name = bare
         name = "process_cpu_seconds_total"
         lines += [*_head(name, "counter"), f"{name} {times.user + times.system}"]
         for more in self.lines:
-            lines += _helped(more())
+            lines += _with_help(more())
         return "\n".join(lines) + "\n"
 
 
@@ -123,8 +121,8 @@ def _head(name: str, kind: str) -> tuple[str, str]:
     return f"# HELP {name} {name.replace('_', ' ').capitalize()}.", f"# TYPE {name} {kind}"
 
 
-def _helped(lines: Iterable[str]) -> Iterator[str]:
-    """With a text for each series that has none: Prometheus' own check asks for it."""
+def _with_help(lines: Iterable[str]) -> Iterator[str]:
+    """Add a HELP line to each metric that lacks one, as Prometheus's linter requires."""
     before = ""
     for line in lines:
         if line.startswith("# TYPE ") and not before.startswith("# HELP "):
@@ -142,6 +140,6 @@ def _labels(found: Route) -> Labels:
     return verb, found.group, found.version, found.resource, found.subresource, scope
 
 
-def _shown(labels: Labels) -> str:
+def _format_labels(labels: Labels) -> str:
     names = ("verb", "group", "version", "resource", "subresource", "scope")
     return ",".join(f'{name}="{value}"' for name, value in zip(names, labels, strict=True))

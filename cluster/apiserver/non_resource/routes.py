@@ -1,6 +1,4 @@
-"""
-What is no API resource: version, health, metrics, discovery, OpenAPI, and the keys of service account tokens.
-"""
+"""Serves the non-resource URLs: version, health, metrics, discovery, OpenAPI and service account issuer discovery."""
 
 import hashlib
 import json
@@ -17,7 +15,7 @@ from cluster import settings
 from cluster.apiserver import responses
 from cluster.apiserver.aggregation.aggregator import Aggregator
 from cluster.apiserver.custom_resources.serving import CustomResources
-from cluster.apiserver.monitoring import metric_answers
+from cluster.apiserver.monitoring import custom_metrics
 from cluster.apiserver.monitoring.pages import PrometheusPages
 from cluster.apiserver.negotiation import negotiate
 from cluster.apiserver.non_resource.health import Health
@@ -50,7 +48,7 @@ VERSION: Mapping[str, Any] = {
 }
 
 
-class PageServer:
+class NonResourceHandler:
     def __init__(
         self,
         health: Health,
@@ -67,14 +65,14 @@ class PageServer:
         self._prometheus = prometheus
         self._merged: tuple[MergedDiscovery, MergedOpenApi] | None = None
         self._protobuf: Document | None = None
-        """The last one that was made, for its ETag."""
+        """The most recent protobuf document, reused while its ETag matches."""
         self._custom = custom
         self._advertised = advertised
-        """host:port that discovery tells clients."""
+        """The host:port that discovery reports."""
         self._health = health
         self._metrics = metrics
         self._token_pages = token_pages
-        """/.well-known/openid-configuration and the key set it points to."""
+        """/.well-known/openid-configuration and its key set."""
 
     async def serve(self, request: web.BaseRequest, found: Route, user: UserInfo) -> web.StreamResponse:
         path = found.path.rstrip("/") or "/"
@@ -104,26 +102,26 @@ class PageServer:
         return responses.page_not_found()
 
     def _discovery(self, request: web.BaseRequest, path: str) -> web.StreamResponse:
-        # Both are needed by few requests after start-up; their tables shall not delay it.
+        # Imported lazily to keep startup fast.
         from cluster.apiserver.discovery import api_groups
 
         accept = request.headers.get("Accept", "")
-        # A client that names protobuf alone reads JSON when the answer says that it is.
+        # Clients that accept only protobuf still decode JSON if the response's Content-Type is JSON.
         if not api_groups.wants_aggregated(accept) and "protobuf" not in accept:
             negotiate(accept, available="application/json, application/yaml")
         served = self._custom.resources
-        elsewhere = [server.served for server in self._aggregator.remote.values()]
+        aggregated = [server.served for server in self._aggregator.remote.values()]
         if self._prometheus is not None:
-            taken = {one.group for one in elsewhere}
-            elsewhere += [
-                # Every series is a resource there: a list of them would be long, and nobody reads it.
+            taken = {one.group for one in aggregated}
+            aggregated += [
+                # Every series is a resource in these groups. The list would be long, and clients do not use it.
                 api_groups.AggregatedGroupVersion(
-                    group, version, *metric_answers.PRIORITIES, resources=(), current=True
+                    group, version, *custom_metrics.PRIORITIES, resources=(), current=True
                 )
-                for group, version in metric_answers.VERSIONS.items()
+                for group, version in custom_metrics.VERSIONS.items()
                 if group not in taken
             ]
-        merged = self._merge()[0].get(served, self._advertised, tuple(elsewhere)) if elsewhere else None
+        merged = self._merge()[0].get(served, self._advertised, tuple(aggregated)) if aggregated else None
         page = api_groups.serve(path, accept, served, self._advertised, merged)
         return responses.no_such_page(path) if page is None else _page(request, page)
 
@@ -147,7 +145,7 @@ class PageServer:
         if found is None or given is None:
             return answer
         if f'"{given}"' != found.etag:
-            # One that another server or an earlier state has told: here is what there is now.
+            # The hash is from another server or is outdated, so redirect to the current document.
             return web.Response(status=301, headers={"Location": f"{path}?hash={found.etag.strip(chr(34))}"})
         answer.headers["Cache-Control"] = "public, immutable"
         year = datetime.now(UTC) + timedelta(days=365)
@@ -172,7 +170,7 @@ class PageServer:
 
 
 def _page(request: web.BaseRequest, found: Any) -> web.StreamResponse:
-    """A document with an ETag: 304 when the client has it already."""
+    """Return the document with its ETag, or 304 if the client has it cached."""
     if found is None:
         return responses.page_not_found()
     headers = {"Vary": "Accept"}
@@ -184,7 +182,7 @@ def _page(request: web.BaseRequest, found: Any) -> web.StreamResponse:
 
 
 def _token_page(request: web.BaseRequest, path: str, data: bytes) -> web.StreamResponse:
-    """Others may keep it for a while, and ask whether it is still the same."""
+    """Return an issuer discovery document, which clients can cache and revalidate."""
     tag = f'"{hashlib.sha256(data).hexdigest()[:32]}"'
     headers = {"Cache-Control": "public, max-age=3600", "ETag": tag}
     if tag in request.headers.get("If-None-Match", ""):

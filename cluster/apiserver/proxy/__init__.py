@@ -1,1 +1,1 @@
-"""Requests that somebody else answers: how they are passed on, whoever that is."""
+"""Proxying of requests to kubelets, Pods, Services and extension API servers."""

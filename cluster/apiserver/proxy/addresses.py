@@ -1,5 +1,5 @@
 """
-Which addresses requests may be passed on to: never the apiserver's own host or its link, whatever an object says.
+Restricts proxy targets. Loopback and link-local addresses are never allowed, regardless of what an object specifies.
 
 Source: k8s.io/kubernetes, pkg/proxy/util (IsProxyableIP, IsProxyableHostname) and Go's net.IP.IsGlobalUnicast.
 """
@@ -14,7 +14,9 @@ REFUSED = "address not allowed"
 
 
 def is_allowed(address: str) -> bool:
-    """No loopback, link-local (clouds keep credentials there), multicast, unspecified or broadcast address."""
+    """
+    Return False for loopback, link-local (used by cloud metadata), multicast, unspecified and broadcast addresses.
+    """
     try:
         ip = ipaddress.ip_address(address)
     except ValueError:
@@ -26,14 +28,14 @@ def is_allowed(address: str) -> bool:
 
 
 def check(address: str) -> str:
-    """The address. Raises BadRequest for one that is not allowed."""
+    """Return the address. Raises BadRequest if it is not allowed."""
     if not is_allowed(address):
         raise BadRequest(REFUSED)
     return address
 
 
 async def resolve(host: str) -> str:
-    """An address to dial for a name, every one of which is allowed. Raises BadRequest."""
+    """Resolve a host to an address to dial. Raises BadRequest unless all of its addresses are allowed."""
     try:
         ipaddress.ip_address(host)
         return check(host)

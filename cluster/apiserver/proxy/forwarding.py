@@ -1,7 +1,7 @@
 """
-One request passed on and its answer handed back, both as streams: nothing is kept, whatever its size.
+Proxies one request, streaming both the request and the response without buffering.
 
-Redirects are never followed: a backend must not choose whom the apiserver talks to next.
+Redirects are never followed, so that a backend cannot make the apiserver connect to another host.
 Source: k8s.io/apimachinery, pkg/util/proxy (UpgradeAwareHandler).
 """
 
@@ -28,30 +28,30 @@ from cluster.net.proxy_connections import connector_through, http_proxy
 log = logging.getLogger(__name__)
 
 CONNECT_SECONDS = 10.0
-MAX_REFUSAL_BYTES = 50_000
+MAX_ERROR_BODY_BYTES = 50_000
 REDIRECT_REFUSED = "the backend attempted to redirect this request, which is not permitted"
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Where a request goes."""
+    """The destination of a proxied request."""
 
     scheme: str
     host: str
-    """Address that is dialled; IPv6 without brackets."""
+    """The address to dial. IPv6 addresses have no brackets."""
     port: int
     path: str
-    """Path and query, encoded, as they go on the wire."""
+    """The URL-encoded path and query."""
     tls: ssl.SSLContext | None = None
-    """For https."""
+    """The TLS context for https."""
     server_name: str = ""
-    """Whose certificate is expected; by default the host's."""
+    """The name expected in the server's certificate; defaults to the host."""
     host_header: str = ""
-    """By default host and port."""
+    """Defaults to host:port."""
     dial: Dial | None = None
-    """Makes the connections, where host and port are no way to go."""
+    """A custom dialer for targets that are not reachable by host and port."""
     proxy: str = ""
-    """URL of the proxy that leads to the host."""
+    """The URL of a proxy through which to connect."""
 
     @property
     def authority(self) -> str:
@@ -60,12 +60,12 @@ class Target:
 
 
 class Rewriter(Protocol):
-    """Changes an answer on its way back."""
+    """Rewrites a backend's response."""
 
     def location(self, url: str) -> str: ...
 
     def body(self, headers: CIMultiDict[str]) -> "Filter | None":
-        """None when the body stays as it is; else it may change the headers to what the filter makes."""
+        """Return a body filter, adjusting the headers to match its output, or None to leave the body unchanged."""
 
 
 class Filter(Protocol):
@@ -75,32 +75,32 @@ class Filter(Protocol):
 
 
 Failure = Callable[[Target, str], ApiError | web.Response]
-"""What the client is told when the target cannot be reached: (target, why)."""
+"""Builds the client's error for an unreachable target, from (target, reason)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Manner:
-    """How a request is passed on, apart from where."""
+    """The options for proxying a request."""
 
     failure: Failure
     total_seconds: float | None = None
-    """For the whole exchange; None lets it run."""
+    """The timeout for the entire exchange; None for no timeout."""
     refuse_redirects: bool = False
     rewriter: Rewriter | None = None
     refusal: Callable[[int, str], ApiError] | None = None
-    """What becomes of an answer that is no success; by default it is handed back as it is."""
+    """Converts an unsuccessful response to an error. By default the response is passed through."""
     session: aiohttp.ClientSession | None = None
-    """Connections that are kept; by default one is made for this request alone."""
+    """A shared connection pool. By default each request gets its own connection."""
 
 
 async def forward(
     request: web.BaseRequest, target: Target, headers: CIMultiDict[str], manner: Manner
 ) -> web.StreamResponse:
     """
-    The backend's answer, or what `manner.failure` makes of its absence.
+    Return the backend's response, or the result of `manner.failure` if the backend is unreachable.
 
     Args:
-        headers: all that go on, from `headers.onward`.
+        headers: The request headers to send, from `headers.onward`.
     """
     headers["Host"] = target.host_header or target.authority
     if proxied.is_upgrade(request.headers):
@@ -117,9 +117,9 @@ async def forward(
 
 
 def new_session(dial: Dial | None = None, proxy: str = "") -> aiohttp.ClientSession:
-    """Connections for `forward`; cookies of one client must never reach another one's request."""
+    """Create a session for `forward`. It stores no cookies, so they cannot leak between clients."""
     return aiohttp.ClientSession(
-        # Watches hold connections: a limit would keep the next request waiting for one of them to end.
+        # No connection limit: watches hold connections and would block other requests.
         connector=connector_through(proxy, limit=0) if dial is None else DialledConnector(dial),
         auto_decompress=False,
         cookie_jar=aiohttp.DummyCookieJar(),
@@ -150,16 +150,16 @@ async def _exchange(
             if manner.refuse_redirects and 300 <= answer.status <= 399 and answer.headers.get("Location"):
                 return responses.text(REDIRECT_REFUSED, HTTPStatus.BAD_GATEWAY)
             if manner.refusal is not None and not 200 <= answer.status <= 206:
-                text = await answer.content.read(MAX_REFUSAL_BYTES)
+                text = await answer.content.read(MAX_ERROR_BODY_BYTES)
                 raise manner.refusal(answer.status, text.decode(errors="replace"))
             response = web.StreamResponse(status=answer.status, reason=answer.reason)
-            await _hand_back(request, answer, response, manner.rewriter)
+            await _stream_response(request, answer, response, manner.rewriter)
             return response
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
         if response is None or not response.prepared:
             return _failed(manner, target, error)
-        # Half an answer must not look like a whole one.
-        log.debug("the answer of %s broke off: %s", target.authority, error)
+        # Abort the connection, so that a truncated response does not look complete.
+        log.debug("the response from %s was interrupted: %s", target.authority, error)
         if request.transport is not None:
             request.transport.abort()
         return response
@@ -169,16 +169,16 @@ def _body(request: web.BaseRequest, headers: CIMultiDict[str]) -> aiohttp.Stream
     if not request.can_read_body:
         return None
     if "Content-Encoding" in headers:
-        # aiohttp has unpacked it: length and encoding are those of before.
+        # aiohttp has decompressed the body, so these headers no longer apply.
         del headers["Content-Encoding"]
         headers.popall("Content-Length", None)
     return request.content
 
 
-async def _hand_back(
+async def _stream_response(
     request: web.BaseRequest, answer: aiohttp.ClientResponse, response: web.StreamResponse, rewriter: Rewriter | None
 ) -> None:
-    kept = proxied.back(answer.headers)
+    kept = proxied.for_client(answer.headers)
     change = None
     if rewriter is not None:
         if "Location" in kept:
@@ -190,16 +190,16 @@ async def _hand_back(
     if writer is not None:
         writer.send_headers()
     async for chunk in answer.content.iter_any():
-        shown = change.feed(chunk) if change else chunk
-        if shown:
-            await response.write(shown)
+        output = change.feed(chunk) if change else chunk
+        if output:
+            await response.write(output)
     if change and (rest := change.end()):
         await response.write(rest)
     await response.write_eof()
 
 
 def _failed(manner: Manner, target: Target, fault: BaseException) -> web.StreamResponse:
-    told = manner.failure(target, why(fault, target.authority))
-    if isinstance(told, ApiError):
-        raise told from None
-    return told
+    failure = manner.failure(target, why(fault, target.authority))
+    if isinstance(failure, ApiError):
+        raise failure from None
+    return failure

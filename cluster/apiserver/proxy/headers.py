@@ -1,7 +1,7 @@
 """
-What of a message's headers goes on to the other side. Pure.
+Filters the headers of proxied requests and responses. Pure functions.
 
-Source: RFC 9110 section 7.6.1; Go's httputil.ReverseProxy, which upstream passes requests on with.
+Source: RFC 9110 section 7.6.1; Go's httputil.ReverseProxy, which upstream uses.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,8 +16,8 @@ _HOP_BY_HOP = frozenset(
         "transfer-encoding", "upgrade",
     }
 )  # fmt: skip
-_OURS = frozenset({"host", "authorization"})
-"""The client's credentials are for us, not for who stands behind us."""
+_NOT_FORWARDED = frozenset({"host", "authorization"})
+"""Headers for this server only. The client's credentials must not reach the backend."""
 _CROSS_ORIGIN = "access-control-allow-"
 
 
@@ -26,17 +26,17 @@ def _named_by_connection(headers: Headers) -> set[str]:
 
 
 def is_upgrade(headers: Headers) -> bool:
-    """Does the client want another protocol on this connection?"""
+    """Return whether the request is a protocol upgrade."""
     return "upgrade" in _named_by_connection(headers) and "Upgrade" in headers
 
 
 def onward(headers: Headers, client_address: str, drop: Iterable[str] = ()) -> CIMultiDict[str]:
-    """A request's headers for the next server. `drop`: more names, in lower case, that stay behind."""
-    left = _HOP_BY_HOP | _OURS | _named_by_connection(headers) | set(drop)
+    """Return the request headers to send to the backend. `drop` lists additional lowercase names to remove."""
+    dropped = _HOP_BY_HOP | _NOT_FORWARDED | _named_by_connection(headers) | set(drop)
     found = CIMultiDict(
         (name, value)
         for name, value in headers.items()
-        if name.lower() not in left and not name.lower().startswith("impersonate-")
+        if name.lower() not in dropped and not name.lower().startswith("impersonate-")
     )
     if is_upgrade(headers):
         found["Connection"], found["Upgrade"] = "Upgrade", headers["Upgrade"]
@@ -46,18 +46,18 @@ def onward(headers: Headers, client_address: str, drop: Iterable[str] = ()) -> C
     return found
 
 
-def back(headers: Headers) -> CIMultiDict[str]:
-    """An answer's headers for the client. What allows other web sites to use it is not the backend's to say."""
-    left = _HOP_BY_HOP | _named_by_connection(headers)
+def for_client(headers: Headers) -> CIMultiDict[str]:
+    """Return the response headers to send to the client. The backend cannot set CORS headers."""
+    dropped = _HOP_BY_HOP | _named_by_connection(headers)
     return CIMultiDict(
         (name, value)
         for name, value in headers.items()
-        if name.lower() not in left and not name.lower().startswith(_CROSS_ORIGIN)
+        if name.lower() not in dropped and not name.lower().startswith(_CROSS_ORIGIN)
     )
 
 
-def with_only(headers: CIMultiDict[str], wanted: Mapping[str, Iterable[str]], prefixes: Iterable[str]) -> None:
-    """Set exactly these headers; any other whose name begins with one of `prefixes` (lower case) is removed."""
+def replace_headers(headers: CIMultiDict[str], wanted: Mapping[str, Iterable[str]], prefixes: Iterable[str]) -> None:
+    """Set the `wanted` headers and remove all others that start with one of the lowercase `prefixes`."""
     ends = tuple(prefixes)
     for name in {name for name in headers if name.lower().startswith(ends)}:
         headers.popall(name, None)

@@ -1,7 +1,7 @@
 """
-Links in pages that are shown through a proxy: an absolute path leads to the page behind the proxy, not to ours.
+Rewrites absolute links in proxied HTML pages so that they go through the proxy.
 
-Pure. Source of the rules, and of which attributes hold links: k8s.io/apimachinery, pkg/util/proxy/transport.go.
+No I/O. Source of the rules and of the link attributes: k8s.io/apimachinery, pkg/util/proxy/transport.go.
 """
 
 import html
@@ -22,18 +22,18 @@ _LINKS: Mapping[str, frozenset[str]] = {
         "object": "classid codebase data usemap", "q": "cite", "script": "src", "source": "src", "video": "poster src",
     }.items()
 }  # fmt: skip
-_UNPACKED = 64 << 10
+_DECOMPRESS_CHUNK = 64 << 10
 
 
 class Links:
-    """`prefix`: path of the proxy, below which the backend's pages appear; `hosts`: names the backend goes by."""
+    """Rewrites links. `prefix` is the proxy's path for the backend; `hosts` are the backend's host names."""
 
     def __init__(self, prefix: str, *hosts: str) -> None:
         self._prefix = prefix.rstrip("/")
         self._hosts = frozenset(hosts) | {""}
 
     def location(self, url: str) -> str:
-        """The same page through the proxy. Other hosts' and relative ones stay as they are."""
+        """Return the URL rewritten for the proxy. Relative URLs and URLs of other hosts are unchanged."""
         try:
             parts = urlsplit(url)
         except ValueError:
@@ -44,36 +44,36 @@ class Links:
         return urlunsplit(("", "", path, parts.query, parts.fragment))
 
     def body(self, headers: CIMultiDict[str]) -> "HtmlFilter | None":
-        """A filter for pages of HTML, packed ones too; None for everything else."""
+        """Return a filter for an HTML body, which may be compressed, or None for other content."""
         if headers.get("Content-Type", "").split(";")[0].strip().lower() != "text/html":
             return None
-        packing = headers.get("Content-Encoding", "").strip().lower()
-        if packing not in ("", "identity", "gzip", "deflate"):
+        encoding = headers.get("Content-Encoding", "").strip().lower()
+        if encoding not in ("", "identity", "gzip", "deflate"):
             return None
         for name in ("Content-Encoding", "Content-Length", "ETag", "Content-MD5"):
             headers.popall(name, None)
-        return HtmlFilter(self.location, packing)
+        return HtmlFilter(self.location, encoding)
 
 
 class HtmlFilter:
-    """Takes a page in pieces and gives it back with its links changed, unpacked."""
+    """Decompresses an HTML stream chunk by chunk and rewrites its links."""
 
-    def __init__(self, change: Callable[[str], str], packing: str = "") -> None:
+    def __init__(self, change: Callable[[str], str], encoding: str = "") -> None:
         self._parser = _Rewriter(change)
-        # 47: zlib or gzip, whichever it turns out to be.
-        self._unpacker = zlib.decompressobj(47) if packing in ("gzip", "deflate") else None
+        # wbits=47 detects zlib or gzip automatically.
+        self._decompressor = zlib.decompressobj(47) if encoding in ("gzip", "deflate") else None
 
     def feed(self, chunk: bytes) -> bytes:
-        if self._unpacker is None:
+        if self._decompressor is None:
             return self._parser.take(chunk)
         done = []
         while chunk:
             try:
-                plain = self._unpacker.decompress(chunk, _UNPACKED)
+                plain = self._decompressor.decompress(chunk, _DECOMPRESS_CHUNK)
             except zlib.error as error:
-                raise OSError(f"the page's packing is broken: {error}") from None
+                raise OSError(f"cannot decompress the page: {error}") from None
             done.append(self._parser.take(plain))
-            chunk = self._unpacker.unconsumed_tail
+            chunk = self._decompressor.unconsumed_tail
         return b"".join(done)
 
     def end(self) -> bytes:
@@ -82,7 +82,7 @@ class HtmlFilter:
 
 
 class _Rewriter(HTMLParser):
-    """Bytes stand for themselves (latin-1), so that a page in any encoding that holds ASCII survives."""
+    """Decodes bytes as latin-1, so that pages in any ASCII-compatible encoding pass through intact."""
 
     def __init__(self, change: Callable[[str], str]) -> None:
         super().__init__(convert_charrefs=False)
@@ -97,16 +97,16 @@ class _Rewriter(HTMLParser):
 
     def _tag(self, tag: str, attributes: list[tuple[str, str | None]], end: str) -> None:
         links = _LINKS.get(tag, frozenset())
-        if not any(name in links and value and self._shown(value) != value for name, value in attributes):
+        if not any(name in links and value and self._rewrite(value) != value for name, value in attributes):
             self._done.append(self.get_starttag_text() or "")
             return
         shown = [
-            name if value is None else f'{name}="{_escape(self._shown(value) if name in links else value)}"'
+            name if value is None else f'{name}="{_escape(self._rewrite(value) if name in links else value)}"'
             for name, value in attributes
         ]
         self._done.append(f"<{' '.join([tag, *shown])}{end}")
 
-    def _shown(self, value: str) -> str:
+    def _rewrite(self, value: str) -> str:
         return self._change(value)
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
@@ -141,5 +141,5 @@ class _Rewriter(HTMLParser):
 
 
 def _escape(value: str) -> str:
-    """As an attribute's value; what an entity stood for outside of latin-1 becomes one again."""
+    """Escape an attribute value, writing characters outside latin-1 as character references."""
     return html.escape(value).encode("latin-1", "xmlcharrefreplace").decode("latin-1")

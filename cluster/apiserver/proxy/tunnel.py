@@ -1,7 +1,7 @@
 """
-Upgraded connections (WebSocket, SPDY): a tunnel of bytes in both directions.
+Tunnels upgraded connections (WebSocket, SPDY) by copying bytes in both directions.
 
-What flows through is between client and backend. A backend that refuses the upgrade is quoted as it is.
+The stream is not interpreted. If the backend rejects the upgrade, its response is relayed unchanged.
 """
 
 import asyncio
@@ -19,14 +19,14 @@ from cluster.net.proxy_connections import connect_through
 _CHUNK = 64 << 10
 _HEAD_LIMIT = 64 << 10
 _UNSENT_LIMIT = 256 << 10
-"""Bytes for the backend that may wait here before the client has to."""
+"""The number of bytes buffered for the backend before reading from the client is paused."""
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})[^\r\n]*\r\n")
 _LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*(\d+)[ \t]*\r\n", re.IGNORECASE)
 _CONNECTION = re.compile(rb"\r\nconnection:[^\r\n]*", re.IGNORECASE)
 
 
 class Endpoint(Protocol):
-    """Where to; `forwarding.Target` is one."""
+    """The destination of a tunnel, such as a `forwarding.Target`."""
 
     @property
     def host(self) -> str: ...
@@ -54,17 +54,16 @@ async def tunnel(
     request: web.BaseRequest, target: Endpoint, headers: CIMultiDict[str], connect_seconds: float, redirect_text: str
 ) -> web.StreamResponse:
     """
-    Send the upgrade on, hand its answer back, then carry bytes until one side ends.
+    Forward the upgrade request, relay the response, then copy bytes until either side closes.
 
-    Returns an answer only for a redirect, when `redirect_text` says that those are not allowed; in all other cases the
-    connection has been used up and it ends with CancelledError. Raises OSError and TimeoutError when the backend does
-    not answer.
+    Returns a response only to reject a redirect, if `redirect_text` is set. Otherwise the connection is consumed and
+    CancelledError is raised. Raises OSError or TimeoutError if the backend is unreachable.
     """
     async with asyncio.timeout(connect_seconds):
         reader, writer = await _connected(target)
     try:
         writer.write(_request_head(request, target, headers))
-        head = await _answer_head(reader)
+        head = await _response_head(reader)
         status = _STATUS_LINE.match(head)
         if status is None:
             raise ConnectionError("malformed HTTP response")
@@ -73,15 +72,15 @@ async def tunnel(
             return responses.text(redirect_text, 502)
         transport = request.transport
         if transport is None:
-            raise ConnectionResetError("the client went away before the upgrade")
-        from cluster.apiserver.audit.trail import trail_of  # tunnels are rare, and a server starts without
+            raise ConnectionResetError("the client disconnected before the upgrade")
+        from cluster.apiserver.audit.trail import trail_of  # imported lazily to keep startup fast
 
         if (trail := trail_of(request)) is not None:
             await trail.response_started(code)
         if code != 101:
-            await _quote(transport, reader, head)
+            await _relay_rejection(transport, reader, head)
         else:
-            await _carry(transport, reader, writer, head)
+            await _copy_streams(transport, reader, writer, head)
     finally:
         writer.close()
     raise asyncio.CancelledError
@@ -112,22 +111,22 @@ def _request_head(request: web.BaseRequest, target: Endpoint, headers: CIMultiDi
     return ("\r\n".join(lines) + "\r\n\r\n").encode("utf-8", "surrogateescape")
 
 
-async def _answer_head(reader: asyncio.StreamReader) -> bytes:
+async def _response_head(reader: asyncio.StreamReader) -> bytes:
     try:
         return await reader.readuntil(b"\r\n\r\n")
     except asyncio.LimitOverrunError:
-        raise ConnectionError("the answer's header is too long") from None
+        raise ConnectionError("the response headers are too large") from None
     except asyncio.IncompleteReadError:
         raise ConnectionError("EOF") from None
 
 
-async def _carry(
+async def _copy_streams(
     transport: asyncio.Transport, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, head: bytes
 ) -> None:
     protocol = _ClientSide(transport, writer)
-    # From here on the bytes are not HTTP of ours: they go past aiohttp.
+    # The connection no longer carries HTTP, so bypass aiohttp.
     transport.set_protocol(protocol)
-    relieving = asyncio.create_task(protocol.relieve(), name="tunnel-relief")
+    resume_task = asyncio.create_task(protocol.resume_when_drained(), name="tunnel-relief")
     try:
         transport.write(head)
         while chunk := await reader.read(_CHUNK):
@@ -136,14 +135,14 @@ async def _carry(
             transport.write(chunk)
             await protocol.drained()
     except ConnectionError:
-        pass  # the backend hung up: so do we
+        pass  # the backend closed the connection
     finally:
-        relieving.cancel()
+        resume_task.cancel()
         transport.close()
 
 
-async def _quote(transport: asyncio.Transport, reader: asyncio.StreamReader, head: bytes) -> None:
-    """A refusal with its body; the connection ends after it, as its framing may be any."""
+async def _relay_rejection(transport: asyncio.Transport, reader: asyncio.StreamReader, head: bytes) -> None:
+    """Relay a rejected upgrade with its body, then close the connection, because its framing is unknown."""
     length = _LENGTH.search(head)
     plain = _CONNECTION.sub(b"", head)
     transport.write(plain[:-2] + b"Connection: close\r\n\r\n")
@@ -162,7 +161,7 @@ async def _quote(transport: asyncio.Transport, reader: asyncio.StreamReader, hea
 
 
 class _ClientSide(asyncio.Protocol):
-    """What the client sends goes to the backend; neither side is read faster than the other takes it."""
+    """Copies data from the client to the backend, with backpressure in both directions."""
 
     def __init__(self, transport: asyncio.Transport, writer: asyncio.StreamWriter) -> None:
         self._transport = transport
@@ -181,7 +180,7 @@ class _ClientSide(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._may_write.set()
         self._writer.close()
-        # aiohttp counts its connections: without this it would wait for this one for ever.
+        # Notify aiohttp, which tracks its connections and would otherwise wait for this one forever.
         self._before.connection_lost(exc)
 
     def pause_writing(self) -> None:
@@ -193,8 +192,8 @@ class _ClientSide(asyncio.Protocol):
     async def drained(self) -> None:
         await self._may_write.wait()
 
-    async def relieve(self) -> None:
-        """Read from the client again whenever the backend has taken what there was."""
+    async def resume_when_drained(self) -> None:
+        """Resume reading from the client whenever the backend's buffer has drained."""
         try:
             while True:
                 await self._full.wait()

@@ -1,5 +1,5 @@
 """
-LIST: from memory whenever what is asked for is there, from etcd at an old revision otherwise.
+LIST: served from the watch cache if it has the requested revision, otherwise from etcd.
 
 Source of the semantics: the Kubernetes API concepts page, "Semantics for get and list".
 """
@@ -29,7 +29,7 @@ _STALE_CONTINUE = (
 
 
 class ExpiredContinue(Gone):
-    """A token of a compacted revision; the answer carries one with which to go on inconsistently."""
+    """The continue token's revision was compacted. The response has a token for continuing without consistency."""
 
     def __init__(self, token: str) -> None:
         super().__init__(_STALE_CONTINUE)
@@ -49,8 +49,8 @@ class Lister:
     async def body(
         self, kind: Kind, namespace: str, options: ListOptions, matches: Matches, view: View, include: str = ""
     ) -> bytes:
-        """The answer's body. Raises Gone, Timeout, BadRequest."""
-        if view.shape == OBJECT and for_memory(options):
+        """Return the response body. Raises Gone, Timeout or BadRequest."""
+        if view.shape == OBJECT and is_served_from_cache(options):
             await self.fresh(options.resource_version)
             parts = self.parts(kind, namespace, options, matches)
             if parts is not None:
@@ -59,16 +59,14 @@ class Lister:
         return representations.many(kind, entries, meta, view, include)
 
     def parts(self, kind: Kind, namespace: str, options: ListOptions, matches: Matches) -> tuple[bytes, ...] | None:
-        """
-        The body of a plain list `for_memory`, in pieces, as memory has it now; None when objects must be converted.
-        """
+        """Return the body of a list in parts, from the current cache. Return None if objects need conversion."""
         limit = 0 if options.resource_version == "0" else options.limit
         if kind.convert is not None or kind.converts or kind.cache.unreadable:
             return None
         key = (kind.prefix, kind.place, namespace, options.label_selector, options.field_selector, limit)
 
         def make() -> Items:
-            entries, meta = self._from_memory(kind, namespace, self._cache.revision, "", limit, matches)
+            entries, meta = self._from_cache(kind, namespace, self._cache.revision, "", limit, matches)
             last = (entries[-1].namespace, entries[-1].name) if meta.continue_token else None
             return Items(representations.join(kind, entries), last, meta.remaining)
 
@@ -88,12 +86,12 @@ class Lister:
     async def _converted(
         self, kind: Kind, namespace: str, options: ListOptions, matches: Matches
     ) -> tuple[list[Entry], representations.ListMeta]:
-        """Of a kind whose objects a webhook converts. Selectors look at what comes out, so all have to go in."""
+        """List a kind that needs webhook conversion. Selectors apply to converted objects, so all must be converted."""
         if matches is everything:
             entries, meta = await self._as_stored(kind, namespace, options, everything)
             return await kind.converted(entries), meta
-        whole = replace(options, limit=0, match=options.match or (EXACT if _is_page(options) else ""))
-        entries, meta = await self._as_stored(kind, namespace, whole, everything)
+        unlimited = replace(options, limit=0, match=options.match or (EXACT if _is_page(options) else ""))
+        entries, meta = await self._as_stored(kind, namespace, unlimited, everything)
         found = list(filter(matches, await kind.converted(entries)))
         if not options.limit or len(found) <= options.limit or options.resource_version == "0":
             return found, meta
@@ -107,16 +105,18 @@ class Lister:
     ) -> tuple[list[Entry], representations.ListMeta]:
         if options.continue_token:
             revision, start = decode_continue(options.continue_token)
-            # A start key names the first of the rest; its trailing NUL makes it "behind the last one seen".
+            # The start key is the last returned key plus NUL, which means "after that key".
             return await self._at(kind, namespace, max(revision, 0), start.rstrip("\0"), options, matches)
-        if not for_memory(options):
+        if not is_served_from_cache(options):
             return await self._at(kind, namespace, options.revision, "", options, matches)
         await self.fresh(options.resource_version)
         limit = 0 if options.resource_version == "0" else options.limit
-        return self._from_memory(kind, namespace, self._cache.revision, "", limit, matches)
+        return self._from_cache(kind, namespace, self._cache.revision, "", limit, matches)
 
     async def fresh(self, resource_version: str) -> None:
-        """Wait until memory is as new as the client asks: now, any time, or not older than a version."""
+        """
+        Wait until the cache satisfies `resource_version`: most recent (""), any ("0") or not older than a version.
+        """
         if resource_version == "":
             await self._cache.catch_up()
         elif resource_version != "0":
@@ -125,7 +125,7 @@ class Lister:
             except TooNewError as error:
                 raise too_new(error) from None
 
-    def _from_memory(
+    def _from_cache(
         self, kind: Kind, namespace: str, revision: int, after: str, limit: int, matches: Matches
     ) -> tuple[list[Entry], representations.ListMeta]:
         if kind.cache.unreadable:
@@ -154,8 +154,9 @@ class Lister:
         self, kind: Kind, namespace: str, revision: int, after: str, options: ListOptions, matches: Matches
     ) -> tuple[list[Entry], representations.ListMeta]:
         """
-        As of one revision. Unchanged since then, memory has it; else etcd is asked, and for what is compacted, too:
-        clients rely on it that pages end then.
+        List at one revision: from the cache if the kind has not changed since, otherwise from etcd.
+
+        Compacted revisions always go to etcd, because clients rely on continue tokens expiring.
         """
         if revision and revision > self._cache.revision:
             await self.fresh(str(revision))
@@ -163,7 +164,7 @@ class Lister:
             await self._cache.catch_up()
         is_compacted = 0 < revision < self._cache.compacted
         if kind.cache.version <= (revision or self._cache.revision) and not is_compacted:
-            return self._from_memory(kind, namespace, revision or self._cache.revision, after, options.limit, matches)
+            return self._from_cache(kind, namespace, revision or self._cache.revision, after, options.limit, matches)
         found: list[Entry] = []
         start = cache_key(namespace, after) if namespace and after else after
         while True:
@@ -189,13 +190,13 @@ class Lister:
             start = cache_key(last.namespace, last.name)
 
 
-def for_memory(options: ListOptions) -> bool:
-    """Whether the newest state, or any, is asked for: then memory answers."""
+def is_served_from_cache(options: ListOptions) -> bool:
+    """Return whether the list is for the most recent or any state, which the cache can serve."""
     return not options.continue_token and options.match != EXACT and not _is_page(options)
 
 
 def _is_page(options: ListOptions) -> bool:
-    """A limit together with a version asks for just that version."""
+    """Return whether a limit is combined with a resourceVersion, which requests exactly that version."""
     return not options.match and bool(options.limit) and options.resource_version not in ("", "0")
 
 

@@ -1,30 +1,30 @@
 """
-The joined items of lists that are asked for again and again, kept while nothing in them has changed.
+Caches the encoded items of frequently requested lists until their contents change.
 
-A body is kept from the second time on that it is asked for: most lists are asked for once. What nobody has asked
-for since the last sweep is forgotten.
+A list is cached on its second request, because most lists are requested only once. Each sweep evicts the lists that
+have not been used since the previous sweep.
 """
 
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 
 LIMIT = 24 << 20
-"""Bytes of all bodies together."""
+"""The maximum total size of the cache in bytes."""
 _SEEN_LIMIT = 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Items:
-    """What stands between the brackets of a list, and how the list goes on."""
+    """The encoded items of a list (without the brackets) and its continuation."""
 
     data: bytes
     continue_from: tuple[str, str] | None = None
-    """Namespace and name of the last item when there are more."""
+    """The namespace and name of the last item, if more items follow."""
     remaining: int = 0
 
 
 @dataclass(slots=True)
-class _Kept:
+class _CacheEntry:
     state: int
     items: Items
     used: bool = True
@@ -32,23 +32,23 @@ class _Kept:
 
 class ListBodies:
     def __init__(self) -> None:
-        self._kept: dict[Hashable, _Kept] = {}
+        self._kept: dict[Hashable, _CacheEntry] = {}
         self._size = 0
         self._seen: dict[Hashable, int] = {}
 
     def get(self, key: Hashable, state: int, make: Callable[[], Items]) -> Items:
         """
-        The items of the list `key`, made by `make` unless they are kept.
+        Return the items of the list `key` from the cache, or from `make` on a miss.
 
         Args:
-            state: a number that differs whenever the list might.
+            state: A number that changes whenever the list may have changed.
         """
         kept = self._kept.get(key)
         if kept is not None:
             if kept.state == state:
                 kept.used = True
                 return kept.items
-            self._forget(key)
+            self._evict(key)
         items = make()
         if self._seen.get(key) == state:
             self._keep(key, state, items)
@@ -59,12 +59,12 @@ class ListBodies:
         return items
 
     def sweep(self) -> None:
-        """Forget what was not used since the last time."""
+        """Evict the lists that were not used since the last sweep."""
         for key, kept in tuple(self._kept.items()):
             if kept.used:
                 kept.used = False
             else:
-                self._forget(key)
+                self._evict(key)
         self._seen.clear()
 
     def _keep(self, key: Hashable, state: int, items: Items) -> None:
@@ -72,9 +72,9 @@ class ListBodies:
         if size > LIMIT // 2:
             return
         while self._size + size > LIMIT:
-            self._forget(next(iter(self._kept)))
-        self._kept[key] = _Kept(state, items)
+            self._evict(next(iter(self._kept)))
+        self._kept[key] = _CacheEntry(state, items)
         self._size += size
 
-    def _forget(self, key: Hashable) -> None:
+    def _evict(self, key: Hashable) -> None:
         self._size -= len(self._kept.pop(key).items.data)

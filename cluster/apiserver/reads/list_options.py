@@ -1,7 +1,7 @@
 """
-The parameters of a list or watch, checked.
+Parses and validates the parameters of a list or watch.
 
-Pure. Rules and texts: k8s.io/apimachinery, pkg/apis/meta/internalversion/validation.
+Pure functions. Source of the rules and messages: k8s.io/apimachinery, pkg/apis/meta/internalversion/validation.
 """
 
 import base64
@@ -38,7 +38,7 @@ class ListOptions:
 
 
 def integer(route: Route, name: str) -> int | None:
-    """A parameter as the 64-bit number it is; None when it is not given. Raises BadRequest."""
+    """Parse a parameter as a 64-bit integer, or return None if it is absent. Raises BadRequest."""
     text = route.query.get(name)
     if not text:
         return None
@@ -50,7 +50,7 @@ def integer(route: Route, name: str) -> int | None:
 
 
 def parse(route: Route) -> ListOptions:
-    """Raises BadRequest or Invalid."""
+    """Parse the options. Raises BadRequest or Invalid."""
     query = route.query
     initial = query.get("sendInitialEvents")
     options = ListOptions(
@@ -76,7 +76,7 @@ def parse(route: Route) -> ListOptions:
         raise BadRequest(f"invalid resource version: {error.message}") from None
     if options.resource_version in ("", "0"):
         if options.watch and not options.match:
-            # A watch from no version begins with all there is, like one that says so.
+            # A watch without a resourceVersion starts with the current state, as with sendInitialEvents.
             return replace(options, send_initial_events=True, match=NOT_OLDER_THAN)
     elif options.continue_token and not options.watch:
         raise BadRequest("specifying resource version is not allowed when using continue")
@@ -84,7 +84,7 @@ def parse(route: Route) -> ListOptions:
 
 
 def check_version(text: str) -> None:
-    """Raises the plain 500 that upstream answers to a resourceVersion that is no number."""
+    """Raise a 500 error, as upstream does, if the resourceVersion is not a number."""
     if not text:
         return
     if not (text.isascii() and text.isdigit()):
@@ -141,17 +141,17 @@ def _list_causes(options: ListOptions) -> Causes:
     return causes
 
 
-# Continue tokens: where a list goes on, and at which revision.
+# Continue tokens: the key and revision at which a list resumes.
 
 
 def encode_continue(revision: int, start: str) -> str:
-    """`start` is the next key below the listed collection."""
+    """Encode a continue token. `start` is the next key, relative to the listed collection."""
     token = orjson.dumps({"v": "meta.k8s.io/v1", "rv": revision, "start": start})
     return base64.urlsafe_b64encode(token).rstrip(b"=").decode()
 
 
 def decode_continue(token: str) -> tuple[int, str]:
-    """(revision, start); a revision of -1 means "now, consistency given up". Raises BadRequest."""
+    """Return (revision, start). Revision -1 means the latest state, without consistency. Raises BadRequest."""
     why = "continue key is not valid"
     try:
         raw = base64.urlsafe_b64decode(token + "=" * (-len(token) % 4))

@@ -1,7 +1,7 @@
 """
-Objects as the answer shows them: plain, as PartialObjectMetadata, or as rows of a Table.
+Encodes objects for responses: in full, as PartialObjectMetadata or as Table rows.
 
-Plain answers are spliced from kept bytes; the two others are made from decoded objects.
+Full objects are spliced from cached bytes; the other two forms are built from decoded objects.
 """
 
 from collections.abc import Iterable
@@ -23,10 +23,10 @@ class ListMeta:
     revision: int
     continue_token: str = ""
     remaining: int = 0
-    """0 leaves it out: it is only known without selectors."""
+    """Omitted if 0. The count is known only for lists without selectors."""
 
     def encode(self, *, custom: bool = False) -> bytes:
-        """A plain list of custom resources always says how it goes on."""
+        """Encode the metadata. Lists of custom resources always include `continue`."""
         meta: Object = {"resourceVersion": str(self.revision)}
         if self.continue_token or custom:
             meta["continue"] = self.continue_token
@@ -36,7 +36,7 @@ class ListMeta:
 
 
 _TEMPLATE_GENERATION = b"deprecated.daemonset.template.generation"
-"""Upstream's annotation that belongs to a DaemonSet's encoding, not to its metadata."""
+"""An upstream annotation that appears in an encoded DaemonSet, but not in its PartialObjectMetadata."""
 
 
 def _metadata(entry: Entry) -> bytes:
@@ -79,7 +79,7 @@ def _table(meta: bytes, view: View, columns: list[dict[str, Any]] | None, rows: 
 
 
 def one(kind: Kind, entry: Entry, view: View, include: str = "", *, headers: bool = True) -> bytes:
-    """One object. `headers` off leaves out the column definitions: later events of a watch."""
+    """Encode one object. Without `headers`, omit the column definitions, as in a watch's later events."""
     if view.shape == OBJECT:
         return kind.whole(entry)
     if view.shape == PARTIAL:
@@ -90,14 +90,14 @@ def one(kind: Kind, entry: Entry, view: View, include: str = "", *, headers: boo
 
 
 def join(kind: Kind, entries: Iterable[Entry]) -> bytes:
-    """The items of a plain list."""
+    """Join the encoded items of a list."""
     if not kind.custom and kind.convert is None:
         return b",".join([entry.item for entry in entries])
     return b",".join([kind.item(entry) for entry in entries])
 
 
 def many(kind: Kind, entries: Iterable[Entry], meta: ListMeta, view: View, include: str = "") -> bytes:
-    """A list of objects."""
+    """Encode a list of objects."""
     if view.shape == OBJECT:
         return b'%s%s,"items":[%s]}' % (kind.list_head, meta.encode(custom=kind.custom), join(kind, entries))
     if view.shape == PARTIAL:
@@ -116,7 +116,7 @@ def many(kind: Kind, entries: Iterable[Entry], meta: ListMeta, view: View, inclu
 
 
 def bookmark(kind: Kind, revision: int, view: View, *, initial_end: bool = False) -> bytes:
-    """The object of a BOOKMARK event: nothing but where the watch has got to."""
+    """Encode the object of a BOOKMARK event, which contains only the resourceVersion."""
     metadata: Object = {"resourceVersion": str(revision)}
     if initial_end:
         metadata["annotations"] = {"k8s.io/initial-events-end": "true"}

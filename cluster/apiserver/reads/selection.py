@@ -1,7 +1,7 @@
 """
-Which objects a list or watch wants: label selector, field selector, or both.
+Filters the objects of a list or watch with label and field selectors.
 
-Pure. A field's value is computed once an object and kept with it.
+No I/O. Field values are computed once per object and cached on its entry.
 """
 
 from collections.abc import Callable
@@ -25,17 +25,17 @@ def everything(entry: Entry) -> bool:
 
 def build(resource: Resource, label_text: str, field_text: str, name: str = "") -> Matches:
     """
-    A predicate over entries; `everything` when nothing is asked. Raises BadRequest with upstream's words.
+    Return a predicate over entries, or `everything` without selectors. Raises BadRequest with upstream's message.
 
     Args:
-        name: the name in the URL of a watch on one object.
+        name: The object name in the URL of a single-object watch.
     """
     labels = Selector.parse(label_text) if label_text else None
     fields = FieldSelector.parse(field_text) if field_text else None
     if fields is not None:
         for term in fields.terms:
             if not selectable_fields.is_selectable(resource, term.field):
-                raise BadRequest(_refusal(resource, term.field))
+                raise BadRequest(_unsupported_field_message(resource, term.field))
     if labels is None and fields is None and not name:
         return everything
     if labels is not None and fields is None and not name:
@@ -52,7 +52,7 @@ def build(resource: Resource, label_text: str, field_text: str, name: str = "") 
 
 
 def _by_labels(labels: Selector) -> Matches:
-    """The usual case, without what it does not need: a list asks this of every object."""
+    """Return a predicate optimized for the common label-only case, because a list calls it for every object."""
     equal = labels.only_equal
     if equal is not None and len(equal) == 1:
         ((key, value),) = equal.items()
@@ -61,7 +61,7 @@ def _by_labels(labels: Selector) -> Matches:
     return lambda entry: matches(entry.labels)
 
 
-def _refusal(resource: Resource, field: str) -> str:
+def _unsupported_field_message(resource: Resource, field: str) -> str:
     if isinstance(resource, CustomResource):
         return f"field label not supported: {field}"
     return selectable_fields.refusal(resource, field)
@@ -72,7 +72,7 @@ def field_values(resource: Resource, entry: Entry) -> dict[str, str]:
     if found is None:
         obj = entry.decode()
         found = selectable_fields.selectable_fields(resource, obj)
-        if resource.kind == "Event":  # both groups share what is stored, and so what is known of it
+        if resource.kind == "Event":  # both Event groups share one entry, and therefore its cached fields
             for alike in _EVENTS:
                 found |= selectable_fields.selectable_fields(alike, obj)
         entry.fields = found

@@ -1,9 +1,9 @@
 """
-WATCH: changes written as ready-made chunks straight to the connection.
+WATCH: writes changes directly to the connection as pre-encoded chunks.
 
-An event is encoded once for all who watch it in the same form. A task and a queue for each watcher would cost more
-than the writing itself, so `deliver` runs inside the cache's update and only puts bytes into the socket's buffer;
-who does not read is dropped when the buffer has grown past a limit, and comes back with a new watch.
+Each event is encoded once for all watchers that use the same format. A task and a queue per watcher would cost more
+than the write, so `deliver` runs inside the cache update and only appends to the socket buffer. A client whose buffer
+exceeds a limit is disconnected and must start a new watch.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from cluster.apiserver.reads import representations
 from cluster.apiserver.reads.list import Lister
 from cluster.apiserver.reads.list_options import NOT_OLDER_THAN, ListOptions
 from cluster.apiserver.reads.selection import Matches, everything
-from cluster.apiserver.reads.watch_batches import Turns
+from cluster.apiserver.reads.watch_batches import WatchBatcher
 from cluster.apiserver.registry.kinds import Kind
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Gone
@@ -28,14 +28,14 @@ from cluster.store.encoding import Entry
 from cluster.store.watch_cache import ADDED, DELETED, MODIFIED, Change, TooOldError
 
 BUFFER_LIMIT = 4 << 20
-"""Bytes that may lie unsent for one watcher."""
+"""The maximum number of unsent bytes per watcher."""
 MIN_SECONDS, MAX_SECONDS = 1800, 3600
-"""A watch ends by itself somewhere in between, so that watchers spread over servers again."""
+"""A watch times out at a random point in this range, which rebalances watchers across servers."""
 _BATCH = 200
 
 
-class Outlet(Protocol):
-    """Where events go: the connection itself, or what puts them into another form for it."""
+class EventSink(Protocol):
+    """The destination of events: the connection, or an adapter that reframes them."""
 
     def write(self, data: bytes) -> None: ...
 
@@ -47,16 +47,16 @@ class Outlet(Protocol):
 
 
 def frame(kind: bytes, obj: bytes) -> bytes:
-    """One event as one HTTP chunk."""
+    """Encode an event as an HTTP chunk."""
     line = b'{"type":"%s","object":%s}\n' % (kind, obj)
     return b"%x\r\n%s\r\n" % (len(line), line)
 
 
 class WatchStream:
-    """One watcher. Everything but `serve` is called from the cache, in order, without waiting."""
+    """One watch connection. The cache calls its delivery methods synchronously and in order."""
 
     def __init__(
-        self, kind: Kind, namespace: str, matches: Matches, view: View, include: str, transport: Outlet
+        self, kind: Kind, namespace: str, matches: Matches, view: View, include: str, transport: EventSink
     ) -> None:
         self._kind = kind
         self._namespace = namespace
@@ -67,13 +67,13 @@ class WatchStream:
         self._form = None if view.shape == OBJECT else (view, include)
         self._headers_sent = False
         self._pending: list[Change] | None = []
-        """Changes that came while the first state is still being written."""
+        """Changes that arrived while the initial events were being written."""
         self.from_revision = 0
         self.done = asyncio.Event()
-        self.turns: Turns | None = None
-        """Where events are gathered; without, each is written at once."""
+        self.batcher: WatchBatcher | None = None
+        """Batches the events. If None, each event is written immediately."""
         self.out: list[bytes] = []
-        """Events of this turn that are not written yet."""
+        """The events of the current batch that have not been written yet."""
 
     def deliver(self, change: Change) -> None:
         entry = change.entry
@@ -95,15 +95,15 @@ class WatchStream:
             else:
                 return
         chunk = self._encode(change, kind, entry)
-        if self.turns is None:
+        if self.batcher is None:
             self.write(chunk)
             return
         self.out.append(chunk)
         if len(self.out) == 1:
-            self.turns.add(self)
+            self.batcher.add(self)
 
     def _encode(self, change: Change, kind: str, entry: Entry) -> bytes:
-        """The event's chunk, from the change's own store of chunks when another watcher had it made."""
+        """Return the event's chunk, reusing the one cached on the change if another watcher has encoded it."""
         key = (kind, self._kind.resource.api_version, self._form)
         if self._view.shape == TABLE and not self._headers_sent:
             self._headers_sent = True
@@ -112,29 +112,29 @@ class WatchStream:
         if found is None:
             shown = entry
             if kind == DELETED and change.type != DELETED and change.old is not None:
-                # It no longer matches: the watcher gets the last state that did, at this revision.
+                # The object no longer matches: send its last matching state, at the new revision.
                 shown = change.old.at_revision(change.revision)
             found = frame(
                 kind.encode(), representations.one(self._kind, shown, self._view, self._include, headers=False)
             )
             change.frames[key] = found
-            if self.turns is not None:
-                self.turns.encoded(change)
+            if self.batcher is not None:
+                self.batcher.encoded(change)
         return found
 
     def _write(self, chunk: bytes) -> None:
-        """After all that is gathered."""
+        """Write a chunk after any batched events."""
         if self.out:
             chunk = b"".join((*self.out, chunk))
             self.out = []
         self.write(chunk)
 
-    def write_gathered(self) -> None:
+    def flush(self) -> None:
         if self.out:
             self._write(b"")
 
     def write(self, chunk: bytes) -> None:
-        """For `Turns`."""
+        """Write to the connection, and drop the client if it is too far behind. Also called by `WatchBatcher`."""
         transport = self._transport
         if transport.is_closing():
             self.done.set()
@@ -152,10 +152,10 @@ class WatchStream:
         self.done.set()
 
     async def leave(self) -> None:
-        """The watch is over: end what was begun for it."""
+        """Release resources when the watch ends."""
 
     async def write_state(self, entries: list[Entry]) -> None:
-        """All that exists, as ADDED, in portions that the client takes before the next is made."""
+        """Write all existing objects as ADDED events, in batches and with backpressure."""
         for at in range(0, len(entries), _BATCH):
             chunks = []
             for entry in entries[at : at + _BATCH]:
@@ -175,7 +175,7 @@ class WatchStream:
         self._write(frame(b"ERROR", orjson.dumps(status)))
 
     def prepend(self, missed: list[Change]) -> None:
-        """Changes from before the subscription, to be delivered first."""
+        """Queue changes from before the subscription, to be delivered first."""
         self._pending = missed + (self._pending or [])
 
     def go_live(self) -> None:
@@ -188,21 +188,21 @@ class Watcher:
     """Serves watches from the cache."""
 
     def __init__(self, cache: Cacher, lister: Lister, converting: "Callable[..., WatchStream] | None" = None) -> None:
-        """`converting` makes the streams of kinds that say `converts`."""
+        """`converting` creates the streams for kinds that need webhook conversion."""
         self._cache = cache
         self._converting = converting or WatchStream
         self._lister = lister
         self._streams: set[WatchStream] = set()
         self._ending = False
-        self._turns = Turns()
+        self._batcher = WatchBatcher()
 
     @property
     def watching(self) -> int:
-        """How many watches there are."""
+        """The number of open watches."""
         return len(self._streams)
 
     def end_all(self) -> None:
-        """Let every watch end cleanly, and those that are just beginning; clients go on at another server."""
+        """End all watches cleanly, including those that are starting. Clients reconnect to another server."""
         self._ending = True
         for stream in tuple(self._streams):
             stream.end()
@@ -217,7 +217,7 @@ class Watcher:
         view: View,
         include: str = "",
     ) -> web.StreamResponse:
-        """Write events until the deadline, the client or the server ends it."""
+        """Stream events until the watch times out, the client disconnects or the server stops."""
         state = options.send_initial_events is True or (
             options.send_initial_events is None and options.resource_version in ("", "0")
         )
@@ -225,13 +225,13 @@ class Watcher:
             await self._lister.fresh(options.resource_version)
         if state:
             kind.cache.check_readable(namespace)
-        response, transport = await _opened(request)
+        response, transport = await _start_response(request)
         form: Callable[..., WatchStream] = self._converting if kind.converts else WatchStream
         stream = form(kind, namespace, matches, view, include, transport)
-        stream.turns = self._turns
+        stream.batcher = self._batcher
         stops: list[Callable[[], None]] = []
         self._streams.add(stream)
-        reading = _reading(response, stream.done)
+        reading = _start_websocket_reader(response, stream.done)
         try:
             async with asyncio.timeout(options.timeout_seconds or random.uniform(MIN_SECONDS, MAX_SECONDS)):  # noqa: S311
                 stops.append(kind.cache.subscribe(stream.deliver, stream.end))
@@ -251,7 +251,7 @@ class Watcher:
             await stream.leave()
             for stop in stops:
                 stop()
-        stream.write_gathered()
+        stream.flush()
         if not transport.is_closing():
             await response.write_eof()
         return response
@@ -259,7 +259,7 @@ class Watcher:
     async def _begin(
         self, stream: WatchStream, kind: Kind, namespace: str, options: ListOptions, matches: Matches, *, state: bool
     ) -> None:
-        """What comes before live changes. Between snapshot and subscription nothing is awaited."""
+        """Send the initial or missed events. Nothing is awaited between the subscription and the snapshot."""
         if state:
             revision = self._cache.revision
             found = kind.cache.entries(namespace)
@@ -280,32 +280,32 @@ class Watcher:
         stream.go_live()
 
 
-async def _opened(request: web.BaseRequest) -> tuple[web.StreamResponse, Outlet]:
-    """The answer's head is sent. Raises ConnectionResetError, and Forbidden for a foreign page."""
+async def _start_response(request: web.BaseRequest) -> tuple[web.StreamResponse, EventSink]:
+    """Send the response headers. Raises ConnectionResetError, or Forbidden for a cross-origin WebSocket."""
     if "Upgrade" in request.headers:
-        from cluster.apiserver.reads import watch_websocket  # few clients want one
+        from cluster.apiserver.reads import watch_websocket  # few clients watch over WebSocket
 
-        if watch_websocket.wanted(request):
-            socket = await watch_websocket.opened(request)
+        if watch_websocket.is_requested(request):
+            socket = await watch_websocket.accept(request)
             return socket, watch_websocket.Frames(_transport(request))
     response = web.StreamResponse(headers={"Content-Type": "application/json", "Cache-Control": "no-cache, private"})
     response.enable_chunked_encoding()
     writer = await response.prepare(request)
     transport = _transport(request)
     if writer is None:
-        raise ConnectionResetError("the client went away before its watch began")
+        raise ConnectionResetError("the client disconnected before its watch started")
     writer.send_headers()
     return response, transport
 
 
 def _transport(request: web.BaseRequest) -> asyncio.Transport:
     if request.transport is None:
-        raise ConnectionResetError("the client went away before its watch began")
+        raise ConnectionResetError("the client disconnected before its watch started")
     return request.transport
 
 
-def _reading(response: web.StreamResponse, gone: asyncio.Event) -> asyncio.Task[None] | None:
-    """A WebSocket's client says by a frame that it leaves; others close their connection."""
+def _start_websocket_reader(response: web.StreamResponse, gone: asyncio.Event) -> asyncio.Task[None] | None:
+    """Start a task that waits for a WebSocket close frame. Other clients just close the connection."""
     if not isinstance(response, web.WebSocketResponse):
         return None
     from cluster.apiserver.reads import watch_websocket

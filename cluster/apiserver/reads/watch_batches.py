@@ -1,10 +1,9 @@
 """
-What a turn of the event loop brings for watchers, written at its end: several events in one piece.
+Batches the watch events of one event loop iteration into a single write per watcher.
 
-The store tells changes in bunches. A piece of several events costs a client's connection little more than one event,
-and watchers of the same things get the same pieces, which are joined once. With many watchers writing takes long
-itself; then the next turn's end waits as long as the last one took, so that more comes together: the delay is a few
-milliseconds when there is much to write, and nothing that could be felt when there is little.
+The store delivers changes in bursts. Writing several events costs little more than writing one, and watchers of the
+same objects share the joined data. With many watchers the flush itself is slow, so the next flush is delayed by as long
+as the last one took, which makes batches larger. The delay is a few milliseconds under load and negligible otherwise.
 """
 
 import asyncio
@@ -23,28 +22,30 @@ class Stream(Protocol):
     def write(self, data: bytes) -> None: ...
 
 
-class Turns:
+class WatchBatcher:
     def __init__(self) -> None:
         self._streams: list[Stream] = []
         self._changes: list[Change] = []
         self._not_before = 0.0
-        """Loop time of the next writing."""
+        """The earliest loop time for the next flush."""
 
     def add(self, stream: Stream) -> None:
-        """`stream.out` is no longer empty; it is written and emptied at the end of this turn."""
+        """Schedule a flush of `stream.out`, which has just become non-empty."""
         if not self._streams:
             loop = asyncio.get_running_loop()
             if loop.time() < self._not_before:
-                loop.call_at(self._not_before, self._end, loop)
+                loop.call_at(self._not_before, self._flush, loop)
             else:
-                loop.call_soon(self._end, loop)
+                loop.call_soon(self._flush, loop)
         self._streams.append(stream)
 
     def encoded(self, change: Change) -> None:
-        """The change's frames are needed until the turn ends; kept longer, they would double what the ring holds."""
+        """
+        Clear the change's encoded frames after the flush. Keeping them would double the size of the watch history.
+        """
         self._changes.append(change)
 
-    def _end(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _flush(self, loop: asyncio.AbstractEventLoop) -> None:
         began = time.monotonic()
         streams, self._streams = self._streams, []
         changes, self._changes = self._changes, []
@@ -52,12 +53,12 @@ class Turns:
         for stream in streams:
             out = stream.out
             if not out:
-                continue  # written meanwhile, before something else that goes the same way
+                continue  # already flushed by a direct write to the same stream
             stream.out = []
             if len(out) == 1:
                 stream.write(out[0])
                 continue
-            # Frames live until all is written, so their identities are theirs alone.
+            # The frames stay alive until the flush ends, so their ids are unique.
             key = tuple(map(id, out))
             data = joined.get(key)
             if data is None:

@@ -1,7 +1,7 @@
 """
-A watch over a WebSocket: each event a text frame. Browsers use it, because over HTTP/1.1 each of a page's watches would
-take one of the six connections that they allow a server.
+Watches over WebSocket, with one text frame per event.
 
+Browsers use this because each HTTP/1.1 watch would occupy one of their six connections per server.
 Source: k8s.io/apiserver, pkg/endpoints/handlers/watch.go (HandleWS).
 """
 
@@ -14,26 +14,26 @@ from aiohttp import web
 from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
 from cluster.machinery.status_errors import Forbidden
 
-_OWN_MACHINE = ("localhost", "127.0.0.1", "::1")
+_LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 _TEXT_FRAME = 0x81  # final fragment of a text message
 _CLIENT_MESSAGE_LIMIT = 64 << 10
-"""Bytes; clients have nothing to say here."""
+"""Bytes. Clients are not expected to send messages."""
 _HEARTBEAT = 30.0
 _CLOSE_SECONDS = 2.0
 
 
-def wanted(request: web.BaseRequest) -> bool:
+def is_requested(request: web.BaseRequest) -> bool:
     return request.headers.get("Upgrade", "").lower() == "websocket"
 
 
-async def opened(request: web.BaseRequest) -> web.WebSocketResponse:
-    """The handshake. Raises Forbidden for a page of another server that would use the browser's own login."""
+async def accept(request: web.BaseRequest) -> web.WebSocketResponse:
+    """Complete the handshake. Raises Forbidden for a cross-origin request that relies on the browser's credentials."""
     offered = [one.strip() for one in request.headers.get("Sec-WebSocket-Protocol", "").split(",") if one.strip()]
     with_token = any(one.startswith(WEBSOCKET_TOKEN_PREFIX) for one in offered)
     origin = request.headers.get("Origin")
-    if origin is not None and not with_token and not _is_near(origin, request.headers.get("Host", "")):
-        # A client certificate is sent for whoever opens the connection; a token only its owner can put there.
-        raise Forbidden(f"the origin {origin!r} may not watch with a login of the browser's; send a token")
+    if origin is not None and not with_token and not _is_trusted_origin(origin, request.headers.get("Host", "")):
+        # Browsers send client certificates for any origin, but only a page that has the token can send it.
+        raise Forbidden(f"the origin {origin!r} may not watch with the browser's credentials; send a bearer token")
     response = web.WebSocketResponse(
         protocols=[one for one in offered if not one.startswith(WEBSOCKET_TOKEN_PREFIX)][:1],
         compress=False,
@@ -45,17 +45,19 @@ async def opened(request: web.BaseRequest) -> web.WebSocketResponse:
     return response
 
 
-def _is_near(origin: str, host: str) -> bool:
+def _is_trusted_origin(origin: str, host: str) -> bool:
     """
-    Of this server, or of the client's own machine: `kubectl proxy` hands pages on from there, and clients that are no
-    browsers must name an origin too; those written in Go say http://localhost.
+    Return whether the origin is this server or the client's machine.
+
+    `kubectl proxy` serves pages from localhost, and non-browser clients must also send an origin: Go clients use
+    http://localhost.
     """
     page = urlsplit(origin)
-    return page.netloc == host or page.hostname in _OWN_MACHINE
+    return page.netloc == host or page.hostname in _LOCAL_HOSTS
 
 
 async def read(response: web.WebSocketResponse, gone: asyncio.Event) -> None:
-    """Answers pings until the client leaves; what it says besides is nothing to us."""
+    """Respond to pings and discard messages until the client disconnects."""
     try:
         async for _ in response:
             pass
@@ -64,7 +66,7 @@ async def read(response: web.WebSocketResponse, gone: asyncio.Event) -> None:
 
 
 class Frames:
-    """What a watch writes to: takes events as HTTP chunks and sends each as a frame."""
+    """An event sink that converts HTTP chunks to WebSocket frames."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
@@ -83,7 +85,7 @@ class Frames:
 
 
 def reframed(chunks: bytes) -> bytes:
-    """Whole HTTP chunks as WebSocket frames, as a server sends them: not masked."""
+    """Convert complete HTTP chunks to unmasked (server-to-client) WebSocket frames."""
     frames: list[bytes] = []
     at = 0
     while at < len(chunks):

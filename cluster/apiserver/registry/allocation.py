@@ -1,8 +1,8 @@
 """
-Cluster addresses and node ports that are unique over all apiservers.
+Allocates cluster IPs and node ports that are unique across all apiservers.
 
-An address is taken by creating its IPAddress object, a port by creating a key of its own: the store decides who is
-first. Source of the rules: k8s.io/kubernetes, pkg/registry/core/service/{ipallocator,portallocator}.
+An IP is allocated by creating its IPAddress object and a port by creating a key, so the store resolves races.
+Source of the rules: k8s.io/kubernetes, pkg/registry/core/service/{ipallocator,portallocator}.
 """
 
 import ipaddress
@@ -19,27 +19,27 @@ from cluster.net.families import Network, family_of, networks_by_family
 from cluster.store.object_store import ObjectStore
 
 IP_ADDRESSES = resources.named("ipaddresses.networking.k8s.io")
-NODE_PORTS_PLACE = "hanse/nodeports"
+NODE_PORTS_PREFIX = "hanse/nodeports"
 _MANAGED_BY = "ipallocator.k8s.io"
 _TRIES = 64
-_TRIAL_PORT = 32_768
+_DRY_RUN_PORT = 32_768
 
 CreateObject = Callable[[Resource, Object], Awaitable[Object]]
 DeleteObject = Callable[[Resource, str, str], Awaitable[bool]]
-Taken = list[Callable[[], Awaitable[None]]]
-"""How to give back what was taken."""
+Rollback = list[Callable[[], Awaitable[None]]]
+"""Callbacks that release the allocations made so far."""
 
 
 class NotAllocated(Exception):
-    """The wanted address or port cannot be had; the message is upstream's."""
+    """The requested address or port is not available. The message is upstream's."""
 
 
 class RangeIsFull(Exception):
-    """No address or port is left."""
+    """All addresses or ports are allocated."""
 
 
 class Allocator:
-    """Takes and gives back addresses and ports."""
+    """Allocates and releases cluster IPs and node ports."""
 
     def __init__(
         self,
@@ -51,9 +51,11 @@ class Allocator:
         service_cidrs: Callable[[], Iterable[Object]] = tuple,
     ) -> None:
         """
+        Create the allocator.
+
         Args:
-            cidr: the server's own range, or one of each family with a comma between.
-            service_cidrs: those there are; they may add to the server's own.
+            cidr: The server's service CIDR, or one per IP family, separated by a comma.
+            service_cidrs: Returns the ServiceCIDR objects, which can add ranges.
         """
         self._store = store
         self._create = create
@@ -66,16 +68,16 @@ class Allocator:
 
     @property
     def families(self) -> tuple[str, ...]:
-        """Those that Services may have, as `ipFamilies` names them; the first one is the default."""
+        """The IP families available to Services, named as in `ipFamilies`. The first is the default."""
         return tuple(self._networks)
 
-    async def take_address(
-        self, wanted: str, namespace: str, name: str, taken: Taken, *, dry_run: bool, family: str = ""
+    async def allocate_address(
+        self, wanted: str, namespace: str, name: str, rollback: Rollback, *, dry_run: bool, family: str = ""
     ) -> str:
         """
-        `wanted`, or any free one of the family when empty; a dry run takes none. Without a family: of the default one.
+        Allocate `wanted`, or any free address of `family` (default: the first). A dry run allocates nothing.
 
-        Raises NotAllocated, RangeIsFull.
+        Raises NotAllocated or RangeIsFull.
         """
         own = self._networks[family or self.families[0]]
         more = ready_ranges(self._service_cidrs(), own)
@@ -86,17 +88,17 @@ class Allocator:
                     outside = f"the provided IP ({wanted}) is not in the valid range"
                     raise NotAllocated(f"{outside}. The range of valid IPs is {own}")
                 raise NotAllocated("the provided network does not match the current range")
-            if not dry_run and not await self._reserve(wanted, namespace, name, taken):
+            if not dry_run and not await self._reserve(wanted, namespace, name, rollback):
                 raise NotAllocated("provided IP is already allocated")
             return wanted
         if dry_run:
             return str(own.network_address)
         for free in itertools.chain(_candidates(own), *map(_candidates, more)):
-            if await self._reserve(free, namespace, name, taken):
+            if await self._reserve(free, namespace, name, rollback):
                 return free
         raise RangeIsFull("range is full")
 
-    async def _reserve(self, address: str, namespace: str, name: str, taken: Taken) -> bool:
+    async def _reserve(self, address: str, namespace: str, name: str, rollback: Rollback) -> bool:
         obj: Object = {
             "kind": "IPAddress",
             "apiVersion": "networking.k8s.io/v1",
@@ -113,62 +115,62 @@ class Allocator:
             await self._create(IP_ADDRESSES, obj)
         except AlreadyExists:
             return False
-        taken.append(lambda: self.free_address(address))
+        rollback.append(lambda: self.free_address(address))
         return True
 
     async def free_address(self, address: str) -> None:
         await self.delete(IP_ADDRESSES, "", address)
 
-    async def take_port(self, wanted: int, name: str, taken: Taken) -> int:
-        """Raises NotAllocated, RangeIsFull."""
+    async def allocate_port(self, wanted: int, name: str, rollback: Rollback) -> int:
+        """Allocate `wanted`, or any free port if it is 0. Raises NotAllocated or RangeIsFull."""
         first, last = self._ports
         if wanted:
             if not first <= wanted <= last:
                 text = f"provided port is not in the valid range. The range of valid ports is {first}-{last}"
                 raise NotAllocated(text)
-            if not await self._reserve_port(wanted, name, taken):
+            if not await self._reserve_port(wanted, name, rollback):
                 raise NotAllocated("provided port is already allocated")
             return wanted
         tries = [random.randint(first, last) for _ in range(_TRIES)]  # noqa: S311
         every: Iterable[int] = itertools.chain(tries, range(first, last + 1))
         for port in every:
-            if await self._reserve_port(port, name, taken):
+            if await self._reserve_port(port, name, rollback):
                 return port
         raise RangeIsFull("range is full")
 
-    async def _reserve_port(self, port: int, name: str, taken: Taken) -> bool:
-        if not await self._store.reserve(NODE_PORTS_PLACE, str(port), name):
+    async def _reserve_port(self, port: int, name: str, rollback: Rollback) -> bool:
+        if not await self._store.reserve(NODE_PORTS_PREFIX, str(port), name):
             return False
-        taken.append(lambda: self.free_port(port))
+        rollback.append(lambda: self.free_port(port))
         return True
 
     async def free_port(self, port: int) -> None:
-        await self._store.release(NODE_PORTS_PLACE, str(port))
+        await self._store.release(NODE_PORTS_PREFIX, str(port))
 
 
 class Ports:
-    """The node ports that one write takes; a dry run counts them without taking any."""
+    """Allocates the node ports for one write. A dry run only simulates the allocation."""
 
-    def __init__(self, allocator: Allocator, name: str, taken: Taken, *, dry_run: bool) -> None:
+    def __init__(self, allocator: Allocator, name: str, rollback: Rollback, *, dry_run: bool) -> None:
         self._allocator = allocator
         self._name = name
-        self._taken = taken
+        self._rollback = rollback
         self._dry_run = dry_run
         self._tried: set[int] = set()
 
     async def take(self, wanted: int = 0) -> int:
-        """`wanted`, or any free one. Raises NotAllocated, RangeIsFull."""
+        """Allocate `wanted`, or any free port. Raises NotAllocated or RangeIsFull."""
         if not self._dry_run:
-            return await self._allocator.take_port(wanted, self._name, self._taken)
+            return await self._allocator.allocate_port(wanted, self._name, self._rollback)
         if wanted in self._tried:
             raise NotAllocated("provided port is already allocated")
-        port = wanted or max(self._tried, default=_TRIAL_PORT) + 1
+        port = wanted or max(self._tried, default=_DRY_RUN_PORT) + 1
         self._tried.add(port)
         return port
 
 
 def _candidates(network: Network) -> Iterator[str]:
-    """Random ones above the band that is left to fixed addresses, then every one."""
+    """Yield random addresses above the band reserved for static IPs, then all addresses."""
     size = network.num_addresses
     band = min(max(16, size // 16), 256) if size > 32 else 1
     first = int(network.network_address)

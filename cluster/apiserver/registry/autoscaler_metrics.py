@@ -1,7 +1,7 @@
 """
-Metrics of HorizontalPodAutoscalers in the words of autoscaling/v1, which knows them in annotations alone.
+Converts HorizontalPodAutoscaler metrics between autoscaling/v2 and the annotations of autoscaling/v1.
 
-Pure. Source: k8s.io/kubernetes, pkg/apis/autoscaling/v1/conversion.go.
+Pure functions. Source: k8s.io/kubernetes, pkg/apis/autoscaling/v1/conversion.go.
 """
 
 from collections.abc import Mapping
@@ -20,11 +20,11 @@ _NEEDED = {
     ("containerResource", "current"): "currentAverageValue",
     ("external", "current"): "currentValue",
 }
-"""What v1 writes down as "0" when there is none."""
+"""The fields that v1 sets to "0" if they have no value."""
 
 
 def old_metric(metric: Object, side: str) -> Object:
-    """A metric of autoscaling/v2 as v1 writes it; `side` is `target` in spec and `current` in status."""
+    """Convert a v2 metric to v1. `side` is `target` for the spec and `current` for the status."""
     found: Object = {"type": metric.get("type", "")}
     for source in _SOURCES:
         if isinstance(given := metric.get(source), dict):
@@ -33,7 +33,7 @@ def old_metric(metric: Object, side: str) -> Object:
 
 
 def new_metric(metric: Object, side: str) -> Object:
-    """A metric of autoscaling/v1's annotation in the words of v2."""
+    """Convert a metric from a v1 annotation to v2."""
     found: Object = {"type": metric.get("type", "")}
     for source in _SOURCES:
         if isinstance(given := metric.get(source), dict):
@@ -42,7 +42,7 @@ def new_metric(metric: Object, side: str) -> Object:
 
 
 def _value_names(source: str, side: str) -> Mapping[str, str]:
-    """v2's name of each value of a source -> v1's."""
+    """Map the v2 name of each value of a metric source to its v1 name."""
     average = "averageValue" if source == "object" else f"{side}AverageValue"
     if source in _NAMED:
         return {"averageUtilization": f"{side}AverageUtilization", "averageValue": average}

@@ -1,12 +1,11 @@
 """
-The objects that must be there before anybody comes: namespaces, default roles, priorities, flow control, APIServices.
+Creates the bootstrap objects: namespaces, default RBAC roles, priority classes, flow control and APIServices.
 
-Run by every apiserver at its start, also by three at once: what is there is left alone, or gets what it lacks; who
-loses a race reads again. When nothing is missing nothing is written.
+Every apiserver does this at startup, possibly concurrently. Existing objects only get what they lack, and a server that
+loses a race reads the object again. Nothing is written if nothing is missing. The objects are defined in
+cluster/api/tables/bootstrap_*.json.
 
-Called by   cluster.apiserver.background.post_start_hooks, once the watch cache can be read.
-Data        cluster/api/tables/bootstrap_*.json.
-Source: kubernetes, pkg/registry/rbac/rest/storage_rbac.go and its neighbours.
+Source: kubernetes, pkg/registry/rbac/rest/storage_rbac.go and related files.
 """
 
 import asyncio
@@ -30,7 +29,7 @@ from cluster.pki.legacy_tokens import TRACKING, is_day
 log = logging.getLogger(__name__)
 
 PARALLEL_WRITES = 32
-"""Writes under way at once: enough to keep etcd's batches full, few enough to leave it room for others."""
+"""The number of concurrent writes: enough to fill etcd's batches without starving other clients."""
 ATTEMPTS = 5
 
 RBAC_AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
@@ -39,32 +38,32 @@ FLOW_AUTOUPDATE = "apf.kubernetes.io/autoupdate-spec"
 TABLES = Path(resources.__file__).parent / "tables"
 
 Merge = Callable[[Object, Object], Object | None]
-"""(present, wanted) -> what to write, or None when the present object is good."""
+"""(present, wanted) -> the object to write, or None if no change is needed."""
 
 
 @dataclass(frozen=True, slots=True)
 class BootstrapSettings:
-    """What the default objects say about this cluster."""
+    """The cluster-specific values in the bootstrap objects."""
 
     service_cidrs: tuple[str, ...] = ()
-    """For the ServiceCIDR `kubernetes`; none makes none."""
+    """The CIDRs of the ServiceCIDR `kubernetes`, which is not created if this is empty."""
     client_ca: str = ""
-    """PEM; published to aggregated apiservers in kube-system/extension-apiserver-authentication."""
+    """PEM, published for extension API servers in kube-system/extension-apiserver-authentication."""
     request_header: Mapping[str, str] | None = None
-    """More keys of that ConfigMap, e.g. `requestheader-client-ca-file` (PEM)."""
+    """Additional keys for that ConfigMap, e.g. `requestheader-client-ca-file` (PEM)."""
     namespaces: tuple[str, ...] = ()
-    """Besides the usual ones."""
+    """Additional namespaces to create."""
     token_uses_since: str = ""
-    """The day, for a cluster in which the uses of endless ServiceAccount tokens are noted."""
+    """The date on which tracking of legacy ServiceAccount tokens starts; empty to disable it."""
 
 
 async def ensure_bootstrap_objects(
     reader: ObjectReader, writer: ObjectWriter, settings: BootstrapSettings | None = None
 ) -> None:
     """
-    Create what is missing and complete what lacks something. Idempotent.
+    Create missing bootstrap objects and complete existing ones. Idempotent.
 
-    Raises whatever the store raises; Conflict after five lost races for one object (a sixth start repeats it).
+    Store errors propagate. Raises Conflict after five lost races for one object; the next start tries again.
     """
     settings = settings or BootstrapSettings()
     for stage in _stages(settings):
@@ -76,7 +75,7 @@ async def ensure_bootstrap_objects(
 
 
 async def publish_authorities(reader: ObjectReader, writer: ObjectWriter, settings: BootstrapSettings) -> None:
-    """Bring kube-system/extension-apiserver-authentication up to date. Raises as `ensure_bootstrap_objects`."""
+    """Update kube-system/extension-apiserver-authentication. Raises the same errors as `ensure_bootstrap_objects`."""
     for wanted in _extra(settings):
         if wanted["kind"] == "ConfigMap":
             resource = _resource_of(wanted)
@@ -84,7 +83,7 @@ async def publish_authorities(reader: ObjectReader, writer: ObjectWriter, settin
 
 
 def _stages(settings: BootstrapSettings) -> Iterable[list[tuple[Resource, Object]]]:
-    """Namespaces first: the others lie in them."""
+    """Yield the objects in stages: first the namespaces, then the rest."""
     objects = [*_table("bootstrap_objects.json"), *_extra(settings)]
     namespaces = [obj for obj in objects if obj["kind"] == "Namespace"]
     rest = [obj for obj in objects if obj["kind"] != "Namespace"]
@@ -92,7 +91,7 @@ def _stages(settings: BootstrapSettings) -> Iterable[list[tuple[Resource, Object
     for role in roles:
         role["metadata"].setdefault("annotations", {})[RBAC_AUTOUPDATE] = "true"
         if "aggregationRule" in role:
-            role.setdefault("rules", None)  # a controller puts them together
+            role.setdefault("rules", None)  # the aggregation controller fills in the rules
     yield [(_resource_of(obj), obj) for obj in namespaces]
     yield [(_resource_of(obj), obj) for obj in (*roles, *rest, *api_services())]
 
@@ -140,13 +139,13 @@ def _tracking(since: str) -> Object:
 
 
 def api_services() -> list[Object]:
-    """One APIService for every group and version that this server serves by itself."""
+    """Return an APIService for each built-in group version."""
     priorities = {(row["group"], row["version"]): row for row in _table("bootstrap_api_services.json")}
     served = dict.fromkeys((resource.group, resource.version) for resource in resources.ALL)
     found = []
     for group, version in served:
         if group == "apiregistration.k8s.io":
-            continue  # it serves the others and needs none, as upstream
+            continue  # as upstream, this group has no APIService of its own
         row = priorities.get((group, version), {"groupPriorityMinimum": 16000, "versionPriority": 10})
         found.append(
             {
@@ -193,13 +192,13 @@ async def _ensure(
                     await writer.update(resource, changed)
             return
         except (AlreadyExists, Conflict, NotFound):
-            # Another apiserver starts at the same time: look at what it has made.
+            # Another apiserver is starting concurrently, so read what it wrote.
             present = await reader.get_current(resource, namespace, name)
-    raise Conflict(f"{resource.qualified} {name!r} was changed by others {ATTEMPTS} times while it was set up")
+    raise Conflict(f"{resource.qualified} {name!r} was modified concurrently {ATTEMPTS} times during bootstrap")
 
 
 def _as_available(present: Object) -> Object | None:
-    """An APIService of our own with its condition Available; None for anything else and when it has it."""
+    """Return a local APIService with its Available condition added, or None if no update is needed."""
     if present.get("kind") != "APIService" or (present.get("spec") or {}).get("service"):
         return None
     if (present.get("status") or {}).get("conditions"):
@@ -220,8 +219,8 @@ def _keep(present: Object, wanted: Object) -> Object | None:
     return None
 
 
-def _with_marks(present: Object, wanted: Object) -> Object:
-    """A copy of the present object with the labels and annotations it should have besides its own."""
+def _with_labels_and_annotations(present: Object, wanted: Object) -> Object:
+    """Return a copy of the present object with the wanted labels and annotations added."""
     changed = copy_object(present)
     for field in ("labels", "annotations"):
         marks = {**(changed["metadata"].get(field) or {}), **(wanted["metadata"].get(field) or {})}
@@ -231,14 +230,14 @@ def _with_marks(present: Object, wanted: Object) -> Object:
 
 
 def _is_managed(present: Object) -> bool:
-    """An operator opts a role out of updates by setting the annotation to false."""
+    """Return whether an RBAC object is reconciled. Operators opt out by setting the annotation to false."""
     return bool((present["metadata"].get("annotations") or {}).get(RBAC_AUTOUPDATE, "true") == "true")
 
 
 def _merge_role(present: Object, wanted: Object) -> Object | None:
     if not _is_managed(present):
         return None
-    changed = _with_marks(present, wanted)
+    changed = _with_labels_and_annotations(present, wanted)
     if aggregation := wanted.get("aggregationRule"):
         have = (present.get("aggregationRule") or {}).get("clusterRoleSelectors") or []
         missing = [s for s in aggregation["clusterRoleSelectors"] if s not in have]
@@ -256,10 +255,10 @@ def _merge_binding(present: Object, wanted: Object) -> Object | None:
     if not _is_managed(present):
         return None
     if present.get("roleRef") != wanted["roleRef"]:
-        # A roleRef cannot be changed, and whoever pointed it elsewhere had a reason.
-        log.warning("binding %s refers to another role than the default; left alone", wanted["metadata"]["name"])
+        # A roleRef is immutable, and a different one was chosen deliberately.
+        log.warning("not reconciling binding %s: it refers to a non-default role", wanted["metadata"]["name"])
         return None
-    changed = _with_marks(present, wanted)
+    changed = _with_labels_and_annotations(present, wanted)
     have = present.get("subjects") or []
     known = {_subject(s) for s in have}
     missing = [s for s in wanted.get("subjects") or () if _subject(s) not in known]
@@ -273,20 +272,20 @@ def _subject(subject: Object) -> tuple[str, str, str]:
 
 
 def _merge_flow_control(present: Object, wanted: Object) -> Object | None:
-    """The suggested ones are kept up to date unless the annotation says false; the mandatory ones always."""
+    """Reconcile mandatory objects always, and suggested objects unless the annotation is false."""
     annotations = present["metadata"].get("annotations") or {}
     mandatory = wanted["metadata"]["name"] in ("exempt", "catch-all")
     if annotations.get(FLOW_AUTOUPDATE) == "false" and not mandatory:
         return None
     if _contains(present.get("spec") or {}, wanted["spec"]):
         return None
-    changed = _with_marks(present, wanted)
+    changed = _with_labels_and_annotations(present, wanted)
     changed["spec"] = copy_object(wanted["spec"])
     return changed
 
 
 def _merge_api_service(present: Object, wanted: Object) -> Object | None:
-    """Ours are put right at each start; one without the label is somebody else's, who serves the group instead."""
+    """Reconcile an automanaged APIService. One without the label belongs to an extension API server."""
     managed = (present["metadata"].get("labels") or {}).get(AUTOMANAGED)
     if not managed or present.get("spec") == wanted["spec"]:
         return None
@@ -307,7 +306,7 @@ def _merge_data(present: Object, wanted: Object) -> Object | None:
 
 
 def _contains(present: object, wanted: object) -> bool:
-    """Everything wanted is there; what the server filled in besides does not matter."""
+    """Return whether `present` includes all of `wanted`, ignoring additional (defaulted) fields."""
     if isinstance(wanted, dict) and isinstance(present, dict):
         return all(_contains(present.get(key), value) for key, value in wanted.items())
     if isinstance(wanted, list) and isinstance(present, list):

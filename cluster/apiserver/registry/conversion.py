@@ -1,7 +1,7 @@
 """
-Between API versions of the same stored object: core and events.k8s.io Events, autoscaling v1 and v2.
+Converts between API versions of one stored object: core and events.k8s.io Events, and autoscaling v1 and v2.
 
-Pure. Source: k8s.io/kubernetes, pkg/apis/core/v1 + events/v1 + autoscaling/v1 conversion.
+Pure functions. Source: k8s.io/kubernetes, pkg/apis/core/v1 + events/v1 + autoscaling/v1 conversion.
 """
 
 from collections.abc import Callable
@@ -14,7 +14,7 @@ from cluster.api.resources import Resource
 from cluster.apiserver.registry.autoscaler_metrics import new_metric, old_metric
 from cluster.machinery.objects import Object
 
-# Field in core/v1, field in events.k8s.io/v1; None of these changes meaning.
+# (field in core/v1, field in events.k8s.io/v1). Only the names differ.
 _EVENT_FIELDS = (
     ("involvedObject", "regarding"),
     ("message", "note"),
@@ -33,7 +33,7 @@ def _convert_event(obj: Object, api_version: str) -> Object:
         if have in obj:
             obj[want] = obj.pop(have)
     for name in ("reportingComponent" if to_core else "reportingController", "reportingInstance"):
-        # Only the core kind shows who did not say its name.
+        # Only core Events serialize these fields when they are empty.
         if to_core:
             obj.setdefault(name, "")
         elif not obj.get(name):
@@ -46,7 +46,9 @@ _METRICS_ANNOTATION = "autoscaling.alpha.kubernetes.io/metrics"
 _CURRENT_ANNOTATION = "autoscaling.alpha.kubernetes.io/current-metrics"
 _CONDITIONS_ANNOTATION = "autoscaling.alpha.kubernetes.io/conditions"
 _BEHAVIOR_ANNOTATION = "autoscaling.alpha.kubernetes.io/behavior"
-_NOTES = frozenset({_METRICS_ANNOTATION, _CURRENT_ANNOTATION, _CONDITIONS_ANNOTATION, _BEHAVIOR_ANNOTATION})
+_ROUND_TRIP_ANNOTATIONS = frozenset(
+    {_METRICS_ANNOTATION, _CURRENT_ANNOTATION, _CONDITIONS_ANNOTATION, _BEHAVIOR_ANNOTATION}
+)
 _CONDITION = ("type", "status", "lastTransitionTime", "reason", "message")
 
 
@@ -55,9 +57,13 @@ def _is_cpu(metric: Object, kind: str) -> bool:
     return metric.get("type") == "Resource" and resource.get("name") == "cpu" and kind in resource
 
 
-def _without_notes(obj: Object) -> Object:
-    """The object's annotations but for those that only another version needs."""
-    return {name: text for name, text in (obj["metadata"].get("annotations") or {}).items() if name not in _NOTES}
+def _user_annotations(obj: Object) -> Object:
+    """Return the object's annotations without the round-trip annotations of autoscaling/v1."""
+    return {
+        name: text
+        for name, text in (obj["metadata"].get("annotations") or {}).items()
+        if name not in _ROUND_TRIP_ANNOTATIONS
+    }
 
 
 def _put_annotations(obj: Object, annotations: Object) -> None:
@@ -69,7 +75,7 @@ def _put_annotations(obj: Object, annotations: Object) -> None:
 
 def _to_v1(obj: Object) -> Object:
     spec, status = obj.setdefault("spec", {}), obj.setdefault("status", {})
-    annotations = _without_notes(obj)
+    annotations = _user_annotations(obj)
     others = []
     for metric in spec.pop("metrics", None) or []:
         target = (metric.get("resource") or {}).get("target") or {}
@@ -102,57 +108,59 @@ def _to_v1(obj: Object) -> Object:
     return obj
 
 
-def _noted(obj: Object, name: str) -> Any:
-    """What an annotation holds; None when there is none or nobody can read it."""
+def _annotation_value(obj: Object, name: str) -> Any:
+    """Return an annotation's JSON value, or None if it is missing or invalid."""
     try:
         return orjson.loads((obj["metadata"].get("annotations") or {})[name])
     except (KeyError, ValueError):
         return None
 
 
-def _noted_list(obj: Object, name: str) -> list[Object]:
-    found = _noted(obj, name)
+def _annotation_list(obj: Object, name: str) -> list[Object]:
+    found = _annotation_value(obj, name)
     return found if isinstance(found, list) and all(isinstance(item, dict) for item in found) else []
 
 
-def _outer(value: Any) -> Any:
+def _to_external(value: Any) -> Any:
     """`{"ScaleUp": {"Tolerance": null}}` -> `{"scaleUp": {}}`."""
     if isinstance(value, dict):
-        return {f"{name[:1].lower()}{name[1:]}": _outer(inner) for name, inner in value.items() if inner is not None}
-    return [_outer(item) for item in value] if isinstance(value, list) else value
+        return {
+            f"{name[:1].lower()}{name[1:]}": _to_external(inner) for name, inner in value.items() if inner is not None
+        }
+    return [_to_external(item) for item in value] if isinstance(value, list) else value
 
 
 def _to_v2(obj: Object) -> Object:
     spec, status = obj.setdefault("spec", {}), obj.setdefault("status", {})
-    metrics = [new_metric(metric, "target") for metric in _noted_list(obj, _METRICS_ANNOTATION)]
+    metrics = [new_metric(metric, "target") for metric in _annotation_list(obj, _METRICS_ANNOTATION)]
     utilization = spec.pop("targetCPUUtilizationPercentage", None)
     if utilization is not None:
         target = {"type": "Utilization", "averageUtilization": utilization}
         metrics.append({"type": "Resource", "resource": {"name": "cpu", "target": target}})
     if metrics:
         spec["metrics"] = metrics
-    behavior = _noted(obj, _BEHAVIOR_ANNOTATION)
-    if isinstance(behavior, dict) and (behavior := _outer(behavior)):
+    behavior = _annotation_value(obj, _BEHAVIOR_ANNOTATION)
+    if isinstance(behavior, dict) and (behavior := _to_external(behavior)):
         spec["behavior"] = behavior
     current = status.pop("currentCPUUtilizationPercentage", None)
     if current is not None:
         shown = {"averageUtilization": current, "averageValue": "0"}
         status["currentMetrics"] = [{"type": "Resource", "resource": {"name": "cpu", "current": shown}}]
-    if noted := _noted_list(obj, _CURRENT_ANNOTATION):
+    if noted := _annotation_list(obj, _CURRENT_ANNOTATION):
         status["currentMetrics"] = [new_metric(metric, "current") for metric in noted]
-    if conditions := _noted_list(obj, _CONDITIONS_ANNOTATION):
+    if conditions := _annotation_list(obj, _CONDITIONS_ANNOTATION):
         status["conditions"] = conditions
     status.setdefault("desiredReplicas", 0)
     status.setdefault("currentMetrics", None)
     if not status.get("currentReplicas"):
         status.pop("currentReplicas", None)
-    _put_annotations(obj, _without_notes(obj))
+    _put_annotations(obj, _user_annotations(obj))
     obj["apiVersion"] = "autoscaling/v2"
     return obj
 
 
 def convert_autoscaler(obj: Object, api_version: str) -> Object:
-    """In place."""
+    """Convert a HorizontalPodAutoscaler in place."""
     return _to_v1(obj) if api_version == "autoscaling/v1" else _to_v2(obj)
 
 
@@ -164,5 +172,5 @@ _BY_NAME: dict[str, Callable[[Object, str], Object]] = {
 
 
 def converter_of(resource: Resource) -> Callable[[Object, str], Object] | None:
-    """What brings objects of this resource into another version; None when there is only one."""
+    """Return the resource's conversion function, or None if it has only one version."""
     return _BY_NAME.get(resource.qualified)

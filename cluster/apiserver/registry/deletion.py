@@ -1,7 +1,7 @@
 """
-What a delete does to an object: gone at once, or marked and kept for finalizers or for its grace period.
+Decides whether a delete removes an object immediately or marks it, pending finalizers or a grace period.
 
-Pure. Source: k8s.io/apiserver, pkg/registry/rest/delete.go and deletionFinalizersForGarbageCollection in
+Pure functions. Source: k8s.io/apiserver, pkg/registry/rest/delete.go and deletionFinalizersForGarbageCollection in
 pkg/registry/generic/registry/store.go.
 """
 
@@ -14,17 +14,17 @@ from cluster.machinery.status_errors import conflict
 from cluster.machinery.timestamps import format_time
 
 ORPHAN, FOREGROUND = "orphan", "foregroundDeletion"
-_LASTING = frozenset({"namespaces", "customresourcedefinitions.apiextensions.k8s.io"})
-"""What outlives its deletion until it is empty; upstream refuses the deletion of another one in words of their own."""
+_CONTAINER_RESOURCES = frozenset({"namespaces", "customresourcedefinitions.apiextensions.k8s.io"})
+"""Resources that remain until their contents are deleted. Upstream has a different UID precondition error for them."""
 
 
 def check_preconditions(resource: Resource, obj: Object, preconditions: Object) -> None:
-    """Raises Conflict."""
+    """Raise Conflict if a delete precondition fails."""
     metadata = obj["metadata"]
-    # Upstream's events of both groups are those of the first.
+    # Upstream reports Events of both groups under the core group.
     group = "" if resource.kind == "Event" else resource.group
     uid, version = preconditions.get("uid"), preconditions.get("resourceVersion")
-    if uid is not None and uid != metadata["uid"] and resource.qualified in _LASTING:
+    if uid is not None and uid != metadata["uid"] and resource.qualified in _CONTAINER_RESOURCES:
         why = f"Precondition failed: UID in precondition: {uid}, UID in object meta: {metadata['uid']}"
         raise conflict(resource.group, resource.plural, metadata["name"], why)
     if uid is not None and uid != metadata["uid"]:
@@ -42,7 +42,7 @@ def check_preconditions(resource: Resource, obj: Object, preconditions: Object) 
 
 
 def finalizers_for(options: Object, present: list[str], default: str) -> list[str]:
-    """The finalizers an object gets by a delete: garbage collection's two are added or taken away."""
+    """Return the object's finalizers after a delete, adding or removing the two garbage collection finalizers."""
     policy = options.get("propagationPolicy")
     orphan = options.get("orphanDependents")
     if policy is None and orphan is not None:
@@ -63,7 +63,7 @@ def finalizers_for(options: Object, present: list[str], default: str) -> list[st
 
 
 def mark(obj: Object, plan: DeletePlan, options: Object, default_policy: str, now: datetime) -> Object | None:
-    """The object with its mark of deletion, or None when nothing keeps it and it may go at once."""
+    """Return the object marked for deletion, or None if it can be removed immediately."""
     marked = copy_object(obj)
     metadata = marked["metadata"]
     finalizers = finalizers_for(options, list(metadata.get("finalizers") or []), default_policy)
@@ -81,14 +81,14 @@ def mark(obj: Object, plan: DeletePlan, options: Object, default_policy: str, no
         if metadata.get("generation"):
             metadata["generation"] += 1
     elif grace is not None and grace < metadata.get("deletionGracePeriodSeconds", 0):
-        # Only shorter: who waits for the end may rely on it.
+        # The grace period can only be shortened, because clients may rely on the deadline.
         metadata["deletionTimestamp"] = format_time(now + timedelta(seconds=grace))
         metadata["deletionGracePeriodSeconds"] = grace
     return marked
 
 
-def ended(obj: Object, now: datetime) -> Object:
-    """The last state of an object that goes at once, for kinds that show when."""
+def final_state(obj: Object, now: datetime) -> Object:
+    """Return the final state of an immediately removed object, for kinds that report its deletionTimestamp."""
     shown = copy_object(obj)
     metadata = shown["metadata"]
     if not metadata.get("deletionTimestamp"):
@@ -100,5 +100,5 @@ def ended(obj: Object, now: datetime) -> Object:
 
 
 def grace_is_over(obj: Object) -> bool:
-    """Nothing but finalizers still keeps the object."""
+    """Return whether only finalizers still block the object's removal."""
     return not obj["metadata"].get("deletionGracePeriodSeconds")

@@ -1,8 +1,8 @@
 """
-The one write path of all resources: create, update, delete, as transactions on the store.
+The write path for all resources: create, update and delete, as transactions on the store.
 
-Called by the HTTP verbs, by subresources and by the apiserver for its own objects. Source of the order of steps:
-k8s.io/apiserver, pkg/registry/generic/registry/store.go and pkg/registry/rest.
+The HTTP verbs, subresources and the apiserver's own writes all use it.
+Source of the order of steps: k8s.io/apiserver, pkg/registry/generic/registry/store.go and pkg/registry/rest.
 """
 
 import contextlib
@@ -49,12 +49,12 @@ _REPEATED_OWNERS = (
 STALE = "the object has been modified; please apply your changes to the latest version and try again"
 
 Make = Callable[[Object], Awaitable[Object]]
-"""From a copy of the stored object to the wanted one; may be called again after a conflict."""
+"""Builds the new object from a copy of the stored one. It may be called again after a conflict."""
 
 
 @dataclass(slots=True)
 class WriteContext:
-    """Who writes, and how."""
+    """The user and options of a write."""
 
     user: UserInfo = LOOPBACK
     dry_run: bool = False
@@ -62,18 +62,18 @@ class WriteContext:
     options: Object = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
     audit_annotations: dict[str, str] = field(default_factory=dict)
-    """What admission has to say for the audit log."""
+    """The audit annotations from admission."""
     given_empty: list[GivenEmpty] = field(default_factory=list)
-    """Lists and maps of the object that came empty and are not in it."""
+    """The lists and maps that were explicitly empty in the request and have been dropped from the object."""
     admit: bool = True
     track_fields: bool = True
-    """Off when the caller (server-side apply) has recorded who owns which field itself."""
+    """False if the caller (server-side apply) has already updated managedFields."""
     check_creation: Callable[[], Awaitable[None]] | None = None
-    """For who may change objects and now makes one. Raises Forbidden."""
+    """Authorizes a create that results from an update or apply. Raises Forbidden."""
 
 
 class _FinishDelete(Exception):
-    """The update took away the last finalizer of an object that is to be deleted."""
+    """The update removed the last finalizer of an object that is being deleted."""
 
     def __init__(self, obj: Object, revision: int) -> None:
         super().__init__("no finalizer is left")
@@ -82,17 +82,17 @@ class _FinishDelete(Exception):
 
 
 def now_text() -> str:
-    return _text_of_second(int(time.time()))
+    return _format_second(int(time.time()))
 
 
 @functools.lru_cache(maxsize=1)
-def _text_of_second(second: int) -> str:
-    """Written once a second, asked for twice a write."""
+def _format_second(second: int) -> str:
+    """Format a timestamp. Cached, because it changes once per second and is needed twice per write."""
     return format_time(datetime.fromtimestamp(second, UTC))
 
 
 def new_uid() -> str:
-    """A random UUID (version 4); uuid.uuid4 takes four times as long for it."""
+    """Return a random version 4 UUID, four times faster than uuid.uuid4."""
     digits = os.urandom(16).hex()
     variant = "89ab"[int(digits[16], 16) & 3]
     return f"{digits[:8]}-{digits[8:12]}-4{digits[13:16]}-{variant}{digits[17:20]}-{digits[20:]}"
@@ -103,26 +103,29 @@ def generated_name(prefix: str) -> str:
     return prefix[:_MAX_GENERATED_PREFIX] + letters
 
 
-def refuse(kind: Kind, name: str, errors: "list[FieldError]") -> ApiError:
+def invalid_error(kind: Kind, name: str, errors: "list[FieldError]") -> ApiError:
     causes = [(error.reason, error.message, error.field) for error in errors]
-    # Upstream's events of both groups are those of the first.
+    # Upstream reports Events of both groups under the core group.
     group = "" if kind.resource.kind == "Event" else kind.resource.group
     return invalid(group, kind.resource.kind, name, causes)
 
 
-def _as_given(
-    errors: Sequence[FieldError], obj: Object, context: WriteContext, judge: Callable[[Object], Sequence[FieldError]]
+def _errors_as_submitted(
+    errors: Sequence[FieldError],
+    obj: Object,
+    context: WriteContext,
+    validator: Callable[[Object], Sequence[FieldError]],
 ) -> list[FieldError]:
-    """The errors, with what was given empty shown so."""
+    """Revalidate with the explicitly empty fields restored, so that the errors show the values as submitted."""
     if not context.given_empty:
         return list(errors)
-    whole = copy_object(obj)
-    put_back(whole, context.given_empty)
-    return list(judge(whole) or errors)
+    submitted = copy_object(obj)
+    put_back(submitted, context.given_empty)
+    return list(validator(submitted) or errors)
 
 
 def unstored(obj: Object, revision: int = 0) -> Entry:
-    """An entry of an object that was not written: a dry run's answer."""
+    """Return an entry for an object that was not stored, such as a dry-run result."""
     return Entry(encode_stored(obj), revision)
 
 
@@ -132,14 +135,14 @@ class Writer:
         self.admission = admission
 
     async def create(self, kind: Kind, namespace: str, obj: Object, context: WriteContext) -> Entry:
-        """`obj` is normalized and changed in place. Raises AlreadyExists, Invalid, Forbidden, BadRequest."""
+        """Create a normalized object, modifying it in place. Raises AlreadyExists, Invalid, Forbidden or BadRequest."""
         resource, strategy = kind.resource, kind.strategy
         metadata = obj.setdefault("metadata", {})
         check_namespace(kind, namespace, metadata)
         rules.apply_defaults(resource, obj)
         drop_repeated_owners(metadata, context.warnings)
         strategy.reset_for_create(obj)
-        strategy.note_creator(obj, context.user)
+        strategy.set_requester(obj, context.user)
         for name in ("resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"):
             version = metadata.get(name) if name == "resourceVersion" and context.check_creation is None else None
             if version and version != "0" and version.isdigit():
@@ -166,7 +169,7 @@ class Writer:
             if request.changed:
                 check_namespace(kind, namespace, obj["metadata"])
                 strategy.reset_for_create(obj)
-                strategy.note_creator(obj, context.user)
+                strategy.set_requester(obj, context.user)
         metadata = obj["metadata"]
         metadata["uid"] = new_uid()
         metadata["creationTimestamp"] = now_text()
@@ -177,7 +180,7 @@ class Writer:
                 if attempt:
                     obj = request.obj = orjson.loads(unnamed)
                 obj["metadata"]["name"] = generated_name(generate)
-            strategy.prepare_for_create(obj)  # a Job's labels have its name
+            strategy.prepare_for_create(obj)  # inside the loop, because a Job's labels contain its name
             try:
                 entry = await self._store_new(kind, namespace, obj, request, context)
                 return await kind.shown(entry) if kind.converts else entry
@@ -194,8 +197,8 @@ class Writer:
         try:
             errors = rules.validate_create(kind.resource, obj)
             if errors:
-                judge = functools.partial(rules.validate_create, kind.resource)
-                raise refuse(kind, name, _as_given(errors, obj, context, judge))
+                validator = functools.partial(rules.validate_create, kind.resource)
+                raise invalid_error(kind, name, _errors_as_submitted(errors, obj, context, validator))
             context.warnings.extend(warnings_of(kind.resource, obj))
             if context.check_creation is not None:
                 await context.check_creation()
@@ -221,7 +224,7 @@ class Writer:
         for holder, key in given:
             holder[key] = None
 
-    async def admit_part(
+    async def admit_subresource(
         self,
         kind: Kind,
         subresource: str,
@@ -231,7 +234,9 @@ class Writer:
         context: WriteContext,
         old: Object | None = None,
     ) -> None:
-        """Admission of a subresource's own object, a Binding or Scale; it may be changed. Raises ApiError."""
+        """
+        Run admission on a subresource's object, such as a Binding or Scale, which may be mutated. Raises ApiError.
+        """
         if self.admission is None or not context.admit:
             return
         request = AdmissionRequest(
@@ -263,17 +268,17 @@ class Writer:
         validate: bool = True,
     ) -> Entry:
         """
-        Change one object; `make` sees a copy of the present one. Returns it as stored.
+        Update an object and return the stored entry. `make` receives a copy of the current object.
 
-        Raises NotFound, Conflict, Invalid.
+        Raises NotFound, Conflict or Invalid.
         """
         resource = kind.resource
         result: Entry | None = None
         last: tuple[Object, Object] | None = None
         undo: Undo | None = None
 
-        async def give_back() -> None:
-            """What the last try took, and which somebody else's write made useless."""
+        async def release() -> None:
+            """Release the allocations of the last attempt, which was not stored."""
             nonlocal undo
             if undo is not None:
                 taken, undo = undo, None
@@ -281,7 +286,7 @@ class Writer:
 
         async def change(entry: Entry) -> Object:
             nonlocal result, last, undo
-            await give_back()
+            await release()
             old = kind.decode(await kind.shown(entry) if kind.converts else entry)
             new, undo = await self._changed(kind, namespace, name, old, make, context, subresource, validate=validate)
             metadata = new["metadata"]
@@ -303,19 +308,19 @@ class Writer:
                     kind.place, namespace, name, change, known=known, ttl=kind.ttl, reseal=not context.dry_run
                 )
                 if not written:
-                    await give_back()
+                    await release()
                 elif last is not None:
                     await kind.strategy.after_update(*last)
                 return result or (await kind.shown(entry) if kind.converts else entry)
             except KeyMissingError:
-                await give_back()
+                await release()
                 raise not_found(resource.group, resource.plural, name) from None
             except (ApiError, StoreError) as error:
                 if surely_not_written(error):
-                    await give_back()
+                    await release()
                 raise
             except _FinishDelete as ending:
-                await give_back()
+                await release()
                 if context.dry_run:
                     return unstored(ending.obj, ending.revision)
                 with contextlib.suppress(RevisionConflictError):
@@ -335,12 +340,12 @@ class Writer:
         *,
         validate: bool,
     ) -> tuple[Object, Undo | None]:
-        """The object to store in place of `old`, and how to give back what was taken for it."""
+        """Return the object that replaces `old`, and a callback that releases its allocations."""
         resource, strategy = kind.resource, kind.strategy
         new = await make(copy_object(old))
         metadata, before = new.setdefault("metadata", {}), old["metadata"]
         check_namespace(kind, namespace, metadata)
-        # As upstream reads it: 0 is no version, and so no condition.
+        # As upstream, resourceVersion 0 means no precondition.
         version = metadata.get("resourceVersion") if metadata.get("resourceVersion") != "0" else ""
         if version and version != before["resourceVersion"]:
             raise conflict(resource.group, resource.plural, name, STALE)
@@ -388,8 +393,8 @@ class Writer:
                 metadata["generation"] = before.get("generation", 0) + 1
             errors = rules.validate_update(resource, new, old, subresource) if validate else []
             if errors:
-                judge = functools.partial(rules.validate_update, resource, old=old, subresource=subresource)
-                raise refuse(kind, name, _as_given(errors, new, context, judge))
+                validator = functools.partial(rules.validate_update, resource, old=old, subresource=subresource)
+                raise invalid_error(kind, name, _errors_as_submitted(errors, new, context, validator))
             context.warnings.extend(warnings_of(resource, new, old, "" if subresource == "scale" else subresource))
             if self.admission is not None and context.admit:
                 await self.admission.validate(request)
@@ -403,13 +408,13 @@ class Writer:
         self, kind: Kind, namespace: str, name: str, options: Object, context: WriteContext
     ) -> tuple[Entry, bool]:
         """
-        Delete, or begin to: with finalizers or grace the object stays, marked.
+        Delete an object, or mark it for deletion if it has finalizers or a grace period.
 
-        Returns the object's last state and whether it is gone.
+        Return the object's last state and whether it was removed.
         """
         resource, strategy = kind.resource, kind.strategy
-        if strategy.warning_of_orphans and {"propagationPolicy", "orphanDependents"}.isdisjoint(options):
-            context.warnings.append(strategy.warning_of_orphans)
+        if strategy.orphan_warning and {"propagationPolicy", "orphanDependents"}.isdisjoint(options):
+            context.warnings.append(strategy.orphan_warning)
         entry, fresh = kind.cache.get(namespace, name), False
         while True:
             if entry is None:
@@ -441,7 +446,7 @@ class Writer:
                     raise
                 seen, entry, fresh = entry.revision, await self.store.get(kind.place, namespace, name), True
                 if entry is not None and entry.revision == seen:
-                    raise  # it was refused as it is
+                    raise  # the cached object was current, so the error stands
                 continue
             plan = strategy.plan_delete(old, options.get("gracePeriodSeconds"))
             now = datetime.now(UTC)
@@ -455,7 +460,7 @@ class Writer:
                     wanted = await kind.stored(marked) if kind.converts else kind.to_storage(marked)
                     stored = await self.store.replace(kind.place, namespace, name, wanted, entry.revision)
                     return await kind.shown(stored) if kind.converts else stored, False
-                last = unstored(deletion.ended(old, now), entry.revision) if plan.marks else entry
+                last = unstored(deletion.final_state(old, now), entry.revision) if plan.marks else entry
                 if context.dry_run:
                     return last, True
                 revision = await self.store.remove(kind.place, namespace, name, entry.revision)
@@ -468,12 +473,12 @@ class Writer:
 
 
 def surely_not_written(fault: Exception) -> bool:
-    """False when the store may hold the object all the same: then what it needs is not given to somebody else."""
+    """Return False if the write may have succeeded, in which case its allocations must not be released."""
     return not (isinstance(fault, StoreError) and fault.ambiguous)
 
 
 def check_namespace(kind: Kind, namespace: str, metadata: Object) -> None:
-    """Fill in the URL's namespace, refuse another one."""
+    """Set the namespace from the URL, and reject a body that specifies another one."""
     given = metadata.get("namespace") or ""
     if not kind.resource.namespaced:
         if given:
@@ -502,7 +507,7 @@ def drop_repeated_owners(metadata: Object, warnings: list[str]) -> None:
 
 
 def check_conditions(kind: Kind, metadata: Object, before: Object) -> None:
-    """Who replaces an object may say by its uid which one is meant. Raises Conflict; ApiError for no version."""
+    """Check the UID precondition of an update. Raises Conflict, or ApiError for a malformed resourceVersion."""
     version, resource = metadata.get("resourceVersion") or "0", kind.resource
     if not (version.isascii() and version.isdigit()):
         raise ApiError(f'strconv.ParseUint: parsing "{version}": invalid syntax', code=500, reason="")
@@ -517,7 +522,7 @@ def check_conditions(kind: Kind, metadata: Object, before: Object) -> None:
 
 
 def keep_metadata(metadata: Object, before: Object) -> None:
-    """Fields that the server alone sets stay what they were; another uid or time is validation's to refuse."""
+    """Restore the server-managed metadata. A changed UID or deletion field is kept, so that validation rejects it."""
     metadata["name"] = before["name"]
     for name in ("uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation"):
         if metadata.get(name) and name in _CLAIMED and not before.get("deletionTimestamp"):

@@ -1,5 +1,5 @@
 """
-Which IP families a Service has: what a client leaves out follows from the rest and from the cluster's own families.
+Defaults and validates a Service's IP families from its other fields and the cluster's IP families.
 
 Source: k8s.io/kubernetes, pkg/registry/core/service/storage/alloc.go (initIPFamilyFields).
 """
@@ -15,9 +15,9 @@ from cluster.net.families import family_of
 _POLICY = "spec.ipFamilyPolicy"
 
 
-def settle_families(spec: Object, before: Object | None, own: Sequence[str]) -> list[FieldError]:
-    """Fills in `ipFamilyPolicy` and `ipFamilies`. `before` is the present spec, `own` the cluster's families."""
-    if spec.get("type") == "ExternalName" or _stays_as_preferred(spec, before):
+def init_ip_families(spec: Object, before: Object | None, own: Sequence[str]) -> list[FieldError]:
+    """Set `ipFamilyPolicy` and `ipFamilies`. `before` is the old spec; `own` lists the cluster's IP families."""
+    if spec.get("type") == "ExternalName" or _is_unchanged_prefer_dual_stack(spec, before):
         return []
     headless = spec.get("clusterIP") == "None"
     if spec.get("ipFamilyPolicy") is None:
@@ -28,7 +28,7 @@ def settle_families(spec: Object, before: Object | None, own: Sequence[str]) -> 
     errors = check_cluster_addresses(spec, known, headless=(spec.get("clusterIPs") or ()) == ["None"])
     if errors:
         return errors
-    errors = [*(_settle_change(spec, before) if before is not None else []), *_check_policy(spec)]
+    errors = [*(_apply_policy_change(spec, before) if before is not None else []), *_check_policy(spec)]
     errors += _infer_families(spec, own)
     if errors:
         return errors
@@ -54,8 +54,8 @@ def _both(families: list[str]) -> list[str]:
     return families if len(families) > 1 else [*families, "IPv6" if families[0] == "IPv4" else "IPv4"]
 
 
-def _stays_as_preferred(spec: Object, before: Object | None) -> bool:
-    """A Service that prefers two families gets or loses one only when somebody asks for it."""
+def _is_unchanged_prefer_dual_stack(spec: Object, before: Object | None) -> bool:
+    """Return whether a PreferDualStack Service is unchanged. It gains or loses an IP family only on request."""
     if before is None or spec.get("ipFamilyPolicy") != "PreferDualStack" or spec.get("type") != before.get("type"):
         return False
     if before.get("ipFamilyPolicy") not in (None, "PreferDualStack"):
@@ -72,7 +72,7 @@ def _same_families(spec: Object, before: Object) -> bool:
     return bool((spec.get("ipFamilies") or []) == (before.get("ipFamilies") or []))
 
 
-def _settle_change(spec: Object, before: Object) -> list[FieldError]:
+def _apply_policy_change(spec: Object, before: Object) -> list[FieldError]:
     policy = spec["ipFamilyPolicy"]
     errors: list[FieldError] = []
     pairs = (("clusterIPs", "cluster IP"), ("ipFamilies", "IP family"))

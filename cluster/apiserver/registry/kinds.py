@@ -1,8 +1,8 @@
 """
-A served resource: where it is stored, which objects the cache holds of it, and how its bytes become an answer.
+A served resource: its storage prefix, its watch cache and the encoding of its objects.
 
-One place may be served under several API versions (events, autoscaling v1 and v2); objects stored in the other
-version are converted on the way out and in.
+One storage prefix can be served in several API versions (Events, autoscaling v1 and v2). Objects are then converted on
+read and write.
 """
 
 from collections.abc import Callable, Sequence
@@ -17,7 +17,7 @@ from cluster.store.encoding import Entry
 from cluster.store.watch_cache import WatchCache
 
 Convert = Callable[[Object, str], Object]
-"""Bring an object into the given apiVersion; may change and return its argument."""
+"""Converts an object to the given apiVersion. It may modify and return its argument."""
 
 
 @dataclass(slots=True)
@@ -27,17 +27,17 @@ class Kind:
     cache: WatchCache
     strategy: Strategy
     storage_version: str
-    """apiVersion that objects are stored in."""
+    """The apiVersion in which objects are stored."""
     convert: Convert | None = None
     custom: bool = False
-    """A custom resource: items of its lists carry kind and apiVersion."""
+    """Whether this is a custom resource, whose list items include kind and apiVersion."""
     ttl: int = 0
-    """Seconds after which objects vanish; 0 for never."""
+    """Seconds after which objects expire; 0 for never."""
     converts: bool = False
-    """Objects stored in another version are not readable by `decode` until `converted` has asked a webhook."""
+    """Whether objects stored in another version need a webhook call (`converted`) before `decode` can read them."""
     prefix: bytes = field(init=False)
     list_head: bytes = field(init=False)
-    """A list up to its metadata."""
+    """The encoded start of a list, up to its metadata."""
 
     def __post_init__(self) -> None:
         self.prefix = orjson.dumps({"kind": self.resource.kind, "apiVersion": self.resource.api_version})[:-1] + b","
@@ -49,13 +49,13 @@ class Kind:
         return f"{self.resource.kind}List"
 
     def whole(self, entry: Entry) -> bytes:
-        """The object as GET answers it, in this kind's version."""
+        """Encode the object in this kind's version, as GET returns it."""
         if entry.api_version == self.resource.api_version:
             return self.prefix + entry.item[1:]
         return orjson.dumps(self.decode(entry))
 
     def item(self, entry: Entry) -> bytes:
-        """The object as an item of a list."""
+        """Encode the object as a list item."""
         if self.custom:
             return self.whole(entry)
         if entry.api_version == self.resource.api_version:
@@ -64,18 +64,18 @@ class Kind:
         del obj["kind"], obj["apiVersion"]
         return orjson.dumps(obj)
 
-    def note_text(self, obj: Object, body: bytes) -> None:
-        """Before an object is written as a client has sent it."""
+    def inspect_body(self, obj: Object, body: bytes) -> None:
+        """Inspect the raw request body before the object is written. Subclasses override this."""
 
     def decode(self, entry: Entry) -> Object:
-        """A copy in this kind's version, which the caller may change."""
+        """Return a mutable copy of the object in this kind's version."""
         obj = entry.decode()
         if self.convert is not None and obj["apiVersion"] != self.resource.api_version:
             obj = self.convert(obj, self.resource.api_version)
         return obj
 
     def printed(self, entry: Entry) -> Object:
-        """A copy for the rows of a table, which are made of the version that is stored: it says the most."""
+        """Return a copy for Table rows. It is in the storage version, which has the most fields."""
         return self.to_storage(entry.decode()) if self.convert is not None else self.decode(entry)
 
     def to_storage(self, obj: Object) -> Object:
@@ -83,17 +83,17 @@ class Kind:
             return self.convert(obj, self.storage_version)
         return obj
 
-    async def bring(self, obj: Object) -> Object:
-        """A copy of an object in another version of this kind, in this one."""
+    async def to_version(self, obj: Object) -> Object:
+        """Return a copy of the object converted to this kind's version."""
         found = copy_object(obj)
         if self.convert is not None and found["apiVersion"] != self.resource.api_version:
             found = self.convert(found, self.resource.api_version)
         return found
 
-    # Only for kinds that say `converts`; who does not, need not wait.
+    # Asynchronous conversion, needed only if `converts` is set.
 
     async def converted(self, entries: Sequence[Entry]) -> list[Entry]:
-        """Entries in this kind's version, in the same order. Raises ApiError when that fails for one of them."""
+        """Return the entries in this kind's version, in the same order. Raises ApiError if a conversion fails."""
         return list(entries)
 
     async def shown(self, entry: Entry) -> Entry:
@@ -103,5 +103,5 @@ class Kind:
         return found
 
     async def stored(self, obj: Object) -> Object:
-        """As `to_storage`."""
+        """Like `to_storage`, but may call a conversion webhook."""
         return self.to_storage(obj)

@@ -1,5 +1,5 @@
 """
-How pods go through the write path.
+The write strategy for Pods.
 
 Source: k8s.io/kubernetes, pkg/registry/core/pod/strategy.go.
 """
@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 from cluster.api.qos import qos_class
-from cluster.apiserver.registry.closed_gates import drop_pod_fields
+from cluster.apiserver.registry.disabled_fields import drop_pod_fields
 from cluster.apiserver.registry.strategy import DeletePlan, Strategy, keep
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
@@ -30,8 +30,8 @@ class PodStrategy(Strategy):
         spec = obj.get("spec") or {}
         obj["status"]["qosClass"] = qos_class(spec)
         drop_pod_fields(spec)
-        _select_alike(spec, obj["metadata"].get("labels") or {})
-        _take_app_armor(obj["metadata"].get("annotations") or {}, spec)
+        _merge_label_keys(spec, obj["metadata"].get("labels") or {})
+        _apply_app_armor_annotations(obj["metadata"].get("annotations") or {}, spec)
         if spec.get("schedulingGates"):
             obj["status"]["conditions"] = [
                 {
@@ -79,13 +79,13 @@ class PodStrategy(Strategy):
 
 
 def _keep_metadata(metadata: Object, before: Object) -> None:
-    """Of a write to a part of the spec, as of one to the status, only labels and annotations are the client's."""
+    """Restore the metadata other than labels and annotations, which a subresource update cannot change."""
     for field in ("deletionTimestamp", "deletionGracePeriodSeconds", "ownerReferences", "finalizers"):
         keep(metadata, before, field)
 
 
 def _resized(new: Object, old: Object) -> Object:
-    """The old spec with the resources that the new one wants; as it is when its containers are others."""
+    """Return the old spec with the new resources. Changed container lists are kept for validation to reject."""
     changed = {**old}
     keep(changed, new, "resources")
     for key in ("containers", "initContainers"):
@@ -107,7 +107,7 @@ def _resized(new: Object, old: Object) -> Object:
 
 
 def _keep_observed(status: Object, was: Object) -> None:
-    """A kubelet that does not know of generations leaves them as they are."""
+    """Keep observedGeneration if the kubelet does not report it."""
     if not status.get("observedGeneration") and was.get("observedGeneration"):
         status["observedGeneration"] = was["observedGeneration"]
     known: dict[str, list[int]] = {}
@@ -120,17 +120,17 @@ def _keep_observed(status: Object, was: Object) -> None:
             condition["observedGeneration"] = before
 
 
-def _select_alike(spec: Object, labels: Object) -> None:
-    """`matchLabelKeys`: whom a pod looks for has the same value of the label as itself."""
+def _merge_label_keys(spec: Object, labels: Object) -> None:
+    """Merge `matchLabelKeys` and `mismatchLabelKeys` into the label selectors, using the Pod's label values."""
     affinity = spec.get("affinity") or {}
     for holder in (*_pod_terms(affinity), *(spec.get("topologySpreadConstraints") or ())):
-        alike, unlike = holder.get("matchLabelKeys") or (), holder.get("mismatchLabelKeys") or ()
+        match_keys, mismatch_keys = holder.get("matchLabelKeys") or (), holder.get("mismatchLabelKeys") or ()
         selector = holder.get("labelSelector")
-        if selector is None or not (alike or unlike):
+        if selector is None or not (match_keys or mismatch_keys):
             continue
         added = [
             {"key": key, "operator": operator, "values": [labels[key]]}
-            for operator, keys in (("In", alike), ("NotIn", unlike))
+            for operator, keys in (("In", match_keys), ("NotIn", mismatch_keys))
             for key in keys
             if key in labels
         ]
@@ -145,22 +145,22 @@ def _pod_terms(affinity: Object) -> Iterator[Object]:
                 yield term.get("podAffinityTerm") or {} if name == _TERMS[1] else term
 
 
-def _take_app_armor(annotations: Object, spec: Object) -> None:
-    """The annotation that came before the field still confines a container."""
+def _apply_app_armor_annotations(annotations: Object, spec: Object) -> None:
+    """Copy the deprecated AppArmor annotations to the containers' appArmorProfile fields."""
     if not any(key.startswith(_APP_ARMOR) for key in annotations):
         return
-    whole = (spec.get("securityContext") or {}).get("appArmorProfile")
+    pod_profile = (spec.get("securityContext") or {}).get("appArmorProfile")
     for key in ("initContainers", "containers"):
         for container in spec.get(key) or ():
             given = annotations.get(_APP_ARMOR + container.get("name", ""))
             context = container.get("securityContext") or {}
             profile = app_armor_profile(given)
-            if profile is not None and context.get("appArmorProfile") is None and profile != whole:
+            if profile is not None and context.get("appArmorProfile") is None and profile != pod_profile:
                 container["securityContext"] = {**context, "appArmorProfile": profile}
 
 
 def app_armor_profile(annotation: str | None) -> Object | None:
-    """The annotation's value as the field has it; None for one that names no profile."""
+    """Convert an AppArmor annotation to the field's value, or return None if it names no profile."""
     if annotation is None:
         return None
     if annotation.startswith("localhost/") and annotation.removeprefix("localhost/").strip():

@@ -1,6 +1,4 @@
-"""
-Every served resource, found by its group, version and plural; and the apiserver's own reads and writes.
-"""
+"""The registry of served resources by group, version and plural, and the apiserver's internal reads and writes."""
 
 from collections.abc import Sequence
 
@@ -18,7 +16,7 @@ from cluster.store.cacher import Cacher
 from cluster.store.keys import place
 from cluster.store.object_store import ObjectStore
 
-# Which version a kind that is served under several is stored in.
+# The storage version of each resource that is served in several versions.
 _STORED_AS = {
     "events.events.k8s.io": "v1",
     "horizontalpodautoscalers.autoscaling": "autoscaling/v2",
@@ -29,7 +27,7 @@ _FLOW_CONTROL = "flowcontrol.apiserver.k8s.io"
 
 
 class Registry:
-    """Also the ObjectReader and ObjectWriter of `requests`."""
+    """The served resources. Also implements `requests.ObjectReader` and `requests.ObjectWriter`."""
 
     def __init__(
         self,
@@ -39,17 +37,17 @@ class Registry:
         *,
         event_ttl: int = 3600,
     ) -> None:
-        """`writer` is for the server's own writes, which no admission judges."""
+        """`writer` is for the server's own writes, which bypass admission."""
         self._store = store
         self._cache = cache
         self._writer = writer
         self._kinds: dict[tuple[str, str, str], Kind] = {}
         self._others: dict[Resource, tuple[Resource, ...]] = {}
-        """Answers of `others`, until a kind comes or goes."""
+        """Cached results of `others`, cleared when a kind is added or removed."""
         self._event_ttl = event_ttl
 
     def add(self, resource: Resource, strategy: Strategy) -> Kind:
-        """Serve a resource that is stored; reviews and the like are not."""
+        """Register a stored resource. Virtual resources such as reviews are not registered."""
         where = place(resource)
         make = RevisionKind if resource.plural == "controllerrevisions" else Kind
         kind = make(
@@ -70,12 +68,12 @@ class Registry:
                 self.add(resource, strategy(resource))
 
     def put(self, kind: Kind) -> None:
-        """Serve a kind that was made elsewhere: a custom resource."""
+        """Register the kind of a custom resource."""
         self._others.clear()
         self._kinds[kind.resource.group, kind.resource.version, kind.resource.plural] = kind
 
     def drop(self, resource: Resource) -> Kind | None:
-        """Serve it no longer."""
+        """Stop serving a resource."""
         self._others.clear()
         return self._kinds.pop((resource.group, resource.version, resource.plural), None)
 
@@ -83,11 +81,11 @@ class Registry:
         return self._kinds.get((group, version, plural))
 
     async def find_current(self, group: str, version: str, plural: str) -> Kind | None:
-        """The same, once all that was written before this call has been seen."""
+        """Like `find`, but first wait until the cache contains all earlier writes."""
         await self._cache.catch_up()
         return self.find(group, version, plural)
 
-    # Versions of `webhooks.versions`.
+    # Implements `webhooks.versions.Versions`.
 
     def others(self, resource: Resource) -> Sequence[Resource]:
         found = self._others.get(resource)
@@ -99,8 +97,8 @@ class Registry:
             )
         return found
 
-    async def bring(self, obj: Object, resource: Resource) -> Object:
-        return await self.kind(resource).bring(obj)
+    async def to_version(self, obj: Object, resource: Resource) -> Object:
+        return await self.kind(resource).to_version(obj)
 
     def kind(self, resource: Resource) -> Kind:
         return self._kinds[resource.group, resource.version, resource.plural]
@@ -153,7 +151,7 @@ class Registry:
         return kind.decode(entry)
 
     async def delete(self, resource: Resource, namespace: str, name: str) -> bool:
-        """Delete at once. Returns whether there was anything."""
+        """Delete an object without a grace period. Return whether it existed."""
         try:
             await self._writer.delete(self.kind(resource), namespace, name, {"gracePeriodSeconds": 0}, own_context())
         except NotFound:
@@ -162,6 +160,6 @@ class Registry:
 
 
 def own_context(group: str = "") -> WriteContext:
-    """Upstream's flow control makes its objects under a name of its own."""
+    """Return the context for an internal write. As upstream, flow control objects have their own field manager."""
     manager = "api-priority-and-fairness-config-producer-v1" if group == _FLOW_CONTROL else "kube-apiserver"
     return WriteContext(field_manager=manager, admit=False)

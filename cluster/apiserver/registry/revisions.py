@@ -1,8 +1,8 @@
 """
-ControllerRevisions: upstream keeps their data as the text that it came in, and compares texts.
+ControllerRevisions, whose data upstream stores and compares as raw JSON text.
 
-Data that was created with spaces between its parts can only be written again with them, which no patch does; so
-whoever labels such a revision is refused. What is stored here has one space before such data instead.
+Data that was created with whitespace can be updated only with the same whitespace, which no patch preserves, so even
+labeling such a revision is rejected. This server stores compact JSON and marks such data with one leading space.
 """
 
 import re
@@ -19,7 +19,7 @@ _SPACES = re.compile(rb'"(?:[^"\\]|\\.)*"|(\s)')
 
 
 class Spaced(dict[str, Any]):
-    """Data that came with spaces. A copy through JSON is a plain dict, as what a patch makes has none."""
+    """Data that was submitted with whitespace. A JSON round trip, as in a patch, produces a plain dict."""
 
     __slots__ = ()
 
@@ -27,7 +27,7 @@ class Spaced(dict[str, Any]):
 class RevisionKind(Kind):
     __slots__ = ()
 
-    def note_text(self, obj: Object, body: bytes) -> None:
+    def inspect_body(self, obj: Object, body: bytes) -> None:
         data = obj.get("data")
         if type(data) is not dict or not any(found[1] for found in _SPACES.finditer(body)):
             return

@@ -1,5 +1,5 @@
 """
-More ranges of cluster addresses: those of ServiceCIDRs that are ready and stay.
+Additional cluster IP ranges from ServiceCIDRs that are ready and not being deleted.
 
 Source: k8s.io/kubernetes, pkg/registry/core/service/ipallocator/cidrallocator.go.
 """
@@ -15,7 +15,7 @@ SERVICE_CIDRS = resources.named("servicecidrs.networking.k8s.io")
 
 
 def ready_ranges(service_cidrs: Iterable[Object], own: Network) -> list[Network]:
-    """Of the family of the server's own range, without that one."""
+    """Return the ready ranges in the IP family of `own`, excluding `own`."""
     found = {
         ipaddress.ip_network(cidr, strict=False)
         for service_cidr in service_cidrs

@@ -1,14 +1,14 @@
 """
-Give back addresses and node ports that no Service has: a server died between taking one and storing its Service.
+Releases cluster IPs and node ports that leaked because a server crashed before it stored the Service.
 
-What looks orphaned in two rounds in a row is freed; a Service that is just being made needs far less than a round.
+An allocation is released if it is unused in two consecutive rounds. Creating a Service takes far less than one round.
 """
 
 import asyncio
 import logging
 
 from cluster.api import resources
-from cluster.apiserver.registry.allocation import IP_ADDRESSES, NODE_PORTS_PLACE, Allocator
+from cluster.apiserver.registry.allocation import IP_ADDRESSES, NODE_PORTS_PREFIX, Allocator
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.registry.services import held_ports
 from cluster.machinery.objects import Object
@@ -23,7 +23,7 @@ INTERVAL = 180.0
 
 
 def orphans(services: list[Object], addresses: set[str], ports: set[str]) -> tuple[set[str], set[str]]:
-    """Of what is taken, the addresses and ports that no Service uses."""
+    """Return the allocated addresses and ports that no Service uses."""
     specs = [service.get("spec") or {} for service in services]
     used_addresses = {address for spec in specs for address in [spec.get("clusterIP"), *(spec.get("clusterIPs") or [])]}
     used_ports = {str(port) for spec in specs for port in held_ports(spec)}
@@ -31,13 +31,13 @@ def orphans(services: list[Object], addresses: set[str], ports: set[str]) -> tup
 
 
 async def run(registry: Registry, store: ObjectStore, cache: Cacher, allocator: Allocator) -> None:
-    """For ever."""
+    """Release leaked allocations until cancelled."""
     suspected: tuple[set[str], set[str]] = set(), set()
     while True:
         await asyncio.sleep(INTERVAL)
         try:
-            # The taken names first: what is taken later cannot be missed among the Services read after it.
-            ports = set(await store.names(NODE_PORTS_PLACE))
+            # Read the allocations first, so that the Services read afterwards include their owners.
+            ports = set(await store.names(NODE_PORTS_PREFIX))
             await cache.catch_up()
             taken = {
                 address["metadata"]["name"]
@@ -46,11 +46,11 @@ async def run(registry: Registry, store: ObjectStore, cache: Cacher, allocator: 
             }
             found = orphans(list(registry.list(resources.SERVICES)), taken, ports)
             for address in found[0] & suspected[0]:
-                log.warning("address %s belongs to no Service, giving it back", address)
+                log.warning("releasing cluster IP %s, which no Service uses", address)
                 await allocator.free_address(address)
             for port in found[1] & suspected[1]:
-                log.warning("node port %s belongs to no Service, giving it back", port)
+                log.warning("releasing node port %s, which no Service uses", port)
                 await allocator.free_port(int(port))
             suspected = found
         except (ApiError, StoreError, TooNewError) as error:
-            log.warning("addresses and node ports were not checked: %s", error)
+            log.warning("cannot check for leaked cluster IPs and node ports: %s", error)

@@ -1,5 +1,5 @@
 """
-Services: what they are given on their way into the store, and what a change of type entails.
+The write strategy for Services: allocates cluster IPs and node ports, and handles changes of type.
 
 Source of the rules: k8s.io/kubernetes, pkg/registry/core/service/storage/{storage,alloc}.go and strategy.go.
 """
@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 from cluster.api import resources
 from cluster.api.resources import Resource
-from cluster.apiserver.registry.allocation import Allocator, NotAllocated, Ports, RangeIsFull, Taken
-from cluster.apiserver.registry.ip_families import same_addresses, settle_families
+from cluster.apiserver.registry.allocation import Allocator, NotAllocated, Ports, RangeIsFull, Rollback
+from cluster.apiserver.registry.ip_families import init_ip_families, same_addresses
 from cluster.apiserver.registry.strategy import Strategy, Undo
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
@@ -24,12 +24,12 @@ def has_address(spec: Object) -> bool:
 
 
 def needs_health_port(spec: Object) -> bool:
-    """Where load balancers ask whether a node has endpoints of the Service."""
+    """Return whether the Service needs a health check node port, which load balancers probe for local endpoints."""
     return spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
 
 
 def held_ports(spec: Object) -> set[int]:
-    """Every port of the node range that a Service has."""
+    """Return all node ports of a Service, including the health check node port."""
     ports = [*_node_ports(spec), spec.get("healthCheckNodePort")]
     return {int(port) for port in ports if port}
 
@@ -43,7 +43,7 @@ def _node_ports(spec: Object) -> list[int]:
     return [port.get("nodePort") or 0 for port in spec.get("ports") or ()]
 
 
-def _refused(name: str, errors: Sequence[FieldError]) -> ApiError:
+def _invalid(name: str, errors: Sequence[FieldError]) -> ApiError:
     return invalid("", "Service", name, [(error.reason, error.message, error.field) for error in errors])
 
 
@@ -55,7 +55,7 @@ class ServiceStrategy(Strategy):
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
         super().prepare_for_update(new, old, subresource)
         if not subresource:
-            # After the client's fields are recorded as its own: those that the type drops stay recorded.
+            # This runs after managedFields is updated, so the dropped fields stay recorded for the client.
             _drop_for_type(new, new["spec"], old.get("spec") or {})
 
     async def begin_create(self, obj: Object, *, dry_run: bool) -> Undo | None:
@@ -67,7 +67,7 @@ class ServiceStrategy(Strategy):
     async def begin_update(self, new: Object, old: Object, *, dry_run: bool) -> Undo | None:
         spec, before = new.setdefault("spec", {}), old.get("spec") or {}
         _carry_over(spec, before)
-        _settle_addresses(spec, before)
+        _sync_cluster_ips(spec, before)
         return await self._allocate(new, before, dry_run=dry_run)
 
     async def after_update(self, new: Object, old: Object) -> None:
@@ -79,27 +79,27 @@ class ServiceStrategy(Strategy):
             await self.allocator.delete(_ENDPOINTS, obj["metadata"]["namespace"], obj["metadata"]["name"])
 
     async def _allocate(self, obj: Object, before: Object | None, *, dry_run: bool) -> Undo | None:
-        """Fill in what is missing in `obj`; what `before` has is ours already. Raises Invalid, InternalError."""
+        """Allocate what `obj` needs and `before` does not already have. Raises Invalid or InternalError."""
         allocator, name = self.allocator, obj["metadata"].get("name") or ""
         if allocator is None:
             return None
-        dry_run = dry_run or not name  # such a one is refused
-        if errors := settle_families(obj["spec"], before, allocator.families):
-            raise _refused(name, errors)
-        taken: Taken = []
+        dry_run = dry_run or not name  # validation rejects a Service without a name
+        if errors := init_ip_families(obj["spec"], before, allocator.families):
+            raise _invalid(name, errors)
+        rollback: Rollback = []
 
         async def undo() -> None:
-            for free in taken:
+            for free in rollback:
                 await free()
 
         try:
             if has_address(obj["spec"]):
-                await _take_addresses(allocator, obj, before, taken, dry_run=dry_run)
-            await _take_ports(Ports(allocator, name, taken, dry_run=dry_run), name, obj["spec"], before)
+                await _allocate_addresses(allocator, obj, before, rollback, dry_run=dry_run)
+            await _allocate_ports(Ports(allocator, name, rollback, dry_run=dry_run), name, obj["spec"], before)
         except BaseException:
             await undo()
             raise
-        return undo if taken else None
+        return undo if rollback else None
 
     async def _free(self, before: Object, now: Object) -> None:
         if self.allocator is None:
@@ -112,44 +112,44 @@ class ServiceStrategy(Strategy):
 
 
 def _addresses(spec: Object) -> list[str]:
-    """Those of the cluster's ranges."""
+    """Return the Service's allocated cluster IPs."""
     return [one for one in spec.get("clusterIPs") or [spec.get("clusterIP")] if one and one != "None"]
 
 
-async def _take_addresses(
-    allocator: Allocator, obj: Object, before: Object | None, taken: Taken, *, dry_run: bool
+async def _allocate_addresses(
+    allocator: Allocator, obj: Object, before: Object | None, rollback: Rollback, *, dry_run: bool
 ) -> None:
-    """One for each of its families. A Service that has its first one may get a second, with the second family."""
+    """Allocate a cluster IP per IP family. An existing Service gets a second one if it becomes dual-stack."""
     spec = obj["spec"]
-    asked, families = spec.get("clusterIPs") or [], spec.get("ipFamilies") or []
+    requested, families = spec.get("clusterIPs") or [], spec.get("ipFamilies") or []
     had = before is not None and has_address(before)
     grows = before is not None and len(before.get("ipFamilies") or ()) == 1 and len(families) == 2
-    if asked[:1] == ["None"] or (had and not grows):
+    if requested[:1] == ["None"] or (had and not grows):
         return
-    given = asked[:1] if had else []
+    given = requested[:1] if had else []
     for index in range(len(given), len(families)):
-        wanted = asked[index] if index < len(asked) else ""
-        given.append(await _take_address(allocator, obj, wanted, families[index], taken, dry_run=dry_run))
+        wanted = requested[index] if index < len(requested) else ""
+        given.append(await _allocate_address(allocator, obj, wanted, families[index], rollback, dry_run=dry_run))
     spec["clusterIP"], spec["clusterIPs"] = given[0], given
 
 
-async def _take_address(
-    allocator: Allocator, obj: Object, wanted: str, family: str, taken: Taken, *, dry_run: bool
+async def _allocate_address(
+    allocator: Allocator, obj: Object, wanted: str, family: str, rollback: Rollback, *, dry_run: bool
 ) -> str:
-    asked, metadata = obj["spec"].get("clusterIPs") or [""], {"name": "", **obj["metadata"]}
+    requested, metadata = obj["spec"].get("clusterIPs") or [""], {"name": "", **obj["metadata"]}
     try:
-        return await allocator.take_address(
-            wanted, metadata["namespace"], metadata["name"], taken, dry_run=dry_run, family=family
+        return await allocator.allocate_address(
+            wanted, metadata["namespace"], metadata["name"], rollback, dry_run=dry_run, family=family
         )
     except NotAllocated as why:
         text = f"failed to allocate IP {wanted}: {why}"
-        raise _refused(metadata["name"], [field_errors.invalid("spec.clusterIPs", asked, text)]) from None
+        raise _invalid(metadata["name"], [field_errors.invalid("spec.clusterIPs", requested, text)]) from None
     except RangeIsFull as why:
         name = metadata["name"]
         raise InternalError(f'failed to allocate a serviceIP for Service "{name}": {why}') from None
 
 
-async def _take_ports(ports: Ports, name: str, spec: Object, before: Object | None) -> None:
+async def _allocate_ports(ports: Ports, name: str, spec: Object, before: Object | None) -> None:
     if spec.get("type") in ("NodePort", "LoadBalancer"):
         for index, port in enumerate(spec.get("ports") or ()):
             if not port.get("nodePort") and not needs_node_ports(spec):
@@ -157,11 +157,11 @@ async def _take_ports(ports: Ports, name: str, spec: Object, before: Object | No
             path = f"spec.ports[{index}].nodePort"
             try:
                 if before is None:
-                    await _take_first(ports, spec["ports"], index)
+                    await _allocate_port_on_create(ports, spec["ports"], index)
                 else:
-                    await _take_changed(ports, spec["ports"], index, before)
+                    await _allocate_port_on_update(ports, spec["ports"], index, before)
             except NotAllocated as why:
-                raise _refused(name, [field_errors.invalid(path, port.get("nodePort") or 0, str(why))]) from None
+                raise _invalid(name, [field_errors.invalid(path, port.get("nodePort") or 0, str(why))]) from None
             except RangeIsFull as why:
                 raise InternalError(f"failed to allocate a nodePort: {why}") from None
     if needs_health_port(spec) and not (before is not None and needs_health_port(before)):
@@ -169,12 +169,12 @@ async def _take_ports(ports: Ports, name: str, spec: Object, before: Object | No
         try:
             spec["healthCheckNodePort"] = await ports.take(wanted)
         except (NotAllocated, RangeIsFull) as why:
-            asked = f"requested HealthCheck NodePort {wanted}" if wanted else "a HealthCheck NodePort 0"
-            raise InternalError(f"failed to allocate {asked}: {why}") from None
+            requested = f"requested HealthCheck NodePort {wanted}" if wanted else "a HealthCheck NodePort 0"
+            raise InternalError(f"failed to allocate {requested}: {why}") from None
 
 
-async def _take_first(ports: Ports, listed: Sequence[Object], index: int) -> None:
-    """Ports of one number, over TCP and UDP, share their node port."""
+async def _allocate_port_on_create(ports: Ports, listed: Sequence[Object], index: int) -> None:
+    """Allocate a node port on create. TCP and UDP ports with the same number share it."""
     port = listed[index]
     alike = [other for other in listed if other["port"] == port["port"]]
     shared = alike[0].get("nodePort") if alike[0] is not port else None
@@ -186,7 +186,7 @@ async def _take_first(ports: Ports, listed: Sequence[Object], index: int) -> Non
         await ports.take(port["nodePort"])
 
 
-async def _take_changed(ports: Ports, listed: Sequence[Object], index: int, before: Object) -> None:
+async def _allocate_port_on_update(ports: Ports, listed: Sequence[Object], index: int, before: Object) -> None:
     port = listed[index]
     if not port.get("nodePort"):
         port["nodePort"] = await ports.take()
@@ -198,7 +198,7 @@ async def _take_changed(ports: Ports, listed: Sequence[Object], index: int, befo
 
 
 def _carry_over(spec: Object, before: Object) -> None:
-    """An update that does not name what was allocated means to keep it."""
+    """Keep the allocated IPs and ports that an update omits."""
     if has_address(spec) and has_address(before):
         for name in ("clusterIP", "clusterIPs"):
             if not spec.get(name) and before.get(name):
@@ -214,8 +214,8 @@ def _carry_over(spec: Object, before: Object) -> None:
         spec["healthCheckNodePort"] = before.get("healthCheckNodePort")
 
 
-def _settle_addresses(spec: Object, before: Object) -> None:
-    """A client that knows `clusterIP` alone means both fields."""
+def _sync_cluster_ips(spec: Object, before: Object) -> None:
+    """Keep `clusterIPs` in sync for clients that set only `clusterIP`."""
     now, was = spec.get("clusterIP") or "", before.get("clusterIP") or ""
     if before.get("clusterIPs") and not spec.get("clusterIPs") and now == was:
         spec["clusterIPs"] = before["clusterIPs"]
@@ -228,7 +228,7 @@ def _settle_addresses(spec: Object, before: Object) -> None:
 
 
 def _drop_for_type(service: Object, spec: Object, before: Object) -> None:
-    """What the new type has no use for goes, unless the client has just set it."""
+    """Drop the fields that the new type does not use, unless the client has just changed them."""
     if has_address(before) and not has_address(spec):
         if same_addresses(spec, before):
             spec.pop("clusterIP", None)
@@ -242,7 +242,7 @@ def _drop_for_type(service: Object, spec: Object, before: Object) -> None:
         _drop_unchanged(spec, before, "healthCheckNodePort")
     if before.get("type") == "LoadBalancer" != spec.get("type"):
         _drop_unchanged(spec, before, "allocateLoadBalancerNodePorts", "loadBalancerClass")
-    if _is_reached_from_outside(before) and not _is_reached_from_outside(spec):
+    if _is_externally_accessible(before) and not _is_externally_accessible(spec):
         _drop_unchanged(spec, before, "externalTrafficPolicy")
     if spec.get("type") != "LoadBalancer" and service.get("status") is not None:
         service["status"] = {**service["status"], "loadBalancer": {}}
@@ -254,6 +254,6 @@ def _drop_unchanged(spec: Object, before: Object, *names: str) -> None:
             del spec[name]
 
 
-def _is_reached_from_outside(spec: Object) -> bool:
+def _is_externally_accessible(spec: Object) -> bool:
     outer = spec.get("type") == "ClusterIP" and spec.get("externalIPs")
     return spec.get("type") in ("NodePort", "LoadBalancer") or bool(outer)

@@ -1,6 +1,7 @@
 """
-CertificateSigningRequests: who asks is written by the server, and approving and signing are two doors.
+The write strategy for CertificateSigningRequests.
 
+The server records the requester. Approval and signing use separate subresources.
 Source: k8s.io/kubernetes, pkg/registry/certificates/certificates/strategy.go.
 """
 
@@ -16,8 +17,8 @@ _DECISIONS = ("Approved", "Denied")
 
 
 class SigningRequestStrategy(Strategy):
-    def note_creator(self, obj: Object, user: UserInfo) -> None:
-        """What a creator says about themselves counts for nothing: approval and the signed name rest on it."""
+    def set_requester(self, obj: Object, user: UserInfo) -> None:
+        """Overwrite the requester fields with the authenticated user, because approval and signing depend on them."""
         spec = obj.setdefault("spec", {})
         for field in _REQUESTER:
             spec.pop(field, None)
@@ -43,13 +44,13 @@ class SigningRequestStrategy(Strategy):
 
 
 def _with_decisions_of(old: Object, conditions: list[Object]) -> list[Object]:
-    """A signer may tell that it failed; decisions stay as they are. One that is added or left out is refused later."""
+    """Keep Approved and Denied unchanged in a status update. Validation rejects adding or removing them."""
     decided = {c["type"]: c for c in (old.get("status") or {}).get("conditions") or [] if c.get("type") in _DECISIONS}
     return [decided.get(condition.get("type"), condition) for condition in conditions]
 
 
 def _stamp(new: Object, old: Object) -> None:
-    """Times of conditions that came without: now, or when the condition turned to what it is."""
+    """Default the conditions' timestamps to now, or to the previous transition time if the status is unchanged."""
     now = format_time(datetime.now(UTC))
     before = {c.get("type"): c for c in (old.get("status") or {}).get("conditions") or []}
     for condition in (new.get("status") or {}).get("conditions") or []:

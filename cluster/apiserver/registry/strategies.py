@@ -1,5 +1,5 @@
 """
-Which strategy a resource has, what many have in common, and the strategies that are little more than a flag.
+Selects the write strategy for each resource, and defines the simple strategies.
 
 Source: k8s.io/kubernetes, pkg/registry/*/strategy.go and */storage/storage.go.
 """
@@ -19,8 +19,8 @@ from cluster.apiserver.registry.workload_strategies import (
     DeploymentStrategy,
     Generational,
     JobStrategy,
-    LegacyController,
     PersistentVolumeStrategy,
+    ReplicationControllerStrategy,
     StatefulSetStrategy,
     TemplateStrategy,
 )
@@ -42,13 +42,13 @@ class SliceStrategy(Generational):
 
 
 def _drop_topology(endpoint_slice: Object) -> None:
-    """Labels of an endpoint's node: this version has fields of their own for what counted."""
+    """Drop deprecatedTopology, which has been replaced by dedicated fields."""
     for endpoint in endpoint_slice.get("endpoints") or ():
         endpoint.pop("deprecatedTopology", None)
 
 
 class NamespaceStrategy(Strategy):
-    """Lives on while spec.finalizers names anybody."""
+    """A deleted Namespace remains until spec.finalizers is empty."""
 
     def reset_for_create(self, obj: Object) -> None:
         obj["status"] = {"phase": "Active"}
@@ -68,7 +68,7 @@ class NamespaceStrategy(Strategy):
         super().reset_for_update(new, old, subresource)
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
-        """Who leaves finalizers out owns them no longer, and yet they stay."""
+        """Keep spec.finalizers. A client that omits them gives up ownership of the field, but does not remove them."""
         if not subresource:
             new["spec"] = old.get("spec", {})
 
@@ -84,7 +84,7 @@ class NamespaceStrategy(Strategy):
 
 class NodeStrategy(Strategy):
     def reset_for_create(self, obj: Object) -> None:
-        """A kubelet registers with its status: both are kept."""
+        """Keep the status, because a kubelet registers its Node with one."""
 
     def prepare_for_create(self, obj: Object) -> None:
         (obj.get("spec") or {}).pop("configSource", None)
@@ -95,7 +95,7 @@ class NodeStrategy(Strategy):
 
 
 class DeviceClaimStrategy(Strategy):
-    """What drivers say of a device goes with its allocation."""
+    """Drops a device's status from a ResourceClaim when the device is deallocated."""
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
         super().prepare_for_update(new, old, subresource)
@@ -103,32 +103,32 @@ class DeviceClaimStrategy(Strategy):
         if subresource != "status" or not status.get("devices"):
             return
         gone = _allocated(old.get("status") or {}) - _allocated(status)
-        status["devices"] = [device for device in status["devices"] if _place(device) not in gone]
+        status["devices"] = [device for device in status["devices"] if _device_key(device) not in gone]
         if not status["devices"]:
             del status["devices"]
 
 
 def _allocated(status: Object) -> set[tuple[str, ...]]:
     devices = (status.get("allocation") or {}).get("devices") or {}
-    return {_place(result) for result in devices.get("results") or ()}
+    return {_device_key(result) for result in devices.get("results") or ()}
 
 
-def _place(device: Object) -> tuple[str, ...]:
+def _device_key(device: Object) -> tuple[str, ...]:
     return tuple(device.get(key) or "" for key in ("driver", "pool", "device", "shareID"))
 
 
 class AutoscalerStrategy(Strategy):
-    """What the first version has no fields for stands in its annotations, also after a write through it."""
+    """Keeps the fields that autoscaling/v1 lacks in annotations, including after a write through v1."""
 
     def reset_for_create(self, obj: Object) -> None:
         super().reset_for_create(obj)
-        self._note(obj)
+        self._normalize_annotations(obj)
 
     def reset_for_update(self, new: Object, old: Object, subresource: str) -> None:
         super().reset_for_update(new, old, subresource)
-        self._note(new)
+        self._normalize_annotations(new)
 
-    def _note(self, obj: Object) -> None:
+    def _normalize_annotations(self, obj: Object) -> None:
         if self.resource.version == "v1":
             conversion.convert_autoscaler(conversion.convert_autoscaler(obj, "autoscaling/v2"), "autoscaling/v1")
 
@@ -140,7 +140,7 @@ class LimitRangeStrategy(Strategy):
 
 
 class ServiceAccountStrategy(Strategy):
-    """Of its Secrets only the names count."""
+    """Keeps only the names in a ServiceAccount's Secret references."""
 
     def prepare_for_create(self, obj: Object) -> None:
         if obj.get("secrets"):
@@ -151,7 +151,7 @@ class ServiceAccountStrategy(Strategy):
 
 
 class LeaseStrategy(Strategy):
-    """The election that the server itself decides is behind a closed gate."""
+    """Drops the coordinated leader election fields, whose feature gate is disabled."""
 
     def prepare_for_create(self, obj: Object) -> None:
         _drop_election(obj, {})
@@ -168,14 +168,14 @@ def _drop_election(new: Object, old: Object) -> None:
 
 
 class PriorityClassStrategy(Strategy):
-    """Its first generation is its last."""
+    """A PriorityClass always has generation 1."""
 
     def prepare_for_create(self, obj: Object) -> None:
         obj["metadata"]["generation"] = 1
 
 
 class DriverStrategy(Generational):
-    """Only changes are counted. That Pods wait for a driver is behind a closed gate."""
+    """A CSIDriver gets a generation only on update. preventPodSchedulingIfMissing is behind a disabled gate."""
 
     def prepare_for_create(self, obj: Object) -> None:
         (obj.get("spec") or {}).pop("preventPodSchedulingIfMissing", None)
@@ -201,19 +201,19 @@ _GENERATIONAL = {
     "deviceclasses.resource.k8s.io",
     "resourceslices.resource.k8s.io",
 }  # fmt: skip
-_EXACT = {
+_COUNTS_EMPTY = {
     "networkpolicies.networking.k8s.io", "validatingwebhookconfigurations.admissionregistration.k8s.io",
     "mutatingwebhookconfigurations.admissionregistration.k8s.io",
 }  # fmt: skip
-_RETURNED = {
+_RETURNS_DELETED = {
     "namespaces", "persistentvolumeclaims", "persistentvolumes", "pods", "podtemplates", "resourcequotas",
     "serviceaccounts", "services", "csidrivers.storage.k8s.io", "csinodes.storage.k8s.io",
     "storageclasses.storage.k8s.io", "volumeattachments.storage.k8s.io", "volumeattributesclasses.storage.k8s.io",
     "deviceclasses.resource.k8s.io", "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io",
     "resourceslices.resource.k8s.io",
 }  # fmt: skip
-"""A delete answers with the object, of others with a Status."""
-_VERSIONED = {
+"""Resources for which a delete returns the object instead of a Status."""
+_CONDITIONAL_UPDATE = {
     "apiservices.apiregistration.k8s.io", "customresourcedefinitions.apiextensions.k8s.io",
     "csidrivers.storage.k8s.io", "csinodes.storage.k8s.io", "csistoragecapacities.storage.k8s.io",
     "leases.coordination.k8s.io", "poddisruptionbudgets.policy", "runtimeclasses.node.k8s.io",
@@ -224,19 +224,19 @@ _VERSIONED = {
     "validatingadmissionpolicybindings.admissionregistration.k8s.io",
     "validatingwebhookconfigurations.admissionregistration.k8s.io",
 }  # fmt: skip
-"""Who replaces one says which version."""
-_ONLY_STATUS = {
+"""Resources for which an update requires a resourceVersion."""
+_STATUS_KEEPS_METADATA = {
     "flowschemas.flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io",
     "resourceclaims.resource.k8s.io", "servicecidrs.networking.k8s.io",
     "validatingadmissionpolicies.admissionregistration.k8s.io", "volumeattachments.storage.k8s.io",
 }  # fmt: skip
-"""A write of the status leaves metadata alone."""
-_MADE_BY_UPDATE = {
+"""Resources for which a status update cannot change metadata."""
+_CREATE_ON_UPDATE = {
     "clusterrolebindings.rbac.authorization.k8s.io", "clusterroles.rbac.authorization.k8s.io", "endpoints", "events",
     "events.events.k8s.io", "leases.coordination.k8s.io", "limitranges", "rolebindings.rbac.authorization.k8s.io",
     "roles.rbac.authorization.k8s.io", "runtimeclasses.node.k8s.io", "services",
 }  # fmt: skip
-"""Replacing one that is not there makes it."""
+"""Resources for which an update creates a missing object."""
 OWN_STRATEGIES: Mapping[str, MakeStrategy] = {
     "namespaces": NamespaceStrategy,
     "nodes": NodeStrategy,
@@ -246,7 +246,7 @@ OWN_STRATEGIES: Mapping[str, MakeStrategy] = {
     "persistentvolumes": PersistentVolumeStrategy,
     "persistentvolumeclaims": ClaimStrategy,
     "podtemplates": TemplateStrategy,
-    "replicationcontrollers": LegacyController,
+    "replicationcontrollers": ReplicationControllerStrategy,
     "daemonsets.apps": DaemonSetStrategy,
     "deployments.apps": DeploymentStrategy,
     "replicasets.apps": TemplateStrategy,
@@ -264,14 +264,14 @@ OWN_STRATEGIES: Mapping[str, MakeStrategy] = {
 }
 
 
-def strategy_for(resource: Resource, made: Mapping[str, MakeStrategy] = OWN_STRATEGIES) -> Strategy:
-    """`made` are those that are more than a flag, by `Resource.qualified`."""
+def strategy_for(resource: Resource, custom: Mapping[str, MakeStrategy] = OWN_STRATEGIES) -> Strategy:
+    """Return the resource's strategy. `custom` has the resource-specific strategies, by `Resource.qualified`."""
     name = resource.qualified
-    make = made.get(name) or (Generational if name in _GENERATIONAL else Strategy)
+    make = custom.get(name) or (Generational if name in _GENERATIONAL else Strategy)
     found = make(resource)
-    found.counts_empty = name in _EXACT
-    found.returns_deleted = name in _RETURNED
-    found.unconditional_update = name not in _VERSIONED
-    found.create_on_update = name in _MADE_BY_UPDATE
-    found.status_keeps_metadata = name in _ONLY_STATUS
+    found.counts_empty = name in _COUNTS_EMPTY
+    found.returns_deleted = name in _RETURNS_DELETED
+    found.unconditional_update = name not in _CONDITIONAL_UPDATE
+    found.create_on_update = name in _CREATE_ON_UPDATE
+    found.status_keeps_metadata = name in _STATUS_KEEPS_METADATA
     return found

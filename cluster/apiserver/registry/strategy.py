@@ -1,8 +1,8 @@
 """
-What differs between resources on their way into the store: one small strategy each, over one generic path.
+Strategies: the resource-specific hooks of the generic write path.
 
-Called by `generic`. Strategies change objects in place and do no I/O, save `begin_*`, which may reserve something
-(addresses, ports) and give back a way to undo it.
+Strategies modify objects in place and do no I/O, except for the `begin_*` and `after_*` hooks. `begin_*` can allocate
+addresses and ports, and returns a callback that releases them.
 """
 
 from collections.abc import Awaitable, Callable
@@ -15,46 +15,46 @@ from cluster.machinery.objects import Object, copy_object
 
 Undo = Callable[[], Awaitable[None]]
 _METADATA = ("deletionTimestamp", "ownerReferences", "labels", "annotations", "finalizers")
-"""What a status may not bring along: the first two never, all of them for some kinds."""
+"""Metadata that a status update cannot change: always the first two, and all of them for some kinds."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeletePlan:
-    """How a delete goes. `graceful` keeps the object with a deletionTimestamp until its grace is over."""
+    """How to delete an object. With `graceful`, it keeps a deletionTimestamp until the grace period ends."""
 
     graceful: bool = False
     grace_seconds: int | None = 0
-    """None leaves the object without a deletionGracePeriodSeconds."""
+    """If None, deletionGracePeriodSeconds is not set."""
     marks: bool = False
-    """Also what goes at once is shown with its time of deletion."""
+    """Whether an immediately removed object is also returned with a deletionTimestamp."""
 
 
 class Strategy:
-    """The behaviour of most kinds; others override what differs."""
+    """The default strategy. Subclasses override what differs for their resource."""
 
     generation = False
-    """metadata.generation is kept and counts changes of everything but metadata and status."""
+    """Whether metadata.generation counts changes to everything except metadata and status."""
     counts_empty = False
-    """An empty list in place of none is a change that the generation counts."""
+    """Whether replacing a missing list with an empty one increments the generation."""
     unconditional_update = True
     create_on_update = False
-    """Replacing an object that is not there makes it."""
+    """Whether an update creates a missing object."""
     status_keeps_metadata = False
-    """Who writes the status changes no label, annotation, finalizer or owner."""
+    """Whether a status update is prevented from changing labels, annotations, finalizers and owners."""
     own_status: tuple[str, ...] = ()
-    """Subresources that write the status by themselves."""
+    """Subresources other than `status` that write the status."""
     returns_deleted = False
-    """A delete answers with the object instead of a Status."""
+    """Whether a delete returns the object instead of a Status."""
     default_propagation = "Background"
-    warning_of_orphans = ""
-    """For who deletes an object without a word about its dependents."""
+    orphan_warning = ""
+    """The warning for a delete that specifies no propagation policy."""
 
     def __init__(self, resource: Resource) -> None:
         self.resource = resource
         self.has_status = resource.subresource("status") is not None
 
     def reset_for_create(self, obj: Object) -> None:
-        """Drop what a creator may not set; runs before ownership of fields is recorded."""
+        """Drop the fields that a client cannot set on create. Runs before managedFields is updated."""
         if self.has_status:
             zero = rules.zero_status(self.resource)
             if zero is None:
@@ -62,15 +62,15 @@ class Strategy:
             else:
                 obj["status"] = copy_object(zero)
 
-    def note_creator(self, obj: Object, user: UserInfo) -> None:
-        """Write down who made it, where an object says so."""
+    def set_requester(self, obj: Object, user: UserInfo) -> None:
+        """Record the requesting user, for resources that store it."""
 
     def prepare_for_create(self, obj: Object) -> None:
         if self.generation:
             obj["metadata"]["generation"] = 1
 
     def reset_for_update(self, new: Object, old: Object, subresource: str) -> None:
-        """Put back what this request may not change; runs before ownership of fields is recorded."""
+        """Restore the fields that this request cannot change. Runs before managedFields is updated."""
         if subresource == "status":
             metadata, status = new["metadata"], new.get("status")
             kept = {k: v for k, v in old.items() if k not in ("status", "metadata")}
@@ -88,17 +88,17 @@ class Strategy:
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def content(self, obj: Object) -> object:
-        """What a change of counts as a new generation."""
+        """Return the part of the object whose changes increment the generation."""
         return {k: v for k, v in obj.items() if k not in ("metadata", "status", "kind", "apiVersion")}
 
     def plan_delete(self, obj: Object, grace_seconds: int | None) -> DeletePlan:
         return DeletePlan()
 
     def on_marked(self, obj: Object) -> None:
-        """The object has just got its deletionTimestamp."""
+        """Called when the object first gets its deletionTimestamp."""
 
     def is_held(self, obj: Object) -> bool:
-        """Something besides finalizers keeps a deleted object."""
+        """Return whether something other than metadata.finalizers blocks the object's removal."""
         return False
 
     async def begin_create(self, obj: Object, *, dry_run: bool) -> Undo | None:
@@ -108,10 +108,10 @@ class Strategy:
         return None
 
     async def after_update(self, new: Object, old: Object) -> None:
-        """Give back what the object no longer uses."""
+        """Release the allocations that the object no longer uses."""
 
     async def after_delete(self, obj: Object) -> None:
-        """Give back what the object had reserved."""
+        """Release the object's allocations."""
 
 
 def keep(new: Object, old: Object, field: str) -> None:

@@ -1,25 +1,25 @@
 """
-How workloads, and the claims and volumes that they use, go through the write path.
+The write strategies for workloads, PersistentVolumes and PersistentVolumeClaims.
 
 Source: k8s.io/kubernetes, pkg/registry/{apps,batch,core}/*/strategy.go.
 """
 
 from datetime import UTC, datetime
 
-from cluster.apiserver.registry.closed_gates import drop_pod_fields
+from cluster.apiserver.registry.disabled_fields import drop_pod_fields
 from cluster.apiserver.registry.strategy import Strategy, keep
 from cluster.machinery.objects import Object
 from cluster.machinery.timestamps import format_time
 
 
 class Generational(Strategy):
-    """Counts changes of spec."""
+    """Increments the generation when the spec changes."""
 
     generation = True
 
 
 class TemplateStrategy(Generational):
-    """Makes pods from a template."""
+    """The strategy for resources with a Pod template."""
 
     def prepare_for_create(self, obj: Object) -> None:
         super().prepare_for_create(obj)
@@ -38,27 +38,27 @@ def _pod_spec(obj: Object) -> Object:
     return found
 
 
-class LegacyController(TemplateStrategy):
-    """Its pods outlive it unless the client says otherwise, as in the first API."""
+class ReplicationControllerStrategy(TemplateStrategy):
+    """A ReplicationController orphans its Pods on delete by default, as in the original API."""
 
     default_propagation = "Orphan"
 
 
 class DeploymentStrategy(TemplateStrategy):
-    """Its annotations are passed on to its ReplicaSets, so they count."""
+    """A Deployment's annotations are copied to its ReplicaSets, so changing them increments the generation."""
 
     def content(self, obj: Object) -> object:
         return obj.get("spec"), obj["metadata"].get("annotations") or {}
 
     def reset_for_update(self, new: Object, old: Object, subresource: str) -> None:
-        """Who writes the status may annotate, and not label."""
+        """Allow a status update to change annotations, but not labels."""
         super().reset_for_update(new, old, subresource)
         if subresource == "status":
             keep(new["metadata"], old["metadata"], "labels")
 
 
 class DaemonSetStrategy(TemplateStrategy):
-    """Keeps the template's generation in an annotation, as clients of the first version saw it."""
+    """Keeps the template generation in an annotation, for clients of the original API version."""
 
     _ANNOTATION = "deprecated.daemonset.template.generation"
 
@@ -68,7 +68,7 @@ class DaemonSetStrategy(TemplateStrategy):
         self._mark(obj, max(int(given), 1) if given.isdecimal() else 1)
 
     def reset_for_update(self, new: Object, old: Object, subresource: str) -> None:
-        """Who leaves the annotation out has changed it to 0, and owns it; what it says is the server's all the same."""
+        """Treat an omitted annotation as a change to 0 for field ownership. The server still sets the stored value."""
         super().reset_for_update(new, old, subresource)
         given = (new["metadata"].get("annotations") or {}).get(self._ANNOTATION) or ""
         self._mark(new, int(given) if given.isdecimal() else 0)
@@ -97,17 +97,17 @@ class StatefulSetStrategy(TemplateStrategy):
 
 
 def _rolling_update(stateful_set: Object) -> Object:
-    """How many pods may be missing is behind a closed feature gate."""
+    """Return the rollingUpdate settings. Their maxUnavailable field is behind a disabled feature gate."""
     strategy = (stateful_set.get("spec") or {}).get("updateStrategy") or {}
     found: Object = strategy.get("rollingUpdate") or {}
     return found
 
 
 class JobStrategy(TemplateStrategy):
-    """Makes a selector of its own unless the user insists on one."""
+    """Generates a Job's selector unless manualSelector is set."""
 
     default_propagation = "Orphan"
-    warning_of_orphans = (
+    orphan_warning = (
         "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove them "
         "or set propagationPolicy=Orphan to suppress this warning"
     )
@@ -132,7 +132,7 @@ class JobStrategy(TemplateStrategy):
 
 
 def _label(job: Object) -> None:
-    """Without any labels of its own it has its template's."""
+    """Copy the template's labels to a Job that has none."""
     labels = ((job["spec"].get("template") or {}).get("metadata") or {}).get("labels")
     if labels and not job["metadata"].get("labels"):
         job["metadata"]["labels"] = dict(labels)
@@ -157,37 +157,37 @@ class PersistentVolumeStrategy(Strategy):
 
 
 class ClaimStrategy(Strategy):
-    """Where the data comes from has an old field and a new one, which say the same."""
+    """Keeps a PVC's dataSource and dataSourceRef consistent."""
 
     def reset_for_create(self, obj: Object) -> None:
         obj["status"] = {"phase": "Pending"}
 
     def prepare_for_create(self, obj: Object) -> None:
         spec = obj.get("spec") or {}
-        _drop_foreign(spec)
+        _drop_cross_namespace_source(spec)
         _drop_unknown(spec)
-        _agree_on_source(spec)
+        _sync_data_sources(spec)
 
     def prepare_for_update(self, new: Object, old: Object, subresource: str) -> None:
         if subresource:
             return
         spec, was = new.get("spec") or {}, old.get("spec") or {}
         if was.get("dataSourceRef") is None:
-            _drop_foreign(spec)
+            _drop_cross_namespace_source(spec)
             if was.get("dataSource") is None:
                 _drop_unknown(spec)
-        _agree_on_source(spec)
-        _agree_on_source(was)
+        _sync_data_sources(spec)
+        _sync_data_sources(was)
 
 
-def _drop_foreign(spec: Object) -> None:
-    """Sources in other namespaces are behind a closed feature gate."""
+def _drop_cross_namespace_source(spec: Object) -> None:
+    """Drop a cross-namespace data source, whose feature gate is disabled."""
     if (spec.get("dataSourceRef") or {}).get("namespace"):
         del spec["dataSourceRef"]
 
 
 def _drop_unknown(spec: Object) -> None:
-    """The old field knows claims and snapshots; everything else in it is ignored, as it always was."""
+    """Drop a dataSource that is neither a PVC nor a VolumeSnapshot, for backward compatibility."""
     source = spec.get("dataSource")
     if source is None or spec.get("dataSourceRef") is not None:
         return
@@ -196,7 +196,7 @@ def _drop_unknown(spec: Object) -> None:
         del spec["dataSource"]
 
 
-def _agree_on_source(spec: Object) -> None:
+def _sync_data_sources(spec: Object) -> None:
     old_way, new_way = spec.get("dataSource"), spec.get("dataSourceRef")
     if old_way is not None and new_way is None:
         spec["dataSourceRef"] = dict(old_way)

@@ -1,5 +1,5 @@
 """
-What is asked of a Pod besides changing it: put it on a node, or move it off gently.
+The binding and eviction subresources of Pods.
 
 Source: k8s.io/kubernetes, pkg/registry/core/pod/storage/{storage,eviction}.go.
 """
@@ -23,7 +23,7 @@ from cluster.machinery.status_errors import ApiError, BadRequest, Conflict, TooM
 
 BUDGETS = resources.named("poddisruptionbudgets.policy")
 _EVICTION_TRIES = 20
-"""For a Pod that changes all the time."""
+"""The number of attempts for a Pod that keeps changing."""
 _EVICTED: Object = {
     "type": "DisruptionTarget",
     "status": "True",
@@ -34,7 +34,7 @@ _SUCCESS: Object = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "statu
 
 
 async def bind(verbs: Verbs, call: Call) -> web.StreamResponse:
-    """POST pods/NAME/binding: say once and for all which node runs it."""
+    """POST pods/NAME/binding: permanently assign the Pod to a node."""
     options = write_options.check_write(call.route, "CreateOptions")
     binding = decode_body(await call.request.read(), call.request.headers.get("Content-Type", ""), "Binding").obj
     name = call.route.name or (binding.get("metadata") or {}).get("name", "")
@@ -43,7 +43,7 @@ async def bind(verbs: Verbs, call: Call) -> web.StreamResponse:
 
 
 async def assign(writer: Writer, kind: Kind, namespace: str, name: str, binding: Object, context: WriteContext) -> None:
-    """Raises Conflict when the Pod is assigned, gated or being deleted; Invalid for a target that is no node."""
+    """Bind a Pod. Raises Conflict if it is bound, gated or being deleted, and Invalid if the target is not a node."""
     target = binding.get("target") or {}
     node = target.get("name") or ""
     metadata = binding.setdefault("metadata", {})
@@ -53,7 +53,7 @@ async def assign(writer: Writer, kind: Kind, namespace: str, name: str, binding:
         why = f'Unsupported value: "{target["kind"]}": supported values: "Node", "<empty>"'
         raise invalid("", "Binding", name, [("FieldValueNotSupported", why, "target.kind")])
     binding.update(kind="Binding", apiVersion="v1")
-    await writer.admit_part(kind, "binding", namespace, name, binding, context)
+    await writer.admit_subresource(kind, "binding", namespace, name, binding, context)
     metadata, node = binding["metadata"], (binding.get("target") or {}).get("name") or node
     added = metadata.get("annotations") or {}
     labels = metadata.get("labels") or {}
@@ -61,13 +61,13 @@ async def assign(writer: Writer, kind: Kind, namespace: str, name: str, binding:
     async def make(pod: Object) -> Object:
         spec = pod["spec"]
         if metadata.get("uid") and metadata["uid"] != pod["metadata"]["uid"]:
-            raise _refused(name, f"uid {metadata['uid']} of the binding is not that of the pod")
+            raise _binding_conflict(name, f"the binding's UID {metadata['uid']} does not match the pod's UID")
         if pod["metadata"].get("deletionTimestamp"):
-            raise _refused(name, f"pod {name} is being deleted, cannot be assigned to a host")
+            raise _binding_conflict(name, f"pod {name} is being deleted, cannot be assigned to a host")
         if spec.get("nodeName"):
-            raise _refused(name, f'pod {name} is already assigned to node "{spec["nodeName"]}"')
+            raise _binding_conflict(name, f'pod {name} is already assigned to node "{spec["nodeName"]}"')
         if spec.get("schedulingGates"):
-            raise _refused(name, f"pod {name} has non-empty .spec.schedulingGates")
+            raise _binding_conflict(name, f"pod {name} has non-empty .spec.schedulingGates")
         spec["nodeName"] = node
         for field, values in (("annotations", added), ("labels", labels)):
             if values:
@@ -81,7 +81,7 @@ async def assign(writer: Writer, kind: Kind, namespace: str, name: str, binding:
 
 
 def _set_condition(status: Object, condition: Object) -> None:
-    """In the place of the one of its type, or at the end."""
+    """Replace the condition of the same type, or append it."""
     conditions = list(status.get("conditions") or ())
     index = next((i for i, c in enumerate(conditions) if c.get("type") == condition["type"]), len(conditions))
     before = conditions[index] if index < len(conditions) else {}
@@ -90,12 +90,12 @@ def _set_condition(status: Object, condition: Object) -> None:
     status["conditions"] = conditions
 
 
-def _refused(name: str, why: str) -> ApiError:
+def _binding_conflict(name: str, why: str) -> ApiError:
     return conflict("", "pods/binding", name, why)
 
 
 class Evictor:
-    """POST pods/NAME/eviction: a delete that a PodDisruptionBudget may put off."""
+    """POST pods/NAME/eviction: a delete that respects PodDisruptionBudgets."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
@@ -112,30 +112,33 @@ class Evictor:
         namespace, name = call.route.namespace, call.route.name
         eviction.setdefault("kind", "Eviction")
         eviction.setdefault("apiVersion", "policy/v1")
-        await verbs.writer.admit_part(call.kind, "eviction", namespace, name, eviction, context)
-        context.admit = False  # an eviction is admitted as such, not as the delete that it ends in
+        await verbs.writer.admit_subresource(call.kind, "eviction", namespace, name, eviction, context)
+        context.admit = False  # admission runs for the eviction, not for the resulting delete
         for attempt in range(_EVICTION_TRIES):
             pod = call.kind.decode(await verbs.read(call.kind, namespace, name))
             pinned, budget = _needs_no_budget(pod), ""
             if not pinned:
-                budget, pinned = await self._spend(verbs.writer, pod, dry_run=context.dry_run)
+                budget, pinned = await self._use_disruption(verbs.writer, pod, dry_run=context.dry_run)
             try:
-                await _end(verbs.writer, call.kind, pod, delete, context, pinned=pinned)
+                await _evict(verbs.writer, call.kind, pod, delete, context, pinned=pinned)
             except Conflict:
-                asked = (delete.get("preconditions") or {}).get("resourceVersion")
-                if not pinned or asked or attempt == _EVICTION_TRIES - 1:
+                required_version = (delete.get("preconditions") or {}).get("resourceVersion")
+                if not pinned or required_version or attempt == _EVICTION_TRIES - 1:
                     raise
-                if budget:  # it may have become healthy meanwhile, and then its budget counts
-                    raise _put_off(f"The pod of the disruption budget {budget} has just changed", 10) from None
+                if budget:  # the Pod may have become healthy, in which case its budget applies
+                    raise _budget_violation(
+                        f"The pod covered by disruption budget {budget} has just changed", 10
+                    ) from None
                 continue
             break
         return responses.json(_SUCCESS, 201)
 
-    async def _spend(self, writer: Writer, pod: Object, *, dry_run: bool) -> tuple[str, bool]:
+    async def _use_disruption(self, writer: Writer, pod: Object, *, dry_run: bool) -> tuple[str, bool]:
         """
-        Take one disruption from the Pod's budget. Raises TooManyRequests when there is none left.
+        Use one disruption from the Pod's PodDisruptionBudget. Raises TooManyRequests if none is allowed.
 
-        Returns the budget's name, and whether the Pod may go only as it is now: an ill one costs nothing.
+        Return the budget's name and whether the delete requires the Pod to be unchanged. That is the case for an
+        unhealthy Pod, which uses no disruption.
         """
         metadata = pod["metadata"]
         found = [b for b in self._registry.list(BUDGETS, metadata["namespace"]) if _covers(b, metadata)]
@@ -157,7 +160,7 @@ class Evictor:
                 return budget, True
 
         async def make(current: Object) -> Object:
-            _book(current, metadata["name"])
+            _record_disruption(current, metadata["name"])
             return current
 
         context = WriteContext(dry_run=dry_run, field_manager="kube-apiserver", admit=False)
@@ -166,11 +169,13 @@ class Evictor:
         return budget, False
 
 
-async def _end(writer: Writer, kind: Kind, pod: Object, delete: Object, context: WriteContext, *, pinned: bool) -> None:
+async def _evict(
+    writer: Writer, kind: Kind, pod: Object, delete: Object, context: WriteContext, *, pinned: bool
+) -> None:
     """
-    Say why the Pod goes, in its status, and delete it. Raises Conflict when a precondition does not hold.
+    Set the DisruptionTarget condition and delete the Pod. Raises Conflict if a precondition fails.
 
-    `pinned`: only as it was read.
+    With `pinned`, the Pod's resourceVersion is a precondition.
     """
     namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
     preconditions = dict(delete.get("preconditions") or {})
@@ -191,22 +196,24 @@ async def _end(writer: Writer, kind: Kind, pod: Object, delete: Object, context:
     await writer.delete(kind, namespace, name, options, context)
 
 
-def _book(budget: Object, pod: str) -> None:
+def _record_disruption(budget: Object, pod: str) -> None:
     name, status = budget["metadata"]["name"], budget.setdefault("status", {})
     allowed = status.get("disruptionsAllowed", 0)
     if status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
         why = f"The disruption budget {name} is still being processed by the server."
-        raise _put_off(why, retry_after=10)
+        raise _budget_violation(why, retry_after=10)
     if allowed < 0:
         raise ApiError(f"pdb disruptions allowed is negative: {allowed}", code=403, reason="Forbidden")
     if allowed == 0:
         healthy, desired = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
-        raise _put_off(f"The disruption budget {name} needs {desired} healthy pods and has {healthy} currently")
+        raise _budget_violation(
+            f"The disruption budget {name} needs {desired} healthy pods and has {healthy} currently"
+        )
     status["disruptionsAllowed"] = allowed - 1
     status["disruptedPods"] = {**(status.get("disruptedPods") or {}), pod: now_text()}
 
 
-def _put_off(why: str, retry_after: int | None = None) -> TooManyRequests:
+def _budget_violation(why: str, retry_after: int | None = None) -> TooManyRequests:
     return TooManyRequests(
         "Cannot evict pod as it would violate the pod's disruption budget.",
         details={"causes": [{"reason": "DisruptionBudget", "message": why}]},
@@ -225,6 +232,6 @@ def _covers(budget: Object, metadata: Object) -> bool:
 
 
 def _needs_no_budget(pod: Object) -> bool:
-    """It has ended, was never started, or goes already."""
+    """Return whether the Pod has terminated, is pending or is already being deleted."""
     phase = (pod.get("status") or {}).get("phase")
     return phase in ("Succeeded", "Failed", "Pending") or bool(pod["metadata"].get("deletionTimestamp"))

@@ -1,6 +1,5 @@
 """
-Admission of connections: exec, attach, port-forward and proxies count as the operation CONNECT, with their options as
-the object.
+Admission for exec, attach, port-forward and proxy requests: the CONNECT operation, with the options as its object.
 
 Source: k8s.io/apiserver, pkg/endpoints/handlers/rest.go (ConnectResource).
 """
@@ -20,7 +19,7 @@ _STREAMS = ("stdin", "stdout", "stderr", "tty")
 
 
 def options_of(call: Call) -> Object | None:
-    """The options object of a connection; None when the request is none."""
+    """Return the options object of a connect request, or None for other requests."""
     name, plural = call.route.subresource, call.kind.resource.plural
     kind = _PODS.get(name) if plural == "pods" else _PROXIES.get(plural) if name == "proxy" else None
     if kind is None:
@@ -46,7 +45,7 @@ def options_of(call: Call) -> Object | None:
 
 
 async def admit(admission: Admission | None, call: Call) -> None:
-    """Raises ApiError when admission refuses the connection."""
+    """Run admission for a connect request. Raises ApiError if it is rejected."""
     options = options_of(call) if admission is not None else None
     if admission is None or options is None:
         return

@@ -1,6 +1,4 @@
-"""
-What can be asked below one object: `status`, `scale`, `binding`, `eviction`, `token` and the rest.
-"""
+"""Routes requests to subresource handlers: `status`, `scale`, `binding`, `eviction`, `token` and others."""
 
 from collections.abc import Awaitable, Callable
 
@@ -12,7 +10,7 @@ from cluster.apiserver.authentication.service_account_tokens import TokenIssuer
 from cluster.apiserver.call import Call
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.subresources import binding_and_eviction, connect_admission, scale
-from cluster.apiserver.subresources.http_proxy import PageProxy
+from cluster.apiserver.subresources.http_proxy import HttpProxy
 from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
 from cluster.apiserver.verbs import Verbs
 from cluster.machinery.decode import decode_body
@@ -22,7 +20,7 @@ Handler = Callable[[Verbs, Call], Awaitable[web.StreamResponse]]
 
 
 async def same_object(verbs: Verbs, call: Call) -> web.StreamResponse:
-    """A part of the object under its own permission: status, finalize, approval, ephemeralcontainers, resize."""
+    """Serve a subresource that uses the parent object: status, finalize, approval, ephemeralcontainers or resize."""
     name = call.route.subresource
     match call.route.verb:
         case "get":
@@ -50,7 +48,7 @@ class Subresources:
             "eviction": binding_and_eviction.Evictor(registry).serve,
             "token": self._token,
         }
-        pages = PageProxy(registry, proxy)
+        pages = HttpProxy(registry, proxy)
         self._proxies: dict[str, Handler] = {
             "nodes": pages.node,
             "pods": pages.pod,
@@ -58,7 +56,7 @@ class Subresources:
         }
 
     async def serve(self, verbs: Verbs, call: Call) -> web.StreamResponse:
-        """Raises NotFound for a subresource that the resource does not have."""
+        """Serve a subresource. Raises NotFound if the resource does not have it."""
         name, resource = call.route.subresource, call.kind.resource
         sub = resource.subresource(name)
         handler = self._proxies.get(resource.plural) if name == "proxy" else self._handlers.get(name)
@@ -78,7 +76,7 @@ class Subresources:
         data = await call.request.read()
         request = decode_body(data, call.request.headers.get("Content-Type", ""), "TokenRequest").obj
         schemas().normalize(_TokenRequest(), request)
-        await verbs.writer.admit_part(
+        await verbs.writer.admit_subresource(
             call.kind, "token", call.route.namespace, call.route.name, request, call.context(options)
         )
         answer = await self._issuer.create_token(request, call.route.namespace, call.route.name)

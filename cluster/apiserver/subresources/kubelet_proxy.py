@@ -1,7 +1,6 @@
 """
-Requests about a Pod that its node answers: logs, exec, attach and port-forward, passed on to the kubelet.
+Proxies Pod log, exec, attach and port-forward requests to the kubelet.
 
-Not here    the pages of nodes, Pods and Services (http_proxy.py).
 Source: k8s.io/kubernetes, pkg/registry/core/pod/rest and pkg/kubelet/client.
 """
 
@@ -32,12 +31,12 @@ class KubeletProxy:
         self._tls: ssl.SSLContext | None = None
 
     def context(self) -> ssl.SSLContext:
-        """With the client certificate; without a CA file kubelets' certificates cannot be checked."""
+        """Return the TLS context with the client certificate. Kubelets are verified only if a CA file is configured."""
         if self._tls is None:
-            self._tls = self._made(verifying=bool(self._options.kubelet_certificate_authority))
+            self._tls = self._new_context(verifying=bool(self._options.kubelet_certificate_authority))
         return self._tls
 
-    def _made(self, *, verifying: bool) -> ssl.SSLContext:
+    def _new_context(self, *, verifying: bool) -> ssl.SSLContext:
         context = verifying_context(cafile=self._options.kubelet_certificate_authority)
         if not verifying:
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -46,11 +45,11 @@ class KubeletProxy:
         return context
 
     def reload_certificate(self) -> None:
-        """The files changed: read them at the next request."""
+        """Reload the certificate files for the next request."""
         self._tls = None
 
     def address_of(self, node_name: str) -> tuple[str, int]:
-        """Host and port of a node's kubelet. Raises NotFound, InternalError."""
+        """Return the host and port of a node's kubelet. Raises NotFound or InternalError."""
         node = self._registry.get(resources.NODES, "", node_name)
         if node is None:
             raise not_found("", "nodes", node_name)
@@ -63,7 +62,7 @@ class KubeletProxy:
         raise InternalError(f"Internal error occurred: no preferred addresses found; known addresses: {addresses}")
 
     async def pod(self, verbs: Verbs, call: Call) -> web.StreamResponse:
-        """log, exec, attach and portforward of one Pod."""
+        """Serve log, exec, attach or portforward for a Pod."""
         route = call.route
         query = pod_log.log_query(route.name, call.http.rel_url.query) if route.subresource == "log" else ""
         entry = await verbs.read(call.kind, route.namespace, route.name)
@@ -78,18 +77,18 @@ class KubeletProxy:
             return await self._log(call, node, f"/containerLogs/{route.namespace}/{route.name}/{container}", query)
         prefix = {"portforward": "portForward"}.get(route.subresource, route.subresource)
         path = f"/{prefix}/{route.namespace}/{route.name}" + (f"/{container}" if container else "")
-        return await self._pass_on(call, node, path, _kubelet_query(call, pod))
+        return await self._forward(call, node, path, _kubelet_query(call, pod))
 
     async def _log(self, call: Call, node: str, path: str, query: str) -> web.StreamResponse:
         tls = self.context()
         if call.http.rel_url.query.get("insecureSkipTLSVerifyBackend") in ("true", "1"):
-            tls = self._made(verifying=False)
+            tls = self._new_context(verifying=False)
         host, port = self.address_of(node)
         target = Target("https", host, port, path + (f"?{query}" if query else ""), tls)
         onward = headers.onward(call.http.headers, call.http.remote or "")
         return await pod_log.serve(call.http, target, onward, call.route.name)
 
-    async def _pass_on(self, call: Call, node: str, path: str, query: str) -> web.StreamResponse:
+    async def _forward(self, call: Call, node: str, path: str, query: str) -> web.StreamResponse:
         host, port = self.address_of(node)
         target = Target("https", host, port, path + (f"?{query}" if query else ""), self.context())
         onward = headers.onward(call.http.headers, call.http.remote or "")
@@ -97,18 +96,18 @@ class KubeletProxy:
 
 
 def _kubelet_query(call: Call, pod: Object) -> str:
-    """exec and attach name their streams differently on the kubelet; the rest is passed as it is."""
+    """Return the query for the kubelet, which names the exec and attach streams differently."""
     if call.route.subresource not in ("exec", "attach"):
         return call.http.rel_url.raw_query_string
     query = call.http.rel_url.query
     pairs = [("command", value) for value in query.getall("command", [])]
     renamed = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"}
-    pairs += [(ours, "1") for name, ours in renamed.items() if query.get(name) in ("true", "1")]
+    pairs += [(kubelet_name, "1") for name, kubelet_name in renamed.items() if query.get(name) in ("true", "1")]
     return urlencode(pairs)
 
 
 def _container(pod: Object, wanted: str, subresource: str) -> str:
-    """The container that is meant. Raises BadRequest when that is not clear."""
+    """Return the target container. Raises BadRequest if it is unknown or ambiguous."""
     if subresource == "portforward":
         return ""
     spec = pod.get("spec") or {}

@@ -1,7 +1,7 @@
 """
-GET pods/NAME/log: asked of the kubelet, and handed on as text or, to who upgrades, as WebSocket messages.
+GET pods/NAME/log: streams a log from the kubelet as text or as WebSocket messages.
 
-What the kubelet refuses becomes a Status with its sentence.
+A kubelet error becomes a Status with the kubelet's message.
 Source: k8s.io/kubernetes, pkg/registry/core/pod/rest/log.go.
 """
 
@@ -21,57 +21,66 @@ from cluster.apiserver.reads import watch_websocket
 from cluster.machinery.status_errors import ApiError, BadRequest, Forbidden, InternalError, NotFound, invalid
 from cluster.net.connection_errors import why
 
-_PASSED_ON = ("follow", "previous", "timestamps", "sinceSeconds", "sinceTime", "tailLines", "limitBytes", "stream")
-_LEAST = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
+_FORWARDED_OPTIONS = (
+    "follow",
+    "previous",
+    "timestamps",
+    "sinceSeconds",
+    "sinceTime",
+    "tailLines",
+    "limitBytes",
+    "stream",
+)
+_MINIMUMS = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
 _BASE64 = "base64.binary.k8s.io"
 
 
 def log_query(pod: str, query: Mapping[str, str]) -> str:
-    """The options for the kubelet. Raises BadRequest, Invalid."""
+    """Validate the log options and return the query for the kubelet. Raises BadRequest or Invalid."""
     causes = []
-    for name, least in _LEAST.items():
+    for name, minimum in _MINIMUMS.items():
         if not query.get(name):
             continue
         try:
             number = int(query[name])
         except ValueError:
             raise BadRequest(f'strconv.ParseInt: parsing "{query[name]}": invalid syntax') from None
-        if number < least:
-            detail = "must be greater than or equal to 0" if least == 0 else "must be greater than 0"
+        if number < minimum:
+            detail = "must be greater than or equal to 0" if minimum == 0 else "must be greater than 0"
             causes.append(("FieldValueInvalid", f"Invalid value: {number}: {detail}", name))
     if query.get("sinceSeconds") and query.get("sinceTime"):
         text = "Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified"
         causes.append(("FieldValueForbidden", text, ""))
     if causes:
         raise invalid("", "PodLogOptions", pod, causes)
-    return urlencode([(name, query[name]) for name in _PASSED_ON if query.get(name)])
+    return urlencode([(name, query[name]) for name in _FORWARDED_OPTIONS if query.get(name)])
 
 
 def refusal(status: int, text: str, pod: str) -> ApiError:
-    """The kubelet's answer as an error of the API."""
-    whose = f"( pods/log {pod})"
+    """Convert a kubelet error response to an API error."""
+    suffix = f"( pods/log {pod})"
     match status:
         case 400:
             return BadRequest(text)
         case 403:
-            return Forbidden(f"{text} {whose}")
+            return Forbidden(f"{text} {suffix}")
         case 404:
-            return NotFound(f"the server could not find the requested resource {whose}")
+            return NotFound(f"the server could not find the requested resource {suffix}")
         case 500:
             return InternalError(f"Internal error occurred: {text}")
         case _:
-            return ApiError(f'an error on the server ("{text}") has prevented the request from succeeding {whose}')
+            return ApiError(f'an error on the server ("{text}") has prevented the request from succeeding {suffix}')
 
 
 async def serve(request: web.BaseRequest, target: Target, headers: CIMultiDict[str], pod: str) -> web.StreamResponse:
-    """Raises ApiError."""
-    if watch_websocket.wanted(request):
-        return await _messages(request, target, headers, pod)
+    """Stream the log. Raises ApiError."""
+    if watch_websocket.is_requested(request):
+        return await _serve_websocket(request, target, headers, pod)
     manner = Manner(_unreachable, refusal=lambda status, text: refusal(status, text, pod))
     return await forward(request, target, headers, manner)
 
 
-async def _messages(
+async def _serve_websocket(
     request: web.BaseRequest, target: Target, headers: CIMultiDict[str], pod: str
 ) -> web.StreamResponse:
     for name in ("Connection", "Upgrade"):
@@ -79,10 +88,10 @@ async def _messages(
     for name in [name for name in headers if name.lower().startswith("sec-websocket-")]:
         headers.popall(name, None)
     headers["Host"] = target.authority
-    async with new_session() as session, _asked(session, target, headers) as answer:
+    async with new_session() as session, _request_log(session, target, headers) as answer:
         if not 200 <= answer.status <= 206:
             raise refusal(answer.status, await answer.text(errors="replace"), pod)
-        socket = await watch_websocket.opened(request)
+        socket = await watch_websocket.accept(request)
         gone = asyncio.Event()
         jobs = [
             asyncio.create_task(watch_websocket.read(socket, gone)),
@@ -99,7 +108,7 @@ async def _messages(
 
 
 async def _copy(log: aiohttp.StreamReader, socket: web.WebSocketResponse, *, encoded: bool) -> None:
-    """An empty message first: it tells the client that it is connected."""
+    """Copy the log to the WebSocket, after an empty message that confirms the connection."""
     with contextlib.suppress(ConnectionError, aiohttp.ClientError):
         await (socket.send_str("") if encoded else socket.send_bytes(b""))
         async for piece in log.iter_any():
@@ -107,7 +116,7 @@ async def _copy(log: aiohttp.StreamReader, socket: web.WebSocketResponse, *, enc
 
 
 @contextlib.asynccontextmanager
-async def _asked(
+async def _request_log(
     session: aiohttp.ClientSession, target: Target, headers: CIMultiDict[str]
 ) -> AsyncIterator[aiohttp.ClientResponse]:
     url = URL(f"https://{target.authority}{target.path}", encoded=True)

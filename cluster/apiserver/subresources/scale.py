@@ -1,5 +1,5 @@
 """
-The `scale` subresource: how many replicas, in one form for every kind that has some.
+The `scale` subresource, which exposes the replica count of any scalable resource in one format.
 
 Source: k8s.io/kubernetes, pkg/registry/apps/*/storage and core/replicationcontroller/storage.
 """
@@ -31,7 +31,7 @@ _SCALES = Resource("autoscaling", "v1", "scales", "Scale", namespaced=True)
 
 
 def scale_of(kind: Kind, obj: Object) -> Object:
-    """The Scale that stands for `obj`."""
+    """Return the Scale for `obj`."""
     if isinstance(kind.resource, CustomResource):
         return custom_scale.scale_of(kind.resource, obj)
     metadata, spec, status = obj["metadata"], obj.get("spec") or {}, obj.get("status") or {}
@@ -57,21 +57,23 @@ async def serve(verbs: Verbs, call: Call) -> web.StreamResponse:
     kind, route = call.kind, call.route
     if route.verb == "get":
         entry = await verbs.read(kind, route.namespace, route.name, route.query.get("resourceVersion", ""))
-        return _answer(verbs, call, entry)
+        return _response(verbs, call, entry)
     options, change = await (_replacement(call) if route.verb == "update" else _patch(call))
     context = call.context(options)
     applies = media_type(call.request.headers.get("Content-Type", "")) == patches.APPLY
-    # An apply records by itself who owns the replicas.
+    # Server-side apply updates managedFields itself.
     context.track_fields = not applies
-    asked = replace(context)
+    admission_context = replace(context)
     context.admit = False
 
     async def make(old: Object) -> Object:
         before = scale_of(kind, old)
         wanted = change(copy_object(before))
         _check(wanted, route.name)
-        # What is admitted is the Scale, not the object that it stands for.
-        await verbs.writer.admit_part(kind, "scale", route.namespace, route.name, wanted, asked, before)
+        # Admission runs on the Scale, not on its parent object.
+        await verbs.writer.admit_subresource(
+            kind, "scale", route.namespace, route.name, wanted, admission_context, before
+        )
         _check(wanted, route.name)
         version = wanted["metadata"].get("resourceVersion")
         replicas = (wanted.get("spec") or {}).get("replicas") or 0
@@ -87,14 +89,14 @@ async def serve(verbs: Verbs, call: Call) -> web.StreamResponse:
         return new
 
     entry = await verbs.writer.update(kind, route.namespace, route.name, make, context, subresource="scale")
-    return _answer(verbs, call, entry)
+    return _response(verbs, call, entry)
 
 
-def _answer(verbs: Verbs, call: Call, entry: Entry) -> web.Response:
-    """The Scale as the client wants to see it."""
+def _response(verbs: Verbs, call: Call, entry: Entry) -> web.Response:
+    """Return the Scale in the negotiated format."""
     kind = call.kind
     shown = unstored(scale_of(kind, kind.decode(entry)), entry.revision)
-    return verbs.answer(replace(call, kind=replace(kind, resource=_SCALES, convert=None, custom=False)), shown)
+    return verbs.respond(replace(call, kind=replace(kind, resource=_SCALES, convert=None, custom=False)), shown)
 
 
 def _set_replicas(kind: Kind, obj: Object, replicas: int) -> None:
@@ -105,13 +107,13 @@ def _set_replicas(kind: Kind, obj: Object, replicas: int) -> None:
 
 
 def _applied(kind: Kind, old: Object, replicas: int, manager: str, *, force: bool) -> Object:
-    """The replicas as the manager's own. Raises Conflict when they are somebody else's."""
+    """Apply the replicas as `manager`. Raises Conflict if another manager owns them."""
     resource = kind.resource
     config: Object = {"apiVersion": resource.api_version, "kind": resource.kind, "metadata": {}}
     config["metadata"]["name"] = old["metadata"]["name"]
     _set_replicas(kind, config, replicas)
     new: Object = rules.managed_fields.apply(resource, old, config, manager, force, now_text(), "scale")
-    # Upstream records an applied scale without a time, and so before the others.
+    # Upstream records an applied scale without a time, so its entry sorts first.
     entries = new["metadata"].get("managedFields") or []
     own = [e for e in entries if (e["manager"], e.get("subresource"), e["operation"]) == (manager, "scale", "Apply")]
     for entry in own:
@@ -140,7 +142,7 @@ async def _replacement(call: Call) -> tuple[Object, Change]:
 
 
 async def _patch(call: Call) -> tuple[Object, Change]:
-    """A patch of the Scale; of an apply only the replicas count."""
+    """Parse a patch of the Scale. For server-side apply, only the replicas are used."""
     media = media_type(call.request.headers.get("Content-Type", ""))
     options = write_options.check_patch(call.route, apply=media == patches.APPLY)
     data = await call.request.read()
@@ -151,6 +153,6 @@ async def _patch(call: Call) -> tuple[Object, Change]:
         document, _ = patches.parse(media, data)
     else:
         raise unsupported((patches.JSON_PATCH, patches.MERGE, patches.STRATEGIC, patches.APPLY))
-    # A Scale has no lists, so a strategic merge is a merge.
+    # A Scale has no lists, so a strategic merge patch is the same as a merge patch.
     form = patches.JSON_PATCH if media == patches.JSON_PATCH else patches.MERGE
     return options, lambda scale: patches.patched(form, call, scale, document)

@@ -1,1 +1,1 @@
-"""Servers that are asked about writes (admission) and for objects in another version (conversion)."""
+"""Admission and conversion webhooks."""

@@ -1,7 +1,7 @@
 """
-AdmissionReviews: what a webhook is asked about a write, and what of its answer counts.
+Builds AdmissionReview requests and validates the responses.
 
-Pure. Source: k8s.io/apiserver, pkg/admission/plugin/webhook/request/admissionreview.go and
+Pure functions. Source: k8s.io/apiserver, pkg/admission/plugin/webhook/request/admissionreview.go and
 pkg/admission/plugin/webhook/errors/statuserror.go.
 """
 
@@ -22,45 +22,45 @@ _GROUP = "admission.k8s.io"
 
 
 class BadReviewError(Exception):
-    """The answer is no review of what was asked. The text is upstream's."""
+    """The response is not a valid AdmissionReview for the request. The message is upstream's."""
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class AdmissionResponse:
     allowed: bool
     status: Object = field(default_factory=dict)
-    """Why not, as the webhook says it: a Status as far as the webhook made it one."""
+    """The webhook's Status for a denial. It may be incomplete."""
     patch: list[Any] | None = None
     """JSON patch operations."""
     warnings: tuple[str, ...] = ()
     annotations: dict[str, str] = field(default_factory=dict)
-    """For the audit log."""
+    """Audit annotations."""
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
-    """A write as a webhook's rule names it: perhaps in another version than the one it was made in."""
+class VersionedRequest:
+    """A request's objects in the version that the webhook's rule matched, which may not be the requested one."""
 
     resource: Resource
     obj: Object | None
     old: Object | None
 
 
-def review(version: str, uid: str, request: AdmissionRequest, seen: Seen) -> Object:
-    asked = {
+def review(version: str, uid: str, request: AdmissionRequest, versioned: VersionedRequest) -> Object:
+    body = {
         "uid": uid,
-        **request_value(request, seen.resource),
-        "object": seen.obj,
-        "oldObject": seen.old,
+        **request_value(request, versioned.resource),
+        "object": versioned.obj,
+        "oldObject": versioned.old,
         "dryRun": request.dry_run,
     }
-    asked.setdefault("userInfo", {})
-    asked.setdefault("options", None)
-    return {"kind": "AdmissionReview", "apiVersion": f"{_GROUP}/{version}", "request": asked}
+    body.setdefault("userInfo", {})
+    body.setdefault("options", None)
+    return {"kind": "AdmissionReview", "apiVersion": f"{_GROUP}/{version}", "request": body}
 
 
-def verdict(answer: Object, version: str, uid: str, *, mutating: bool) -> Verdict:
-    """Raises BadReviewError."""
+def parse_response(answer: Object, version: str, uid: str, *, mutating: bool) -> AdmissionResponse:
+    """Validate and parse a webhook's response. Raises BadReviewError."""
     response = answer.get("response")
     if not isinstance(response, dict):
         raise BadReviewError("webhook response was absent")
@@ -73,19 +73,19 @@ def verdict(answer: Object, version: str, uid: str, *, mutating: bool) -> Verdic
         raise BadReviewError(f"expected webhook response of {expected}, got {given}")
     status = response.get("status")
     status = status if isinstance(status, dict) else {}
-    return Verdict(
+    return AdmissionResponse(
         allowed=response.get("allowed") is True,
         status=status,
         patch=_patch(response, mutating=mutating, strict=strict),
         warnings=tuple(text for text in _listed(response.get("warnings")) if isinstance(text, str)),
-        annotations=_texts(response.get("auditAnnotations")),
+        annotations=_string_map(response.get("auditAnnotations")),
     )
 
 
 def _patch(response: Object, *, mutating: bool, strict: bool) -> list[Any] | None:
     patch, form = response.get("patch") or None, response.get("patchType")
     if not mutating:
-        # The first version of reviews let it pass and did nothing with it.
+        # v1beta1 ignored these fields instead of rejecting them.
         if strict and patch is not None:
             raise BadReviewError("validating webhook may not return response.patch")
         if strict and form is not None:
@@ -102,14 +102,14 @@ def _patch(response: Object, *, mutating: bool, strict: bool) -> list[Any] | Non
     try:
         operations = orjson.loads(base64.b64decode(patch, validate=True))
     except (binascii.Error, orjson.JSONDecodeError, TypeError, ValueError):
-        raise BadReviewError("response.patch is no base64 of a JSON document") from None
+        raise BadReviewError("response.patch is not a base64-encoded JSON document") from None
     if not isinstance(operations, list):
-        raise BadReviewError("response.patch is no list of operations")
+        raise BadReviewError("response.patch is not a list of operations")
     return operations or None
 
 
 def rejection(name: str, status: Object) -> ApiError:
-    """What the client gets when the webhook says no; the status is the webhook's, as far as it is one."""
+    """Return the client's error for a denial, using the valid parts of the webhook's Status."""
     denied = f'admission webhook "{name}" denied the request'
     reason, message, code = status.get("reason"), status.get("message"), status.get("code")
     reason = reason if isinstance(reason, str) else ""
@@ -119,7 +119,7 @@ def rejection(name: str, status: Object) -> ApiError:
         text = f"{denied}: {reason}"
     else:
         text = f"{denied} without explanation"
-    # A refusal with a code of success, or with one that is none, is a bad request.
+    # A denial with a success code or an invalid code becomes 400.
     number = code if isinstance(code, int) and 400 <= code <= 599 else 400
     details = status.get("details") if isinstance(status.get("details"), dict) else None
     seconds = (details or {}).get("retryAfterSeconds")
@@ -136,7 +136,7 @@ def _text(value: Any) -> str:
     return value if isinstance(value, str) else ""
 
 
-def _texts(value: Any) -> dict[str, str]:
+def _string_map(value: Any) -> dict[str, str]:
     return {key: text for key, text in value.items() if isinstance(text, str)} if isinstance(value, dict) else {}
 
 

@@ -1,8 +1,8 @@
 """
-One write and the webhooks: which of them it concerns, and what each says about it.
+Matches a request against an admission webhook and calls the webhook. Both webhook plugins use this.
 
-Used by both admission plugins. Source: k8s.io/apiserver, pkg/admission/plugin/webhook/generic/webhook.go (whom it
-concerns) and the dispatchers in .../mutating and .../validating (what a failed call means).
+Source: k8s.io/apiserver, pkg/admission/plugin/webhook/generic/webhook.go (matching) and the dispatchers in .../mutating
+and .../validating (failure handling).
 """
 
 import logging
@@ -12,7 +12,7 @@ import uuid
 from cluster.api.resources import Resource
 from cluster.apiserver.requests import AdmissionRequest, Authorizer, ObjectReader, refuse
 from cluster.apiserver.webhooks import admission_review, metrics
-from cluster.apiserver.webhooks.admission_review import BadReviewError, Seen, Verdict
+from cluster.apiserver.webhooks.admission_review import AdmissionResponse, BadReviewError, VersionedRequest
 from cluster.apiserver.webhooks.client import CallError, WebhookClient
 from cluster.apiserver.webhooks.hooks import Hook
 from cluster.apiserver.webhooks.versions import Versions
@@ -23,8 +23,8 @@ log = logging.getLogger(__name__)
 _WARNING_LENGTH = 1024
 
 
-class Asking:
-    """For the webhooks of one form, `admit` (mutating) or `validating`."""
+class WebhookCaller:
+    """Calls the webhooks of one type: `admit` (mutating) or `validating`."""
 
     def __init__(
         self,
@@ -43,32 +43,32 @@ class Asking:
         self._versions = versions
         self._counts = counts
 
-    async def concerns(self, hook: Hook, request: AdmissionRequest) -> Seen | None:
+    async def match_request(self, hook: Hook, request: AdmissionRequest) -> VersionedRequest | None:
         """
-        The write as the webhook wants to see it; None when it does not.
+        Return the request in the version that the webhook matches, or None if it does not match.
 
-        Raises Forbidden when a matchCondition cannot be evaluated, NotFound when the namespace is not there.
+        Raises Forbidden if a matchCondition cannot be evaluated, and NotFound if the namespace does not exist.
         """
         resource = self._matched(hook, request)
         if resource is None or not hook.selectors.match_object(request):
             return None
         if not await hook.selectors.match_namespace(request, self._reader):
             return None
-        seen = await self._seen(request, resource)
+        versioned = await self._convert(request, resource)
         if hook.conditions is None:
-            return seen
+            return versioned
         match = await hook.conditions.evaluate(
-            request, self._authorizer, matched_as=resource, obj=seen.obj, old=seen.old
+            request, self._authorizer, matched_as=resource, obj=versioned.obj, old=versioned.old
         )
         if match.error:
             raise refuse(request, match.error)
         if not match.matches:
             self._counts.excluded(hook.name, self._form, request.operation)
             return None
-        return seen
+        return versioned
 
     def _matched(self, hook: Hook, request: AdmissionRequest) -> Resource | None:
-        """The version in which a rule means the write."""
+        """Return the resource version in which a rule matches the request, or None."""
         if any(rule.matches(request) for rule in hook.rules):
             return request.resource
         if not hook.equivalent:
@@ -76,23 +76,25 @@ class Asking:
         others = self._versions.others(request.resource)
         return next((one for rule in hook.rules for one in others if rule.matches(request, one)), None)
 
-    async def _seen(self, request: AdmissionRequest, resource: Resource) -> Seen:
+    async def _convert(self, request: AdmissionRequest, resource: Resource) -> VersionedRequest:
         obj, old = request.obj, request.old
-        # A Scale or the like is the same under every version of what it scales.
-        if resource is request.resource or not _is_whole(request):
-            return Seen(resource, obj, old)
-        return Seen(
+        # A subresource object such as a Scale is the same for every version of its parent.
+        if resource is request.resource or not _has_resource_kind(request):
+            return VersionedRequest(resource, obj, old)
+        return VersionedRequest(
             resource,
-            await self._versions.bring(obj, resource) if obj is not None else None,
-            await self._versions.bring(old, resource) if old is not None else None,
+            await self._versions.to_version(obj, resource) if obj is not None else None,
+            await self._versions.to_version(old, resource) if old is not None else None,
         )
 
-    async def ask(self, hook: Hook, request: AdmissionRequest, seen: Seen, place: str) -> Verdict | None:
+    async def call(
+        self, hook: Hook, request: AdmissionRequest, versioned: VersionedRequest, position: str
+    ) -> AdmissionResponse | None:
         """
-        The webhook's consent; None when it failed and is not needed.
+        Call the webhook and return its response, or None if it failed under failure policy Ignore.
 
-        `place` says where in the order it was called, for the audit log. Raises ApiError: it refused, or it failed and
-        has to be heard.
+        `position` is its position in the call order, for audit annotations. Raises ApiError if the webhook denies the
+        request or fails under failure policy Fail.
         """
         operation = request.operation
         if request.dry_run and not hook.dry_run:
@@ -100,7 +102,7 @@ class Asking:
             raise admission_review.no_dry_run(hook.name)
         began = time.perf_counter()
         try:
-            verdict = await self._verdict(hook, request, seen)
+            response = await self._send_review(hook, request, versioned)
         except (CallError, BadReviewError) as error:
             code = error.code if isinstance(error, CallError) else 200
             rejected = not hook.fails_open
@@ -116,32 +118,34 @@ class Asking:
             self._counts.failed_open(hook.name, self._form)
             log.warning("failed calling webhook, failing open %s: %s: %s", hook.name, step, error)
             form = "mutating" if self._mutating else "validating"
-            request.annotations[f"failed-open.{form}.webhook.admission.k8s.io/{place}"] = hook.name
+            request.annotations[f"failed-open.{form}.webhook.admission.k8s.io/{position}"] = hook.name
             return None
         spent = time.perf_counter() - began
-        self._counts.called(hook.name, self._form, operation, spent, 200, rejected=not verdict.allowed)
-        request.warnings.extend(shown for text in verdict.warnings if (shown := _printable(text)))
-        for key, value in verdict.annotations.items():
+        self._counts.called(hook.name, self._form, operation, spent, 200, rejected=not response.allowed)
+        request.warnings.extend(shown for text in response.warnings if (shown := _printable(text)))
+        for key, value in response.annotations.items():
             request.annotations[f"{hook.name}/{key}"] = value
-        if not verdict.allowed:
-            refusal = admission_review.rejection(hook.name, verdict.status)
+        if not response.allowed:
+            refusal = admission_review.rejection(hook.name, response.status)
             self._counts.rejected(hook.name, self._form, operation, metrics.NO_ERROR, refusal.http_code)
             raise refusal
-        return verdict
+        return response
 
-    async def _verdict(self, hook: Hook, request: AdmissionRequest, seen: Seen) -> Verdict:
+    async def _send_review(
+        self, hook: Hook, request: AdmissionRequest, versioned: VersionedRequest
+    ) -> AdmissionResponse:
         if not hook.review:
             raise CallError(
                 "could not create admission objects: webhook does not accept known AdmissionReview versions"
             )
         uid = str(uuid.uuid4())
-        review = admission_review.review(hook.review, uid, request, seen)
+        review = admission_review.review(hook.review, uid, request, versioned)
         answer = await self._client.post(hook.address, review, hook.seconds)
-        return admission_review.verdict(answer, hook.review, uid, mutating=self._mutating)
+        return admission_review.parse_response(answer, hook.review, uid, mutating=self._mutating)
 
 
-def _is_whole(request: AdmissionRequest) -> bool:
-    """It is about objects of the resource itself, not of a subresource's own kind."""
+def _has_resource_kind(request: AdmissionRequest) -> bool:
+    """Return whether the request's objects have the resource's own kind, rather than a subresource's."""
     obj = request.obj or request.old or {}
     return obj.get("kind") == request.resource.kind and obj.get("apiVersion") == request.resource.api_version
 

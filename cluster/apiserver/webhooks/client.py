@@ -1,9 +1,9 @@
 """
-Calls webhooks over HTTPS: by URL, or by a Service under the name that its certificate bears.
+The HTTPS client for admission and conversion webhooks, addressed by URL or by Service.
 
-Used for admission and for conversion. What a webhook answers reaches a client only as the review it is meant to be:
-redirects are not followed and no other body is ever shown, so that nobody reads foreign pages through the apiserver.
-Source of the texts: k8s.io/apiserver, pkg/util/webhook/client.go, and what Go's HTTP client says there.
+Redirects are not followed, and only a valid review is ever passed on to clients. The apiserver therefore cannot be used
+to read arbitrary URLs.
+Source of the messages: k8s.io/apiserver, pkg/util/webhook/client.go, and Go's HTTP client.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ import aiohttp
 import orjson
 from yarl import URL
 
-from cluster.apiserver.webhooks.error_texts import rejection
+from cluster.apiserver.webhooks.error_messages import rejection
 from cluster.apiserver.webhooks.service_resolver import CannotRouteError, ServiceResolver
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
@@ -27,34 +27,34 @@ from cluster.net.proxy_connections import connector_through, http_proxy
 from cluster.net.proxy_environment import proxy_for
 from cluster.net.server_verification import verifying_context
 
-ANSWER_LIMIT = 3 << 20
-"""Bytes of an answer."""
-ANSWERED = range(200, 207)
-"""HTTP statuses of an answer that counts, as client-go has it."""
-_REMEMBERED_AUTHORITIES = 256
+RESPONSE_LIMIT = 3 << 20
+"""The maximum response size in bytes."""
+SUCCESS_STATUSES = range(200, 207)
+"""The HTTP status codes that count as success, as in client-go."""
+_TLS_CONTEXT_CACHE_SIZE = 256
 _IDLE_SECONDS = 30.0
 _READ = 64 << 10
 
 
 class CallError(Exception):
-    """The webhook was not reached, or what it answered is no answer. The text may be shown to clients."""
+    """The webhook is unreachable or its response is invalid. The message is safe to show to clients."""
 
     def __init__(self, why: str, code: int = 0) -> None:
         super().__init__(why)
         self.code = code
-        """The HTTP status of its answer; 0 without one."""
+        """The HTTP status of the response, or 0 if there was none."""
 
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """Where a webhook is: the clientConfig of a webhook configuration or of a definition's conversion."""
+    """A webhook's address: the clientConfig of an admission webhook or of a CRD's conversion."""
 
     url: str
-    """Of a Service: its DNS name, which the certificate has to bear."""
+    """For a Service, the host is its DNS name, which the certificate must contain."""
     service: tuple[str, str, int] | None
     """Namespace, name and port."""
     ca_bundle: bytes
-    """PEM; empty for the system's roots."""
+    """PEM. If empty, the system CAs are used."""
 
     @classmethod
     def of(cls, config: Object) -> "Address":
@@ -62,7 +62,7 @@ class Address:
         try:
             bundle = base64.b64decode(text, validate=True)
         except binascii.Error:
-            bundle = text.encode()  # holds no certificate: the call will say so
+            bundle = text.encode()  # not a certificate; the call reports the error
         service = config.get("service")
         if service is None:
             url = URL(str(config.get("url") or ""), encoded=True)
@@ -73,12 +73,12 @@ class Address:
 
 
 class WebhookClient:
-    """Keeps connections for the next call. `close` ends them."""
+    """A webhook client that keeps connections open until `close` is called."""
 
     def __init__(self, services: ServiceResolver) -> None:
         self._services = services
         self._sessions: dict[str, aiohttp.ClientSession] = {}
-        """By the proxy that leads to the webhook."""
+        """One session per proxy."""
         self._contexts: OrderedDict[bytes, SSLContext] = OrderedDict()
 
     async def close(self) -> None:
@@ -86,40 +86,40 @@ class WebhookClient:
             await self._sessions.popitem()[1].close()
 
     async def post(self, address: Address, document: Object, seconds: float) -> Object:
-        """Send a review, return the webhook's. Raises CallError with Go's text."""
-        shown = f"{address.url}?timeout={int(seconds)}s"
+        """Post a review and return the response. Raises CallError with Go's message."""
+        full_url = f"{address.url}?timeout={int(seconds)}s"
         try:
             async with asyncio.timeout(seconds):
-                status, data = await self._exchange(address, shown, orjson.dumps(document))
+                status, data = await self._exchange(address, full_url, orjson.dumps(document))
         except TimeoutError:
-            raise CallError(f'Post "{shown}": context deadline exceeded') from None
+            raise CallError(f'Post "{full_url}": context deadline exceeded') from None
         except (ApiError, CannotRouteError) as error:
-            raise CallError(f'Post "{shown}": {error}') from None
+            raise CallError(f'Post "{full_url}": {error}') from None
         except (aiohttp.ClientError, OSError, SSLError, UnicodeError) as error:
-            raise CallError(f'Post "{shown}": {why(error)}') from None
-        if status not in ANSWERED:
+            raise CallError(f'Post "{full_url}": {why(error)}') from None
+        if status not in SUCCESS_STATUSES:
             raise CallError(rejection(status), status)
         try:
             answer = orjson.loads(data)
         except orjson.JSONDecodeError:
             answer = None
         if not isinstance(answer, dict):
-            raise CallError("couldn't get version/kind; json parse error: the answer is no JSON object", status)
+            raise CallError("couldn't get version/kind; json parse error: the response is not a JSON object", status)
         return answer
 
-    async def _exchange(self, address: Address, shown: str, body: bytes) -> tuple[int, bytes]:
+    async def _exchange(self, address: Address, full_url: str, body: bytes) -> tuple[int, bytes]:
         try:
-            return await self._once(address, shown, body)
+            return await self._once(address, full_url, body)
         except (aiohttp.ServerDisconnectedError, aiohttp.ClientConnectionResetError):
-            # A kept connection that the webhook closed just now; reviews may be asked twice.
-            return await self._once(address, shown, body)
+            # The webhook has just closed a pooled connection. Reviews are safe to retry.
+            return await self._once(address, full_url, body)
 
-    async def _once(self, address: Address, shown: str, body: bytes) -> tuple[int, bytes]:
-        url = URL(shown, encoded=True)
+    async def _once(self, address: Address, full_url: str, body: bytes) -> tuple[int, bytes]:
+        url = URL(full_url, encoded=True)
         headers = {"Content-Type": "application/json", "Accept": "application/json, */*", "Accept-Encoding": "identity"}
         name, proxy = None, ""
         if address.service is None:
-            proxy = proxy_for(shown, os.environ)  # it leads to no Service
+            proxy = proxy_for(full_url, os.environ)  # Services are never reached through a proxy
         else:
             target = self._services.resolve(*address.service)
             name = url.host
@@ -134,19 +134,19 @@ class WebhookClient:
             proxy=http_proxy(proxy),
             allow_redirects=False,
         ) as answer:
-            if answer.status not in ANSWERED:
-                return answer.status, b""  # its body is for nobody
+            if answer.status not in SUCCESS_STATUSES:
+                return answer.status, b""  # the body is never exposed
             received = bytearray()
             async for chunk in answer.content.iter_chunked(_READ):
                 received += chunk
-                if len(received) > ANSWER_LIMIT:
-                    raise CallError(f"the answer is larger than {ANSWER_LIMIT} bytes", answer.status)
+                if len(received) > RESPONSE_LIMIT:
+                    raise CallError(f"the response is larger than {RESPONSE_LIMIT} bytes", answer.status)
             return answer.status, bytes(received)
 
     def _open(self, proxy: str) -> aiohttp.ClientSession:
         found = self._sessions.get(proxy)
         if found is None:
-            # Not limited here: how many calls run is bounded by how many requests do.
+            # No connection limit: the number of in-flight requests already bounds the number of calls.
             connector = connector_through(proxy, limit=0, keepalive_timeout=_IDLE_SECONDS)
             found = self._sessions[proxy] = aiohttp.ClientSession(
                 connector=connector,
@@ -161,14 +161,14 @@ class WebhookClient:
         found = self._contexts.get(bundle)
         if found is None:
             found = self._contexts[bundle] = _trusting(bundle)
-            if len(self._contexts) > _REMEMBERED_AUTHORITIES:
+            if len(self._contexts) > _TLS_CONTEXT_CACHE_SIZE:
                 self._contexts.popitem(last=False)
         self._contexts.move_to_end(bundle)
         return found
 
 
 def _trusting(bundle: bytes) -> SSLContext:
-    """Raises CallError for a bundle without certificates."""
+    """Return a TLS context that trusts the bundle. Raises CallError if it has no certificates."""
     try:
         context = verifying_context(cadata=bundle)
     except (SSLError, ValueError):

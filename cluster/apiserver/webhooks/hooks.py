@@ -1,6 +1,4 @@
-"""
-Webhook configurations as the admission chain uses them: read from the cache, compiled once, in the order of calling.
-"""
+"""Reads webhook configurations from the cache and compiles them once, in call order."""
 
 import logging
 from collections.abc import Sequence
@@ -28,20 +26,20 @@ class Hook:
 
     name: str
     uid: str
-    """Configuration, name and place: what tells webhooks of the same name apart."""
+    """Configuration name, webhook name and index, which distinguish webhooks with the same name."""
     address: Address
     rules: tuple[Rule, ...]
     equivalent: bool
-    """matchPolicy Equivalent: a rule for another version of the resource means this one too."""
+    """matchPolicy Equivalent: a rule for another version of the resource also matches."""
     selectors: Selectors
     conditions: "MatchConditions | None"
     fails_open: bool
     """failurePolicy Ignore."""
     seconds: int
     dry_run: bool
-    """May be called for a dry run."""
+    """Whether the webhook can be called for dry runs."""
     review: str
-    """Version of the AdmissionReview; empty when it understands none that exists."""
+    """The AdmissionReview version to send; empty if the webhook supports no known version."""
     reinvoke: bool
     """reinvocationPolicy IfNeeded."""
 
@@ -76,7 +74,7 @@ def _hooks_of(configuration: Object) -> tuple[Hook, ...]:
 def _conditions(entries: Sequence[Object], policy: str) -> "MatchConditions | None":
     if not entries:
         return None
-    from cluster.apiserver.matching.match_conditions import MatchConditions  # the expression engine is large
+    from cluster.apiserver.matching.match_conditions import MatchConditions  # imports the CEL engine only if needed
 
     return MatchConditions(entries, policy)
 
@@ -90,10 +88,10 @@ class ConfiguredHooks:
         self._version = -1
         self._hooks: tuple[Hook, ...] = ()
         self._compiled: dict[tuple[str, str], tuple[Hook, ...]] = {}
-        """By name and resourceVersion of a configuration."""
+        """Keyed by the configuration's name and resourceVersion."""
 
-    def now(self) -> tuple[Hook, ...]:
-        """Costs a comparison while no configuration changes."""
+    def current(self) -> tuple[Hook, ...]:
+        """Return the current webhooks. This costs one comparison unless a configuration has changed."""
         version = self._reader.version(self._resource)
         if version != self._version:
             self._version = version
@@ -108,7 +106,7 @@ class ConfiguredHooks:
             try:
                 compiled[key] = self._compiled.get(key) or _hooks_of(configuration)
             except (KeyError, TypeError, ValueError):
-                # Written past our validation, straight into the store: it must not end every write of the cluster.
-                log.exception("%s %s cannot be understood and is left out", self._resource.kind, metadata["name"])
+                # The object was written directly to etcd and bypassed validation. It must not block all writes.
+                log.exception("ignoring invalid %s %s", self._resource.kind, metadata["name"])
         self._compiled = compiled
         self._hooks = tuple(hook for hooks in compiled.values() for hook in hooks)

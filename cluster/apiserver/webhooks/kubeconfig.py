@@ -1,8 +1,7 @@
 """
-A webhook named by a kubeconfig file: audit, token authentication and authorization each have one.
+The client for webhooks that are configured with a kubeconfig file: audit, token authentication and authorization.
 
-Answers are bounded, and redirects are not followed. Logins and proxies are those of every kubeconfig.
-Called by   audit/webhook.py, authentication/webhook.py, authorization/webhook.py.
+Response size is limited and redirects are not followed. Credentials and proxies work as in any kubeconfig.
 """
 
 import asyncio
@@ -22,14 +21,14 @@ from cluster.machinery.kubeconfig.documents import Document, KubeconfigError, cu
 from cluster.machinery.objects import Object
 from cluster.net.proxy_connections import connector_through, http_proxy
 
-ANSWER_LIMIT = 3 * 1024 * 1024
-"""Bytes of an answer."""
+RESPONSE_LIMIT = 3 * 1024 * 1024
+"""The maximum response size in bytes."""
 TIMEOUT = 30.0
-"""Seconds for one request, as upstream's clients have it."""
+"""The timeout in seconds for one request, as in upstream's clients."""
 
 
 class WebhookError(OSError):
-    """No usable answer. `status` is the HTTP status, 0 when there was none."""
+    """The webhook call failed. `status` is the HTTP status, or 0 if there was no response."""
 
     def __init__(self, message: str, status: int = 0, retry_after: float | None = None) -> None:
         super().__init__(message)
@@ -37,13 +36,13 @@ class WebhookError(OSError):
         self.retry_after = retry_after
 
     @property
-    def worth_another_try(self) -> bool:
-        """Nobody answered, or it was busy or broken."""
+    def is_retryable(self) -> bool:
+        """Whether the webhook was unreachable, overloaded or had a server error."""
         return self.status == 0 or self.status == 429 or self.status >= 500
 
 
 class KubeconfigWebhook:
-    """Connections are kept; made at the first call, closed by `close`. Certificates may be renewed meanwhile."""
+    """A webhook client that keeps connections open until `close` is called. It picks up renewed certificates."""
 
     def __init__(self, config: ClientConfig, *, timeout: float = TIMEOUT) -> None:
         self._config = config
@@ -52,22 +51,22 @@ class KubeconfigWebhook:
         self._session: aiohttp.ClientSession | None = None
 
     async def post(self, body: bytes) -> Object:
-        """The answer's object; {} for an empty one. Raises WebhookError."""
+        """Post a body and return the response object ({} if empty). Raises WebhookError."""
         try:
             async with asyncio.timeout(self._timeout):
                 data = await self._exchange(body)
         except TimeoutError:
-            raise WebhookError(f"the webhook did not answer within {self._timeout:g} s") from None
+            raise WebhookError(f"the webhook did not respond within {self._timeout:g} s") from None
         except (aiohttp.ClientError, KubeconfigError, CredentialsError) as error:
-            raise WebhookError(f"the webhook cannot be asked: {error}") from error
+            raise WebhookError(f"cannot call the webhook: {error}") from error
         if not data:
             return {}
         try:
             found: Any = orjson.loads(data)
         except ValueError:
-            raise WebhookError("the webhook's answer is no JSON", 500) from None
+            raise WebhookError("the webhook's response is not valid JSON", 500) from None
         if not isinstance(found, dict):
-            raise WebhookError("the webhook's answer is no JSON object", 500)
+            raise WebhookError("the webhook's response is not a JSON object", 500)
         return found
 
     async def _exchange(self, body: bytes) -> bytes:
@@ -80,7 +79,7 @@ class KubeconfigWebhook:
             except WebhookError as error:
                 if error.status != 401 or refused or not self._credentials.are_given:
                     raise
-                refused = True  # what a program gave may end before its time: another one, once
+                refused = True  # exec plugin credentials can be revoked early, so refresh them once
 
     async def _once(self, body: bytes) -> bytes:
         config = self._config
@@ -103,7 +102,7 @@ class KubeconfigWebhook:
             if not 200 <= answer.status < 300:
                 wait = answer.headers.get("Retry-After", "")
                 raise WebhookError(
-                    f"the webhook answered HTTP {answer.status}", answer.status, float(wait) if wait.isdigit() else None
+                    f"the webhook returned HTTP {answer.status}", answer.status, float(wait) if wait.isdigit() else None
                 )
             return data
 
@@ -117,24 +116,24 @@ async def _bounded(answer: aiohttp.ClientResponse) -> bytes:
     data = bytearray()
     async for chunk in answer.content.iter_any():
         data += chunk
-        if len(data) > ANSWER_LIMIT:
-            raise WebhookError(f"the webhook's answer is longer than {ANSWER_LIMIT} bytes", 500)
+        if len(data) > RESPONSE_LIMIT:
+            raise WebhookError(f"the webhook's response is larger than {RESPONSE_LIMIT} bytes", 500)
     return bytes(data)
 
 
 async def post_with_backoff(client: KubeconfigWebhook, body: bytes, *, initial: float, steps: int = 5) -> Object:
     """
-    `post`, tried again with growing pauses while that is of use.
+    Call `post`, retrying retryable errors with exponential backoff.
 
     Args:
-        initial: Seconds before the second try; each later pause is half as long again.
+        initial: Seconds before the first retry. Each later delay is 1.5 times the previous one.
     """
     pause = initial
     for step in range(steps):
         try:
             return await client.post(body)
         except WebhookError as error:
-            if not error.worth_another_try or step == steps - 1:
+            if not error.is_retryable or step == steps - 1:
                 raise
             await asyncio.sleep(error.retry_after if error.retry_after is not None else pause)
             pause *= 1.5
@@ -143,11 +142,11 @@ async def post_with_backoff(client: KubeconfigWebhook, body: bytes, *, initial: 
 
 def load_config(path: str) -> ClientConfig:
     """
-    Read a kubeconfig. Where there is one cluster and one user, it needs no context.
+    Read a kubeconfig. A context is optional if it has only one cluster and one user.
 
     Raises:
-        OSError: It, or a file that it names, cannot be read.
-        ValueError: It is no kubeconfig with a current cluster; the message has the file and never a secret.
+        OSError: The kubeconfig or a file that it references cannot be read.
+        ValueError: The kubeconfig is invalid or has no current cluster. The message never contains a secret.
     """
     try:
         document = read_document(text_file.read(path).encode(), path, Path(os.path.abspath(path)).parent)
@@ -162,7 +161,7 @@ def load_config(path: str) -> ClientConfig:
 
 
 def _chosen(document: Document) -> ClientConfig:
-    """Raises KubeconfigError."""
+    """Select the cluster and user. Raises KubeconfigError."""
     clusters, users = entries(document, "clusters"), entries(document, "users")
     if current_context([document]) or len(clusters) != 1 or len(users) > 1:
         return choose([document])

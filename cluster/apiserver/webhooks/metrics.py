@@ -1,5 +1,5 @@
 """
-What /metrics tells of admission webhooks, under upstream's names. Nothing is kept before the first call.
+The admission webhook metrics, with upstream's names. No series exist before the first call.
 
 Source: k8s.io/apiserver, pkg/admission/metrics/metrics.go.
 """
@@ -15,7 +15,7 @@ CALLING, INTERNAL, NO_ERROR = "calling_webhook_error", "apiserver_internal_error
 class WebhookMetrics:
     def __init__(self) -> None:
         self._durations: dict[tuple[str, str, str, str], list[int]] = {}
-        """By name, type, operation and rejected: calls a bucket, the last for all that took longer."""
+        """(name, type, operation, rejected) -> calls per bucket. The last bucket is +Inf."""
         self._sums: dict[tuple[str, str, str, str], float] = defaultdict(float)
         self._requests: dict[tuple[str, str, str, str, str], int] = defaultdict(int)
         self._rejections: dict[tuple[str, str, str, str, str], int] = defaultdict(int)
@@ -30,7 +30,9 @@ class WebhookMetrics:
         self._requests[name, form, operation, str(code), key[3]] += 1
 
     def rejected(self, name: str, form: str, operation: str, error: str, code: int) -> None:
-        """`code` is the one that the webhook refused with, 0 when it never did."""
+        """
+        Count a rejection. `code` is the webhook's status code, or 0 if the webhook did not deny the request itself.
+        """
         self._rejections[name, form, operation, error, str(min(code, 600))] += 1
 
     def failed_open(self, name: str, form: str) -> None:
@@ -44,17 +46,17 @@ class WebhookMetrics:
         if self._durations:
             found.append(f"# TYPE {_PREFIX}_admission_duration_seconds histogram")
         for key, buckets in self._durations.items():
-            shown, running = _labels(("name", "type", "operation", "rejected"), key), 0
+            label_text, running = _labels(("name", "type", "operation", "rejected"), key), 0
             series = f"{_PREFIX}_admission_duration_seconds"
             for bound, number in zip((*map(str, _BUCKETS), "+Inf"), buckets, strict=True):
                 running += number
-                found.append(f'{series}_bucket{{{shown},le="{bound}"}} {running}')
-            found.append(f"{series}_sum{{{shown}}} {self._sums[key]:.6f}")
-            found.append(f"{series}_count{{{shown}}} {running}")
+                found.append(f'{series}_bucket{{{label_text},le="{bound}"}} {running}')
+            found.append(f"{series}_sum{{{label_text}}} {self._sums[key]:.6f}")
+            found.append(f"{series}_count{{{label_text}}} {running}")
         reasons = ("name", "type", "operation", "error_type", "rejection_code")
         found += _counter(f"{_PREFIX}_rejection_count", reasons, self._rejections.items())
-        answers = ("name", "type", "operation", "code", "rejected")
-        found += _counter(f"{_PREFIX}_request_total", answers, self._requests.items())
+        request_labels = ("name", "type", "operation", "code", "rejected")
+        found += _counter(f"{_PREFIX}_request_total", request_labels, self._requests.items())
         found += _counter(f"{_PREFIX}_fail_open_count", ("name", "type"), self._opened.items())
         kept = [
             ((name, "webhook", form, operation), count) for (name, form, operation), count in self._excluded.items()

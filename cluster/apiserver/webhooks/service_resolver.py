@@ -1,8 +1,8 @@
 """
-Where a Service can be reached by the apiserver itself: its cluster IP, or one of its ready endpoints.
+Resolves a Service for the apiserver's own connections: to its cluster IP or to a ready endpoint.
 
-Used by whoever dials a Service that an object names: webhooks, aggregated APIs. Reads the watch cache; no I/O.
-Source of the two ways and of their words: k8s.io/apiserver, pkg/util/proxy/proxy.go.
+Webhooks and aggregated APIs use this. It reads only the watch cache.
+Source of both modes and their messages: k8s.io/apiserver, pkg/util/proxy/proxy.go.
 """
 
 import random
@@ -17,12 +17,12 @@ _WITH_ENDPOINTS = frozenset({"", "ClusterIP", "NodePort", "LoadBalancer"})
 
 
 class CannotRouteError(Exception):
-    """The Service is there, and yet nothing can be reached through it."""
+    """The Service exists, but cannot be routed to."""
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """What to dial. The host is an address, or a DNS name for a Service of type ExternalName."""
+    """An address to dial. The host is an IP, or a DNS name for an ExternalName Service."""
 
     host: str
     port: int
@@ -33,10 +33,10 @@ class Target:
 
 class ServiceResolver:
     """
-    Where to dial a Service's port, as the cache knows it at the moment.
+    Resolves a Service port from the watch cache.
 
-    `to_endpoints` (--enable-aggregator-routing) goes to a ready endpoint at once, for hosts without a service proxy.
-    A headless Service has no other address, so it is resolved that way in any case.
+    With `to_endpoints` (--enable-aggregator-routing), it resolves directly to a ready endpoint, for hosts without a
+    service proxy. Headless Services are always resolved that way.
     """
 
     def __init__(self, reader: ObjectReader, *, to_endpoints: bool = False) -> None:
@@ -44,7 +44,7 @@ class ServiceResolver:
         self._to_endpoints = to_endpoints
 
     def resolve(self, namespace: str, name: str, port: int) -> Target:
-        """Raises NotFound, ServiceUnavailable, CannotRouteError."""
+        """Return the address to dial. Raises NotFound, ServiceUnavailable or CannotRouteError."""
         service = self._reader.get(resources.SERVICES, namespace, name)
         if service is None:
             raise not_found("", "service", name)

@@ -1,6 +1,4 @@
-"""
-The other versions of a resource, and objects in them: what webhooks with matchPolicy Equivalent are asked with.
-"""
+"""The interface for converting between equivalent resource versions, for webhooks with matchPolicy Equivalent."""
 
 from collections.abc import Sequence
 from typing import Protocol
@@ -11,7 +9,7 @@ from cluster.machinery.objects import Object
 
 class Versions(Protocol):
     def others(self, resource: Resource) -> Sequence[Resource]:
-        """The same objects under other names: `autoscaling/v1` for `autoscaling/v2`, Events of both groups."""
+        """Return the equivalent resources: `autoscaling/v1` for `autoscaling/v2`, or the other Event group."""
 
-    async def bring(self, obj: Object, resource: Resource) -> Object:
-        """A copy of an object in the version of `resource`. Raises ApiError when it cannot be converted."""
+    async def to_version(self, obj: Object, resource: Resource) -> Object:
+        """Return a copy of the object in the version of `resource`. Raises ApiError if conversion fails."""

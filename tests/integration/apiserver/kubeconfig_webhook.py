@@ -1,4 +1,4 @@
-"""A webhook of the test's own: HTTPS under its own CA on loopback, and the kubeconfig that names it."""
+"""A test webhook server on loopback HTTPS with its own CA, and a kubeconfig for it."""
 
 import asyncio
 import contextlib
@@ -15,11 +15,11 @@ from cluster.pki.authority import Authority, make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 
 Answer = Callable[[Any], Any]
-"""From the posted object to the answer's: an object, or an HTTP status."""
+"""Maps the posted object to a response object or an HTTP status."""
 
 
 class WebhookServer:
-    """Counts and keeps what it is asked; `answer` may be replaced, `open` cleared to keep everybody waiting."""
+    """Records requests. Tests can replace `answer`, or clear `open` to block all responses."""
 
     def __init__(self, answer: Answer) -> None:
         self.answer = answer
@@ -39,7 +39,7 @@ class WebhookServer:
         return web.json_response(answer)
 
     def kubeconfig(self, path: Path, authority_pem: bytes = b"") -> Path:
-        """Write a kubeconfig that names this server and its CA, or another CA."""
+        """Write a kubeconfig for this server, with its CA or another one."""
         authority = path.with_suffix(".ca.crt")
         authority.write_bytes(authority_pem or self.authority_pem)
         config = {
@@ -57,7 +57,7 @@ def new_authority(name: str = "webhook-ca") -> Authority:
 
 
 def server_context(directory: Path, authority: Authority) -> ssl.SSLContext:
-    """TLS for a server on loopback."""
+    """Return a TLS context for a loopback server."""
     content = CertificateContent("localhost", (), ("localhost",), ("127.0.0.1",), (Usage.SERVER,))
     pair = issue_key_pair(authority, content, now=dt.datetime.now(dt.UTC))
     (directory / "server.crt").write_bytes(pair.certificate_pem)
@@ -69,7 +69,7 @@ def server_context(directory: Path, authority: Authority) -> ssl.SSLContext:
 
 @contextlib.asynccontextmanager
 async def webhook(directory: Path, answer: Answer) -> AsyncIterator[WebhookServer]:
-    """A running one."""
+    """Run a webhook server."""
     hook, authority = WebhookServer(answer), new_authority()
     hook.authority_pem = authority.certificate_pem
     server = web.Server(hook.handle, access_log=None)

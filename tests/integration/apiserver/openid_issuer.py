@@ -1,4 +1,4 @@
-"""An OpenID issuer of the test's own: discovery and keys over TLS on loopback, and tokens of any kind."""
+"""A test OIDC issuer: serves discovery and keys over loopback TLS, and signs arbitrary tokens."""
 
 import asyncio
 import contextlib
@@ -19,13 +19,13 @@ SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
 class Issuer:
-    """`keys` are what it publishes, by id; `fetched` is which pages were asked for."""
+    """`keys` holds the published keys by ID; `fetched` records the requested paths."""
 
     def __init__(self) -> None:
         self.url = ""
         self.authority_pem = b""
         self.name = ""
-        """What it calls itself, if not by its URL."""
+        """The issuer to report in discovery, if it differs from the URL."""
         self.keys: dict[str, SigningKey] = {"one": ec.generate_private_key(ec.SECP256R1())}
         self.fetched: list[str] = []
 
@@ -56,7 +56,7 @@ class Issuer:
 
 @contextlib.asynccontextmanager
 async def issuer(directory: Path) -> AsyncIterator[Issuer]:
-    """A running one."""
+    """Run an issuer."""
     found, authority = Issuer(), new_authority("issuer-ca")
     found.authority_pem = authority.certificate_pem
     server = web.Server(found.handle, access_log=None)

@@ -1,4 +1,4 @@
-"""The file of --admission-control-config-file, in a running server."""
+"""Tests --admission-control-config-file on a running server."""
 
 from pathlib import Path
 
@@ -21,7 +21,7 @@ SECURITY = {
 }
 
 
-async def test_events_are_limited_and_pods_held_to_the_default_standard(etcd_url: str, tmp_path: Path) -> None:
+async def test_event_rate_limit_and_default_pod_security_level_are_applied(etcd_url: str, tmp_path: Path) -> None:
     path = tmp_path / "admission.yaml"
     plugins = [{"name": "EventRateLimit", "configuration": RATE}, {"name": "PodSecurity", "configuration": SECURITY}]
     path.write_text(yaml.safe_dump({**HEAD, "plugins": plugins}))
@@ -49,7 +49,7 @@ async def test_events_are_limited_and_pods_held_to_the_default_standard(etcd_url
         assert written["annotations"]["pod-security.kubernetes.io/enforce-policy"] == "baseline:latest"
 
 
-async def test_a_server_with_a_wrong_file_does_not_start(etcd_url: str, tmp_path: Path) -> None:
+async def test_server_does_not_start_with_invalid_admission_configuration(etcd_url: str, tmp_path: Path) -> None:
     path = tmp_path / "admission.yaml"
     path.write_text(
         yaml.safe_dump({**HEAD, "plugins": [{"name": "EventRateLimit", "configuration": {**RATE, "limits": []}}]})

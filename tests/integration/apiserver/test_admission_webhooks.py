@@ -1,4 +1,4 @@
-"""Admission by webhooks: a real apiserver that asks real HTTPS servers about its writes."""
+"""Tests admission webhooks with a real apiserver and real HTTPS servers."""
 
 import asyncio
 import base64
@@ -42,7 +42,7 @@ def allow(asked: dict[str, Any]) -> Answer:
 
 
 def webhook(client: dict[str, Any], namespace: str = "", **more: Any) -> dict[str, Any]:
-    """Concerns ConfigMaps of one namespace unless `more` says otherwise."""
+    """Return a webhook that matches ConfigMaps in one namespace, unless `more` overrides that."""
     return {
         "name": "one.hooks.example.com",
         "clientConfig": client,
@@ -56,7 +56,7 @@ def webhook(client: dict[str, Any], namespace: str = "", **more: Any) -> dict[st
 
 
 class Configured:
-    """Makes configurations and takes them away again, so that they do not concern other tests."""
+    """Creates webhook configurations and deletes them afterwards, so that they do not affect other tests."""
 
     def __init__(self, api: "Api") -> None:
         self._api = api
@@ -96,7 +96,7 @@ def config_map(name: str = "a", **more: Any) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, **more}
 
 
-async def test_mutating_webhooks_change_in_order_of_names_and_validating_ones_see_the_result(
+async def test_mutating_webhooks_run_in_name_order_and_validating_webhooks_see_the_result(
     api: "Api", hook: WebhookServer, configured: Configured
 ) -> None:
     base = await api.namespace("hooks-order")
@@ -142,7 +142,7 @@ async def test_mutating_webhooks_change_in_order_of_names_and_validating_ones_se
         (None, 400, None, "denied the request without explanation"),
     ],
 )
-async def test_a_refusal_reaches_the_client_and_nothing_is_written(
+async def test_denial_reaches_the_client_and_nothing_is_stored(
     api: "Api", hook: WebhookServer, configured: Configured, status: Any, code: int, reason: str | None, message: str
 ) -> None:
     base = "/api/v1/namespaces/default"
@@ -161,7 +161,7 @@ async def test_a_refusal_reaches_the_client_and_nothing_is_written(
     assert len(hook.asked("/deny")) == 1
 
 
-async def test_a_webhook_that_does_not_answer_in_time_stops_only_what_needs_it(
+async def test_webhook_timeout_affects_only_matching_requests(
     api: "Api", hook: WebhookServer, configured: Configured
 ) -> None:
     base = await api.namespace("hooks-slow")
@@ -187,7 +187,7 @@ async def test_a_webhook_that_does_not_answer_in_time_stops_only_what_needs_it(
         'Internal error occurred: failed calling webhook "needed.hooks.example.com": failed to call webhook: '
         f'Post "{hook.url}/slow?timeout=1s": context deadline exceeded',
     )
-    # What no rule means is not held up.
+    # Requests that match no rule are not delayed.
     assert (await api.call("POST", f"{base}/secrets", {"metadata": {"name": "s"}}))[0] == 201
     _, metrics = await api.call("GET", "/metrics")
     assert 'webhook_fail_open_count{name="one.hooks.example.com",type="validating"} 2' in metrics
@@ -195,7 +195,7 @@ async def test_a_webhook_that_does_not_answer_in_time_stops_only_what_needs_it(
     never.set()
 
 
-async def test_a_webhook_is_called_again_when_a_later_one_changed_the_object(
+async def test_webhook_is_reinvoked_after_a_later_mutation(
     api: "Api", hook: WebhookServer, configured: Configured
 ) -> None:
     base = await api.namespace("hooks-again")
@@ -218,7 +218,9 @@ async def test_a_webhook_is_called_again_when_a_later_one_changed_the_object(
     assert [len(hook.asked(path)) for path in ("/count", "/once", "/add")] == [2, 1, 1]
 
 
-async def test_a_dry_run_asks_and_stores_nothing(api: "Api", hook: WebhookServer, configured: Configured) -> None:
+async def test_dry_run_calls_webhooks_and_stores_nothing(
+    api: "Api", hook: WebhookServer, configured: Configured
+) -> None:
     base = await api.namespace("hooks-dry")
     hook.handlers["/dry"] = label("dry")
     await configured.add("mutating", "dry", webhook(hook.client("/dry"), "hooks-dry", sideEffects="NoneOnDryRun"))
@@ -229,7 +231,7 @@ async def test_a_dry_run_asks_and_stores_nothing(api: "Api", hook: WebhookServer
     assert (await api.call("GET", f"{base}/configmaps/a"))[0] == 404
 
 
-async def test_conditions_and_selectors_say_what_a_webhook_is_asked_about(
+async def test_match_conditions_and_selectors_filter_requests(
     api: "Api", hook: WebhookServer, configured: Configured
 ) -> None:
     base = await api.namespace("hooks-some")
@@ -258,7 +260,7 @@ async def test_conditions_and_selectors_say_what_a_webhook_is_asked_about(
     }  # fmt: skip
 
 
-async def test_a_condition_that_cannot_be_evaluated_refuses(
+async def test_match_condition_error_rejects_the_request(
     api: "Api", hook: WebhookServer, configured: Configured
 ) -> None:
     base = await api.namespace("hooks-broken")
@@ -271,7 +273,7 @@ async def test_a_condition_that_cannot_be_evaluated_refuses(
     assert hook.asked("/never") == []
 
 
-async def test_connections_and_parts_of_objects_are_admitted_as_what_they_are(
+async def test_connect_requests_and_subresources_are_admitted_with_their_own_kinds(
     api: "Api", hook: WebhookServer, configured: Configured
 ) -> None:
     base = await api.namespace("hooks-parts")
@@ -336,7 +338,7 @@ def pod_spec() -> dict[str, Any]:
     return {"spec": {"containers": [{"name": "c", "image": "i"}]}}
 
 
-async def test_an_equivalent_rule_sees_the_object_in_its_own_version(
+async def test_equivalent_rule_receives_the_object_in_the_rule_version(
     api: "Api", hook: WebhookServer, configured: Configured
 ) -> None:
     base = (await api.namespace("hooks-equal")).replace("/api/v1", "/apis/autoscaling/v2")
@@ -372,7 +374,7 @@ async def test_an_equivalent_rule_sees_the_object_in_its_own_version(
     assert hook.asked("/exact") == []
 
 
-async def test_what_only_the_server_sets_is_not_a_webhooks_to_change(
+async def test_webhook_cannot_change_server_managed_fields(
     api: "Api", hook: WebhookServer, configured: Configured
 ) -> None:
     base = await api.namespace("hooks-own")
@@ -418,7 +420,7 @@ async def test_what_only_the_server_sets_is_not_a_webhooks_to_change(
         (lambda asked: patch({"op": "replace", "path": "/kind", "value": "Secret"}), "does not apply"),
     ],
 )
-async def test_an_answer_that_makes_no_sense_fails_closed(
+async def test_invalid_response_fails_closed(
     api: "Api", hook: WebhookServer, configured: Configured, handler: Handler, why: str
 ) -> None:
     base = "/api/v1/namespaces/default"
@@ -430,7 +432,7 @@ async def test_an_answer_that_makes_no_sense_fails_closed(
     assert (await api.call("GET", f"{base}/configmaps/odd"))[0] == 404
 
 
-async def test_a_service_is_found_by_its_name_and_its_loss_fails_closed(
+async def test_webhook_service_is_resolved_and_fails_closed_when_deleted(
     api: "Api", hook: WebhookServer, configured: Configured
 ) -> None:
     base = await api.namespace("hooks")
@@ -455,13 +457,13 @@ async def test_a_service_is_found_by_its_name_and_its_loss_fails_closed(
         'Internal error occurred: failed calling webhook "one.hooks.example.com": failed to call webhook: '
         f'Post "https://hook.hooks.svc:{hook.port}/named?timeout=5s": service "hook" not found',
     )
-    # The configuration that blocks can be repaired: it is never sent to a webhook itself.
+    # The blocking configuration can be deleted, because it is exempt from webhooks.
     everything = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
     await configured.add("validating", "all", webhook(client, rules=[everything]))
     assert (await api.call("DELETE", f"{GROUP}/validatingwebhookconfigurations/all"))[0] == 200
 
 
-async def test_other_certificates_are_not_trusted(
+async def test_webhook_certificate_from_another_ca_is_rejected(
     api: "Api", hook: WebhookServer, configured: Configured, tmp_path: Path
 ) -> None:
     hook.handlers["/tls"] = allow
@@ -479,7 +481,7 @@ async def test_other_certificates_are_not_trusted(
 
 
 @pytest.mark.parametrize("status", [301, 302, 307, 308, 404, 500])
-async def test_the_apiserver_neither_follows_a_webhook_elsewhere_nor_shows_what_it_serves(
+async def test_webhook_redirects_are_not_followed_and_error_bodies_are_not_exposed(
     api: "Api", hook: WebhookServer, configured: Configured, status: int
 ) -> None:
     canary = "secret of the metadata service"
@@ -496,9 +498,7 @@ async def test_the_apiserver_neither_follows_a_webhook_elsewhere_nor_shows_what_
     assert hook.asked("/canary") == []
 
 
-async def test_custom_resources_are_admitted_like_built_in_ones(
-    api: "Api", hook: WebhookServer, configured: Configured
-) -> None:
+async def test_webhooks_apply_to_custom_resources(api: "Api", hook: WebhookServer, configured: Configured) -> None:
     group = "admitted.example.com"
     spec = {
         "type": "object",

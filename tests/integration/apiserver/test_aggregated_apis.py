@@ -1,4 +1,4 @@
-"""APIs that another server serves, through a real apiserver to a real TLS server of this test."""
+"""Tests aggregated APIs with a real apiserver and a real TLS extension API server."""
 
 import asyncio
 import base64
@@ -30,7 +30,7 @@ DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 @dataclass
 class Extended:
-    """An apiserver and a server that extends it, not yet registered."""
+    """An apiserver and an extension API server that is not registered yet."""
 
     api: Api
     server: ExtensionServer
@@ -53,7 +53,7 @@ class Extended:
             assert status == 201, answer
 
     async def until(self, reason: str) -> dict[str, Any]:
-        """The condition Available, once it has this reason."""
+        """Wait until the Available condition has this reason, and return it."""
         condition: dict[str, Any] = {}
 
         async def is_there() -> bool:
@@ -102,14 +102,14 @@ async def extended(etcd_url: str, tmp_path: Path) -> AsyncIterator[Extended]:
 
 @pytest.fixture
 async def ready(extended: Extended) -> Extended:
-    """The same, registered and available."""
+    """Like `extended`, but registered and available."""
     await extended.connect(own_address(), extended.server.port)
     await extended.register()
     await extended.until("Passed")
     return extended
 
 
-async def test_requests_reach_the_other_server_with_the_users_identity(ready: Extended) -> None:
+async def test_requests_are_proxied_with_the_user_identity(ready: Extended) -> None:
     path = f"{ready.server.root}/namespaces/a/ships/b%20c?x=1&x=2%26"
     sent = {
         "Impersonate-User": "jane", "Impersonate-Uid": "u1", "Impersonate-Group": "crew",
@@ -146,7 +146,7 @@ async def let(api: Api, user: str, name: str, rules: list[dict[str, Any]]) -> No
     assert (await api.call("POST", f"{base}/clusterrolebindings", binding))[0] == 201
 
 
-async def test_who_is_not_allowed_does_not_get_there(ready: Extended) -> None:
+async def test_unauthorized_requests_are_not_proxied(ready: Extended) -> None:
     before = len(ready.server.asked)
 
     status, refusal = await ready.api.call("GET", f"{ready.server.root}/ships", **{"Impersonate-User": "nobody"})
@@ -156,7 +156,7 @@ async def test_who_is_not_allowed_does_not_get_there(ready: Extended) -> None:
     assert not [one for one in ready.server.asked[before:] if "ships" in one[1]]
 
 
-async def test_a_watch_streams_and_an_upgrade_is_a_tunnel(ready: Extended) -> None:
+async def test_watches_are_streamed_and_upgrades_are_tunneled(ready: Extended) -> None:
     url = ready.api.url + ready.server.root
     async with ready.api.session.get(f"{url}/ships?watch=true") as answer:
         events = [json.loads(line) async for line in answer.content]
@@ -168,7 +168,7 @@ async def test_a_watch_streams_and_an_upgrade_is_a_tunnel(ready: Extended) -> No
         assert await chat.receive_str(timeout=TIMEOUT) == "HELLO"
 
 
-async def test_redirects_are_not_passed_on(ready: Extended) -> None:
+async def test_redirects_are_rejected(ready: Extended) -> None:
     status, text = await ready.api.call("GET", f"{ready.server.root}/namespaces/a/ships/away")
     assert (status, text) == (502, "the backend attempted to redirect this request, which is not permitted")
 
@@ -177,7 +177,7 @@ async def test_redirects_are_not_passed_on(ready: Extended) -> None:
     assert refused.value.status == 502
 
 
-async def test_a_path_that_could_be_read_in_two_ways_is_refused(ready: Extended) -> None:
+async def test_ambiguous_path_is_rejected(ready: Extended) -> None:
     before = len(ready.server.asked)
     for path in ("namespaces/a/ships/../../b", "namespaces/a/ships/x/sub/..%2f..%2fy", "namespaces/a%2f..%2fb/ships/x"):
         status, answer = await ready.api.call("GET", f"{ready.server.root}/{path}")
@@ -185,7 +185,7 @@ async def test_a_path_that_could_be_read_in_two_ways_is_refused(ready: Extended)
     assert not [one for one in ready.server.asked[before:] if ".." in one[1]]
 
 
-async def test_discovery_has_what_the_other_server_serves(ready: Extended) -> None:
+async def test_discovery_includes_aggregated_resources(ready: Extended) -> None:
     await until(ready.is_current)
 
     version = await ready.version_in_discovery()
@@ -201,7 +201,7 @@ async def test_discovery_has_what_the_other_server_serves(ready: Extended) -> No
     assert ready.server.root in root["paths"]
 
 
-async def test_a_server_without_aggregated_discovery_is_asked_in_the_old_way(extended: Extended) -> None:
+async def test_discovery_falls_back_to_the_legacy_format(extended: Extended) -> None:
     extended.server.aggregated = False
     await extended.connect(own_address(), extended.server.port)
     await extended.register()
@@ -252,7 +252,7 @@ async def test_openapi_documents_are_merged(extended: Extended) -> None:
     assert "/api/v1/pods" in whole["paths"]
 
 
-async def test_what_is_wrong_is_told_step_by_step_until_nothing_is(extended: Extended) -> None:
+async def test_available_condition_reports_each_problem_until_all_are_fixed(extended: Extended) -> None:
     name, namespace = extended.name, extended.namespace
     await extended.register()
 
@@ -281,7 +281,7 @@ async def test_what_is_wrong_is_told_step_by_step_until_nothing_is(extended: Ext
     assert f"{gauge} 0.0" in (await extended.api.call("GET", "/metrics"))[1]
 
 
-async def test_a_certificate_of_nobody_we_know_is_not_good_enough(extended: Extended) -> None:
+async def test_certificate_from_unknown_ca_is_rejected(extended: Extended) -> None:
     other = Certificates(Path("/nonexistent"))
     await extended.connect(own_address(), extended.server.port)
     await extended.register(base64.b64encode(other.servers.certificate_pem).decode())
@@ -294,7 +294,7 @@ async def test_a_certificate_of_nobody_we_know_is_not_good_enough(extended: Exte
     assert not [one for one in extended.server.asked if "ships" in one[1]]
 
 
-async def test_a_server_that_has_gone_is_unavailable_and_its_last_words_are_stale(ready: Extended) -> None:
+async def test_stopped_server_is_unavailable_and_its_discovery_is_stale(ready: Extended) -> None:
     await until(ready.is_current)
     path = f"/apis/discovery.k8s.io/v1/namespaces/{ready.namespace}/endpointslices/extension-1"
     (_, _), (_, slice_) = service_objects(ready.namespace, own_address(), 1)
@@ -310,7 +310,7 @@ async def test_a_server_that_has_gone_is_unavailable_and_its_last_words_are_stal
     assert (version["freshness"], version["resources"][0]["resource"]) == ("Stale", "ships")
 
 
-async def test_a_slow_server_is_not_waited_for_and_keeps_nobody_else_waiting(
+async def test_slow_server_times_out_and_does_not_block_other_requests(
     extended: Extended, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(remote, "DISCOVERY_SECONDS", 0.3)
@@ -326,7 +326,7 @@ async def test_a_slow_server_is_not_waited_for_and_keeps_nobody_else_waiting(
         assert local[0] == 200
 
 
-async def test_a_request_that_another_server_works_on_takes_nobodys_seat(ready: Extended) -> None:
+async def test_proxied_request_does_not_hold_a_seat(ready: Extended) -> None:
     ready.server.slow = True
     waiting = asyncio.create_task(ready.api.call("GET", f"{ready.server.root}/namespaces/a/ships/slow"))
 
@@ -339,14 +339,14 @@ async def test_a_request_that_another_server_works_on_takes_nobodys_seat(ready: 
     await asyncio.gather(waiting, return_exceptions=True)
 
     seats = re.findall(r"^apiserver_flowcontrol_current_executing_seats.* (\d+)$", told, re.MULTILINE)
-    assert sum(map(int, seats)) == 1, "that of the request for the metrics"
+    assert sum(map(int, seats)) == 1, "only the metrics request holds a seat"
 
 
-async def test_a_service_that_leads_back_to_this_host_is_not_followed(extended: Extended) -> None:
+async def test_service_that_resolves_to_this_host_is_rejected(extended: Extended) -> None:
     (path, service), _ = service_objects(extended.namespace, own_address(), extended.server.port)
     service["spec"] = {"type": "ExternalName", "externalName": "localhost"}
     assert (await extended.api.call("POST", path, service))[0] == 201
-    # Without --enable-aggregator-routing a name is dialled as it is.
+    # Without --enable-aggregator-routing, an ExternalName is dialed directly.
     extended.api.server.services._to_endpoints = False
     await extended.register()
 
@@ -355,7 +355,7 @@ async def test_a_service_that_leads_back_to_this_host_is_not_followed(extended: 
     assert not extended.server.asked
 
 
-async def test_definitions_get_an_api_service_unless_somebody_else_has_the_name(extended: Extended) -> None:
+async def test_crds_get_an_api_service_unless_the_name_is_taken(extended: Extended) -> None:
     group, api = extended.server.group, extended.api
     definition = {
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -400,7 +400,7 @@ async def test_definitions_get_an_api_service_unless_somebody_else_has_the_name(
     await until(is_gone)
 
 
-async def test_the_api_of_api_services_is_never_given_away(extended: Extended) -> None:
+async def test_apiregistration_group_is_never_delegated(extended: Extended) -> None:
     server = ExtensionServer("apiregistration.k8s.io", "v1", [])
     wanted = api_service(server, extended.namespace)
     assert (await extended.api.call("POST", SERVICES, wanted))[0] == 201

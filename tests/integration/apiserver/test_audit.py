@@ -1,4 +1,4 @@
-"""Who did what is written down as audit.k8s.io/v1, refusals included, and neither disk nor webhook holds anybody up."""
+"""Tests audit.k8s.io/v1 logging, including rejected requests and slow or failing backends."""
 
 import asyncio
 import base64
@@ -22,7 +22,7 @@ def flags(directory: Path, policy: str, *more: str) -> list[str]:
 
 
 def events(directory: Path, **wanted: str) -> list[dict[str, Any]]:
-    """What is in the log, with these top-level values."""
+    """Return the logged events that have these top-level values."""
     lines = (directory / "audit.log").read_text().splitlines()
     found = [json.loads(line) for line in lines]
     return [event for event in found if all(event.get(key) == value for key, value in wanted.items())]
@@ -32,7 +32,7 @@ def config_map(name: str) -> dict[str, Any]:
     return {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": name}, "data": {"a": "b"}}
 
 
-async def test_an_event_says_who_did_what_and_what_came_of_it(etcd_url: str, tmp_path: Path) -> None:
+async def test_event_records_user_request_and_result(etcd_url: str, tmp_path: Path) -> None:
     async with serving(etcd_url, tmp_path, *flags(tmp_path, EVERYTHING)) as api:
         core = await api.namespace("audited")
         url = f"{core}/configmaps"
@@ -59,7 +59,7 @@ async def test_an_event_says_who_did_what_and_what_came_of_it(etcd_url: str, tmp
         assert {key: complete[key] for key in expected} == expected
 
 
-async def test_the_level_decides_what_is_told_of_a_secret(etcd_url: str, tmp_path: Path) -> None:
+async def test_level_controls_what_is_logged_for_a_secret(etcd_url: str, tmp_path: Path) -> None:
     policy = (
         f"{HEAD}omitStages: [RequestReceived]\nrules:\n"
         "- {level: Metadata, resources: [{group: '', resources: [secrets]}]}\n"
@@ -90,7 +90,7 @@ async def test_the_level_decides_what_is_told_of_a_secret(etcd_url: str, tmp_pat
         assert {event["stage"] for event in events(tmp_path)} == {"ResponseComplete"}
 
 
-async def test_refusals_are_written_down_too(etcd_url: str, tmp_path: Path) -> None:
+async def test_rejected_requests_are_audited(etcd_url: str, tmp_path: Path) -> None:
     async with serving(etcd_url, tmp_path, *flags(tmp_path, f"{HEAD}rules:\n- level: Metadata\n")) as api:
         assert (await api.call("GET", "/api/v1/secrets", Authorization="Bearer wrong"))[0] == 401
         (denied,) = events(tmp_path, requestURI="/api/v1/secrets")
@@ -112,7 +112,7 @@ async def test_refusals_are_written_down_too(etcd_url: str, tmp_path: Path) -> N
         assert events(tmp_path, requestURI="/nowhere")[-1]["responseStatus"]["code"] == 404
 
 
-async def test_a_watch_is_written_down_when_it_begins_and_when_it_ends(etcd_url: str, tmp_path: Path) -> None:
+async def test_watch_is_audited_at_start_and_end(etcd_url: str, tmp_path: Path) -> None:
     async with serving(etcd_url, tmp_path, *flags(tmp_path, EVERYTHING)) as api:
         core = await api.namespace("watched")
         path = f"{core}/configmaps?watch=true&timeoutSeconds=60"
@@ -130,14 +130,14 @@ async def test_a_watch_is_written_down_when_it_begins_and_when_it_ends(etcd_url:
         assert stages == ["RequestReceived", "ResponseStarted", "ResponseComplete"]
 
 
-async def test_a_fault_of_our_own_is_a_panic(etcd_url: str, tmp_path: Path) -> None:
+async def test_internal_error_is_audited_as_panic(etcd_url: str, tmp_path: Path) -> None:
     async with serving(etcd_url, tmp_path, *flags(tmp_path, EVERYTHING)) as api:
         core = await api.namespace("panicking")
         cache = api.server.cache.register("configmaps")
         broken = Entry(
             b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"broken","namespace":"panicking"}}', 1
         )
-        whole, broken.item = broken.item, None  # type: ignore[assignment]  # what no bug may do, done on purpose
+        whole, broken.item = broken.item, None  # type: ignore[assignment]  # deliberately corrupt the entry
         cache.put("panicking/broken", broken)
         try:
             assert (await api.call("GET", f"{core}/configmaps/broken"))[0] == 500
@@ -148,7 +148,7 @@ async def test_a_fault_of_our_own_is_a_panic(etcd_url: str, tmp_path: Path) -> N
         assert (event["stage"], event["responseStatus"]["message"]) == ("Panic", "APIServer panic'd: TypeError")
 
 
-async def test_a_webhook_gets_events_in_lists_and_holds_nobody_up(etcd_url: str, tmp_path: Path) -> None:
+async def test_webhook_receives_batches_and_does_not_block_requests(etcd_url: str, tmp_path: Path) -> None:
     async with webhook(tmp_path, lambda given: {}) as hook:
         hook.open.clear()
         config = hook.kubeconfig(tmp_path / "hook.conf")
@@ -161,20 +161,20 @@ async def test_a_webhook_gets_events_in_lists_and_holds_nobody_up(etcd_url: str,
             for _ in range(3):
                 assert (await api.call("GET", "/version"))[0] == 200
             await until(lambda: len(hook.asked) == 1)
-            assert (await api.call("GET", "/version"))[0] == 200  # the webhook has not answered yet
+            assert (await api.call("GET", "/version"))[0] == 200  # the webhook has not responded yet
             answers = iter([503, 429, {}])
             hook.answer = lambda given: next(answers, {})
             hook.open.set()
             await until(lambda: len(hook.asked) >= 3)
-            assert hook.asked[0] == hook.asked[1] == hook.asked[2]  # sent again until it was taken
+            assert hook.asked[0] == hook.asked[1] == hook.asked[2]  # retried until accepted
             first = hook.asked[0]
             assert (first["kind"], first["apiVersion"]) == ("EventList", "audit.k8s.io/v1")
             assert {item["stage"] for item in first["items"]} <= {"RequestReceived", "ResponseComplete"}
         told = {(item["auditID"], item["stage"]) for batch in hook.asked for item in batch["items"]}
-        assert len([stage for _, stage in told if stage == "ResponseComplete"]) >= 4  # the end delivers what is left
+        assert len([stage for _, stage in told if stage == "ResponseComplete"]) >= 4  # shutdown flushes the queue
 
 
-async def test_a_strict_backend_that_cannot_write_refuses_the_request(etcd_url: str, tmp_path: Path) -> None:
+async def test_strict_backend_failure_rejects_the_request(etcd_url: str, tmp_path: Path) -> None:
     (tmp_path / "audit.log").symlink_to("/dev/full")
     policy = f"{HEAD}rules:\n- {{level: Metadata, resources: [{{group: '', resources: [secrets]}}]}}\n"
     strict = flags(tmp_path, policy, "--audit-log-mode=blocking-strict")
@@ -188,7 +188,7 @@ async def test_a_strict_backend_that_cannot_write_refuses_the_request(etcd_url: 
         assert (await api.call("GET", "/api/v1/secrets"))[0] == 200
 
 
-async def test_without_a_policy_nothing_of_it_is_there(api: Api) -> None:
+async def test_auditing_is_disabled_without_a_policy(api: Api) -> None:
     async with api.session.get(f"{api.url}/version") as answer:
         assert "Audit-Id" not in answer.headers
     assert api.server.audit is None

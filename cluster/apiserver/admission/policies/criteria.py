@@ -63,6 +63,6 @@ async def convert_request(request: AdmissionRequest, resource: Resource, kinds: 
     obj, old = request.obj, request.old
     return replace(
         request,
-        obj=None if obj is None else await kinds.bring(obj, resource),
-        old=None if old is None else await kinds.bring(old, resource),
+        obj=None if obj is None else await kinds.to_version(obj, resource),
+        old=None if old is None else await kinds.to_version(old, resource),
     )

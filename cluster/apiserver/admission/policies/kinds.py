@@ -23,7 +23,7 @@ class Kinds(Protocol):
     def others(self, resource: Resource) -> Sequence[Resource]:
         """Return the equivalent resources in other versions or groups."""
 
-    async def bring(self, obj: Object, resource: Resource) -> Object:
+    async def to_version(self, obj: Object, resource: Resource) -> Object:
         """Return a copy of the object in the version of `resource`. Raises ApiError if conversion fails."""
 
     def on_change(self, resource: Resource, call: Callable[[], None]) -> None:

@@ -144,7 +144,7 @@ async def _apply(
     if changed == seen:
         return
     if inputs.request is not request:
-        changed = await bound.kinds.bring(changed, request.resource)
+        changed = await bound.kinds.to_version(changed, request.resource)
     request.obj.clear()
     request.obj.update(changed)
 

@@ -20,8 +20,8 @@ class ServedKinds:
     def others(self, resource: Resource) -> Sequence[Resource]:
         return self._registry.others(resource)
 
-    async def bring(self, obj: Object, resource: Resource) -> Object:
-        return await self._registry.bring(obj, resource)
+    async def to_version(self, obj: Object, resource: Resource) -> Object:
+        return await self._registry.to_version(obj, resource)
 
     def on_change(self, resource: Resource, call: Callable[[], None]) -> None:
         self._registry.kind(resource).cache.subscribe(lambda _change: call(), call)

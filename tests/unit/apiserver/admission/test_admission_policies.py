@@ -33,7 +33,7 @@ class Kinds:
     def others(self, resource: Resource) -> Sequence[Resource]:
         return ()
 
-    async def bring(self, obj: Object, resource: Resource) -> Object:
+    async def to_version(self, obj: Object, resource: Resource) -> Object:
         return copy_object(obj)
 
     def on_change(self, resource: Resource, call: Callable[[], None]) -> None:

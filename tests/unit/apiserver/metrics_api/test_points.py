@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.apiserver.metrics_api.points import NodePoints, Reading, read
+from cluster.apiserver.metrics_api.points import NodePoints, Scrape, read
 from cluster.kubelet.node.resource_metrics import resource_metrics
 from cluster.kubelet.node.stats import NodeUsage, Running
 from cluster.kubelet.runtime.interface import Container, ContainerState, ContainerUsage
@@ -11,7 +11,7 @@ START = 1_000_000.0
 POD = ("default", "web")
 
 
-def said(at: float, *, cpu: float, node: float = 100.0, memory: int = 4096, start: float = START) -> Reading:
+def said(at: float, *, cpu: float, node: float = 100.0, memory: int = 4096, start: float = START) -> Scrape:
     """What our own kubelet would say, read again."""
     container = Container("c1", "", "main", 0, ContainerState.RUNNING, started_at=int(start * 1e9))
     used = ContainerUsage("c1", int(at * 1e9), int(cpu * 1e9), memory, memory, 0, 0, 0, 0, 0)

@@ -24,7 +24,7 @@ def revision(data: Any) -> dict[str, Any]:
 
 
 def stored(obj: dict[str, Any], body: bytes) -> Entry:
-    KIND.note_text(obj, body)
+    KIND.inspect_body(obj, body)
     return Entry(encode_stored(KIND.to_storage(obj)), 7)
 
 
@@ -35,7 +35,7 @@ def test_only_data_that_came_without_spaces_can_be_patched(data: dict[str, Any],
     entry = stored(revision(data), body)
     old = KIND.decode(entry)
     again, patched = revision(data), copy_object(old)
-    KIND.note_text(again, body)
+    KIND.inspect_body(again, body)
     again["metadata"] |= {"resourceVersion": "7"}
 
     refused = [str(error.field) for error in validate_update(REVISIONS, patched, old)]

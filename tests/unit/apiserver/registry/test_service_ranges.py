@@ -33,7 +33,7 @@ def allocator(*service_cidrs: Object) -> Allocator:
 
 
 async def take(found: Allocator, wanted: str = "") -> str:
-    return await found.take_address(wanted, "default", "web", [], dry_run=False)
+    return await found.allocate_address(wanted, "default", "web", [], dry_run=False)
 
 
 async def test_an_added_range_gives_addresses_that_are_asked_for_and_more_when_the_first_is_full() -> None:

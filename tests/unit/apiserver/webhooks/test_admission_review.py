@@ -7,7 +7,14 @@ import pytest
 
 from cluster.api import resources
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
-from cluster.apiserver.webhooks.admission_review import BadReviewError, Seen, Verdict, rejection, review, verdict
+from cluster.apiserver.webhooks.admission_review import (
+    AdmissionResponse,
+    BadReviewError,
+    VersionedRequest,
+    parse_response,
+    rejection,
+    review,
+)
 from cluster.machinery.objects import Object
 
 
@@ -23,13 +30,13 @@ def test_a_namespace_is_in_itself_and_a_scale_is_no_deployment() -> None:
     user = UserInfo("ann", ("dev",), extra={"k": ("v",)})
     namespace: Object = {"kind": "Namespace", "apiVersion": "v1", "metadata": {"name": "ns"}}
     request = AdmissionRequest("DELETE", resources.NAMESPACES, "", "", "ns", None, namespace, user, options={"a": 1})
-    asked = review("v1", "u", request, Seen(resources.NAMESPACES, None, namespace))["request"]
+    asked = review("v1", "u", request, VersionedRequest(resources.NAMESPACES, None, namespace))["request"]
     assert (asked["namespace"], asked["object"], asked["options"]["kind"]) == ("ns", None, "DeleteOptions")
     assert asked["userInfo"] == {"username": "ann", "groups": ["dev"], "extra": {"k": ["v"]}}
 
     scale: Object = {"kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": {"name": "d"}}
     request = AdmissionRequest("UPDATE", resources.DEPLOYMENTS, "scale", "ns", "d", scale, scale, user)
-    asked = review("v1", "u", request, Seen(resources.DEPLOYMENTS, scale, scale))["request"]
+    asked = review("v1", "u", request, VersionedRequest(resources.DEPLOYMENTS, scale, scale))["request"]
     assert asked["kind"] == asked["requestKind"] == {"group": "autoscaling", "version": "v1", "kind": "Scale"}
     assert (asked["resource"]["resource"], asked["subResource"]) == ("deployments", "scale")
 
@@ -43,15 +50,15 @@ def test_patch_warnings_and_annotations_are_taken() -> None:
         auditAnnotations={"a": "b", "c": 1},
     )
 
-    found = verdict(given, "v1", "u", mutating=True)
+    found = parse_response(given, "v1", "u", mutating=True)
 
-    assert found == Verdict(True, {}, [{"op": "remove", "path": "/a"}], ("w",), {"a": "b"})
+    assert found == AdmissionResponse(True, {}, [{"op": "remove", "path": "/a"}], ("w",), {"a": "b"})
 
 
 def test_the_first_version_of_reviews_needs_neither_uid_nor_patch_type() -> None:
     given = {"response": {"allowed": True, "patch": encoded("[]")}}
 
-    assert verdict(given, "v1beta1", "u", mutating=True) == Verdict(True)
+    assert parse_response(given, "v1beta1", "u", mutating=True) == AdmissionResponse(True)
 
 
 @pytest.mark.parametrize(
@@ -76,14 +83,14 @@ def test_the_first_version_of_reviews_needs_neither_uid_nor_patch_type() -> None
 )
 def test_other_answers_are_none(given: Object, mutating: bool, why: str) -> None:
     with pytest.raises(BadReviewError) as caught:
-        verdict(given, "v1", "u", mutating=mutating)
+        parse_response(given, "v1", "u", mutating=mutating)
 
     assert str(caught.value).startswith(why)
 
 
 @pytest.mark.parametrize("allowed", [None, "true", 1, False])
 def test_only_a_true_allows(allowed: Any) -> None:
-    assert not verdict(answer(allowed=allowed), "v1", "u", mutating=False).allowed
+    assert not parse_response(answer(allowed=allowed), "v1", "u", mutating=False).allowed
 
 
 @pytest.mark.parametrize("code", [200, 0, 99999, "500", None])

@@ -8,8 +8,8 @@ import pytest
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.apiserver.requests import AdmissionRequest, UserInfo
-from cluster.apiserver.webhooks.admission_review import Seen
-from cluster.apiserver.webhooks.calls import Asking
+from cluster.apiserver.webhooks.admission_review import VersionedRequest
+from cluster.apiserver.webhooks.calls import WebhookCaller
 from cluster.apiserver.webhooks.client import WebhookClient
 from cluster.apiserver.webhooks.hooks import ConfiguredHooks, Hook
 from cluster.apiserver.webhooks.metrics import WebhookMetrics
@@ -27,7 +27,7 @@ class OneVersion:
     def others(self, resource: Resource) -> tuple[Resource, ...]:
         return ()
 
-    async def bring(self, obj: Object, resource: Resource) -> Object:
+    async def to_version(self, obj: Object, resource: Resource) -> Object:
         return obj
 
 
@@ -38,8 +38,8 @@ async def client() -> AsyncIterator[WebhookClient]:
     await found.close()
 
 
-def asking(client: WebhookClient, counts: WebhookMetrics | None = None) -> Asking:
-    return Asking("validating", FakeObjects(), None, client, OneVersion(), counts or WebhookMetrics())
+def asking(client: WebhookClient, counts: WebhookMetrics | None = None) -> WebhookCaller:
+    return WebhookCaller("validating", FakeObjects(), None, client, OneVersion(), counts or WebhookMetrics())
 
 
 def webhook(name: str = "h.example.com", **more: Any) -> Object:
@@ -58,7 +58,7 @@ async def test_a_webhook_with_side_effects_refuses_a_dry_run_without_being_asked
     hook, asked = Hook.of(webhook(sideEffects="Some"), "c/h/0"), request(dry_run=True)
 
     with pytest.raises(BadRequest) as caught:
-        await asking(client).ask(hook, asked, Seen(asked.resource, asked.obj, None), "round_0_index_0")
+        await asking(client).call(hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0")
 
     assert caught.value.message == 'admission webhook "h.example.com" does not support dry run'
 
@@ -67,7 +67,9 @@ async def test_a_webhook_that_understands_no_review_fails(client: WebhookClient)
     hook, asked, counts = Hook.of(webhook(admissionReviewVersions=["v9"]), "c/h/0"), request(), WebhookMetrics()
 
     with pytest.raises(ApiError, match="webhook does not accept known AdmissionReview versions"):
-        await asking(client, counts).ask(hook, asked, Seen(asked.resource, asked.obj, None), "round_0_index_0")
+        await asking(client, counts).call(
+            hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0"
+        )
 
     assert any("rejection_count" in line and 'error_type="calling_webhook_error"' in line for line in counts.lines())
 
@@ -75,15 +77,18 @@ async def test_a_webhook_that_understands_no_review_fails(client: WebhookClient)
 async def test_a_failure_that_is_ignored_is_noted_for_the_audit_log(client: WebhookClient) -> None:
     hook, asked = Hook.of(webhook(failurePolicy="Ignore"), "c/h/0"), request()
 
-    assert await asking(client).ask(hook, asked, Seen(asked.resource, asked.obj, None), "round_0_index_0") is None
+    assert (
+        await asking(client).call(hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0")
+        is None
+    )
     assert asked.annotations == {"failed-open.validating.webhook.admission.k8s.io/round_0_index_0": "h.example.com"}
 
 
 async def test_a_write_concerns_the_webhooks_whose_rules_mean_it(client: WebhookClient) -> None:
     yes, no = Hook.of(webhook(), "c/h/0"), Hook.of(webhook(rules=[]), "c/h/1")
 
-    assert await asking(client).concerns(yes, request()) is not None
-    assert await asking(client).concerns(no, request()) is None
+    assert await asking(client).match_request(yes, request()) is not None
+    assert await asking(client).match_request(no, request()) is None
 
 
 def configuration(name: str, *webhooks: Object) -> Object:
@@ -98,15 +103,15 @@ def configuration(name: str, *webhooks: Object) -> Object:
 def test_hooks_are_ordered_by_configuration_and_read_again_when_one_changes() -> None:
     objects = FakeObjects(configuration("b", webhook("b1.h.io"), webhook("b0.h.io")))
     hooks = ConfiguredHooks(objects, CONFIGURATIONS)
-    before = hooks.now()
+    before = hooks.current()
     assert [hook.name for hook in before] == ["b1.h.io", "b0.h.io"]
-    assert hooks.now() is before
+    assert hooks.current() is before
 
     objects.put(configuration("a", webhook("a.h.io")))
-    assert [hook.name for hook in hooks.now()] == ["a.h.io", "b1.h.io", "b0.h.io"]
+    assert [hook.name for hook in hooks.current()] == ["a.h.io", "b1.h.io", "b0.h.io"]
 
 
 def test_a_configuration_that_makes_no_sense_leaves_the_others_alone() -> None:
     objects = FakeObjects(configuration("a", {"name": "a.h.io"}), configuration("b", webhook()))
 
-    assert [hook.name for hook in ConfiguredHooks(objects, CONFIGURATIONS).now()] == ["h.example.com"]
+    assert [hook.name for hook in ConfiguredHooks(objects, CONFIGURATIONS).current()] == ["h.example.com"]

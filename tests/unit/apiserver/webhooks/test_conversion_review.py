@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from cluster.apiserver.webhooks.conversion_review import BadAnswerError, converted, request
+from cluster.apiserver.webhooks.conversion_review import BadResponseError, converted, request
 from cluster.machinery.objects import Object
 
 BEFORE: Object = {
@@ -65,7 +65,7 @@ def test_metadata_other_than_labels_and_annotations_stays_as_it_was() -> None:
     ],
 )
 def test_other_answers_are_refused(given: Object, why: str) -> None:
-    with pytest.raises(BadAnswerError) as caught:
+    with pytest.raises(BadResponseError) as caught:
         converted(given, "v1", "r", [BEFORE], "e.com/v2")
 
     assert why in str(caught.value)

@@ -1,12 +1,8 @@
-"""
-What a webhook's answer other than 200 means, in upstream's words. Pure.
-
-Never part of them: anything that the other side sent.
-"""
+"""Upstream's error messages for unsuccessful webhook responses. They never include the response body."""
 
 
 def rejection(status: int) -> str:
-    """An answer with another status than 200, without its body."""
+    """Return the error message for an HTTP status."""
     match status:
         case 400:
             return "the server rejected our request for an unknown reason"

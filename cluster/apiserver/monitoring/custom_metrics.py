@@ -1,8 +1,8 @@
 """
-custom.metrics.k8s.io and external.metrics.k8s.io, answered from the cluster's Prometheus: what autoscalers scale by
-beside CPU and memory. Another server takes their place with an APIService for the group.
+Serves custom.metrics.k8s.io and external.metrics.k8s.io from the cluster's Prometheus, for autoscalers.
 
-Source of the shapes: k8s.io/metrics, custom_metrics/v1beta2 and external_metrics/v1beta1.
+An APIService for either group replaces this implementation.
+Source of the schemas: k8s.io/metrics, custom_metrics/v1beta2 and external_metrics/v1beta1.
 """
 
 import datetime as dt
@@ -27,20 +27,20 @@ from cluster.machinery.timestamps import format_time
 CUSTOM, EXTERNAL = "custom.metrics.k8s.io", "external.metrics.k8s.io"
 VERSIONS = {CUSTOM: "v1beta2", EXTERNAL: "v1beta1"}
 PRIORITIES = 100, 100
-"""Of a group and of its version, as those who serve them elsewhere ask for."""
+"""The group and version priority, as metrics adapters usually register them."""
 _NAMESPACE = resources.NAMESPACES
 
 ListPods = Callable[[str], Iterable[Object]]
-"""The Pods of a namespace."""
+"""Returns the Pods in a namespace."""
 
 
-class MetricAnswers:
+class CustomMetricsApi:
     def __init__(self, prometheus: Prometheus, pods: ListPods) -> None:
         self._prometheus = prometheus
         self._pods = pods
 
     async def serve(self, found: Route) -> web.StreamResponse | None:
-        """None for what is of neither group. Raises ApiError."""
+        """Serve a request, or return None if it is for another group. Raises ApiError."""
         if VERSIONS.get(found.group) != found.version:
             return None
         if found.verb not in ("get", "list"):
@@ -51,7 +51,7 @@ class MetricAnswers:
 
     async def _external(self, found: Route) -> Object:
         metric = found.resource
-        series = await self._ask(
+        series = await self._query(
             metric,
             queries.external_query(metric, found.namespace, Selector.parse(found.query.get("labelSelector", ""))),
         )
@@ -68,7 +68,7 @@ class MetricAnswers:
         return {"kind": "ExternalMetricValueList", "apiVersion": f"{EXTERNAL}/v1beta1", "metadata": {}, "items": items}
 
     async def _custom(self, found: Route) -> Object:
-        """`pods/*/NAME` is of all Pods that a selector finds; `metrics/NAME` of the namespace itself."""
+        """Serve a custom metric. `pods/*/NAME` covers all selected Pods; `metrics/NAME` is for the namespace itself."""
         of_namespace = found.resource == "metrics" and not found.subresource
         metric = found.name if of_namespace else found.subresource
         resource = _NAMESPACE if of_namespace else _resource(found.resource)
@@ -78,7 +78,7 @@ class MetricAnswers:
             raise missing
         label = resource.kind.lower()
         selector = Selector.parse(found.query.get("metricLabelSelector", ""))
-        series = await self._ask(metric, queries.object_query(metric, label, found.namespace, name, selector))
+        series = await self._query(metric, queries.object_query(metric, label, found.namespace, name, selector))
         if name == "*" and resource == resources.PODS:
             pods = Selector.parse(found.query.get("labelSelector", ""))
             wanted = {
@@ -104,18 +104,18 @@ class MetricAnswers:
         ]
         return {"kind": "MetricValueList", "apiVersion": f"{CUSTOM}/v1beta2", "metadata": {}, "items": items}
 
-    async def _ask(self, metric: str, question: str) -> Sequence[dict[str, Any]]:
+    async def _query(self, metric: str, promql: str) -> Sequence[dict[str, Any]]:
         if not queries.is_metric(metric):
             return ()
-        return [one for one in await self._prometheus.query(question) if math.isfinite(float(one["value"][1]))]
+        return [one for one in await self._prometheus.query(promql) if math.isfinite(float(one["value"][1]))]
 
 
 def _resource(name: str) -> Resource:
-    """`services`, `ingresses.networking.k8s.io`. Raises NotFound."""
+    """Look up a resource such as `services` or `ingresses.networking.k8s.io`. Raises NotFound."""
     try:
         return resources.named(name)
     except KeyError:
-        raise NotFound(f"no series are told apart by {name}") from None
+        raise NotFound(f"the server has no custom metrics for the resource {name}") from None
 
 
 def _measured(series: dict[str, Any]) -> Object:

@@ -1,4 +1,4 @@
-"""Subresources with objects of their own pass admission, too: a node evicts, and gets tokens for, its own Pods only."""
+"""Tests admission of subresources: a node can evict and request tokens for only its own Pods."""
 
 import ssl
 from pathlib import Path
@@ -10,7 +10,7 @@ from cluster.pki.service_account_key import make_service_account_key
 from tests.integration.conftest import TOKEN, Api, server_options
 
 
-async def test_a_node_neither_evicts_nor_impersonates_pods_of_another_node(etcd_url: str, tmp_path: Path) -> None:
+async def test_node_cannot_evict_or_get_tokens_for_pods_on_another_node(etcd_url: str, tmp_path: Path) -> None:
     private, public = make_service_account_key()
     (tmp_path / "sa.key").write_bytes(private)
     (tmp_path / "sa.pub").write_bytes(public)

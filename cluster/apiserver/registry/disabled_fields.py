@@ -1,5 +1,5 @@
 """
-Fields behind feature gates that are closed by default in this version: they are dropped, unless an object has them.
+Drops fields whose feature gates are disabled by default in this version, unless the old object uses them.
 
 Source: the dropDisabled functions of k8s.io/kubernetes, pkg/api and pkg/registry.
 """
@@ -10,7 +10,7 @@ _PROJECTIONS = ("clusterTrustBundle", "podCertificate")
 
 
 def drop_pod_fields(spec: Object, old: Object | None = None) -> None:
-    """Of a pod's spec or a template's, in place."""
+    """Drop the disabled fields from the spec of a Pod or Pod template, in place."""
     if "schedulingGroup" in spec and not (old or {}).get("schedulingGroup"):
         del spec["schedulingGroup"]
     for volume in spec.get("volumes") or ():
