@@ -16,7 +16,7 @@ from cluster.apiserver import responses
 from cluster.apiserver.aggregation.api_services import Backend
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.proxy import addresses, headers
-from cluster.apiserver.proxy.forwarding import Manner, Target, forward, new_session
+from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward, new_session
 from cluster.apiserver.requests import UserInfo
 from cluster.apiserver.router import Route
 from cluster.apiserver.webhooks.service_resolver import CannotRouteError, ServiceResolver
@@ -87,7 +87,7 @@ class Remote:
             return responses.text(f"{error}\n", 500)
         onward = headers.onward(request.headers, request.remote or "")
         headers.replace_headers(onward, identity(user), _IDENTITY)
-        manner = Manner(_unreachable, _timeout(found), refuse_redirects=True, session=self._connections())
+        manner = ProxyOptions(_unreachable, _timeout(found), refuse_redirects=True, session=self._connections())
         return await forward(request, target, onward, manner)
 
     # The apiserver's own requests.

@@ -11,7 +11,7 @@ from aiohttp import web
 from cluster.apiserver import responses
 from cluster.apiserver.monitoring.connection import PREFIX, Prometheus
 from cluster.apiserver.proxy import headers
-from cluster.apiserver.proxy.forwarding import Manner, Target, forward
+from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward
 from cluster.apiserver.router import Route
 from cluster.machinery.status_errors import ApiError, BadRequest, ServiceUnavailable, method_not_allowed
 
@@ -45,7 +45,7 @@ class PrometheusPages:
             raise BadRequest(f"the path {found.path!r} must not contain '..'")
         onward = headers.onward(request.headers, request.remote or "")
         target = self._prometheus.target(request.rel_url.raw_path_qs)
-        manner = Manner(_unreachable, _SECONDS, session=self._prometheus.session())
+        manner = ProxyOptions(_unreachable, _SECONDS, session=self._prometheus.session())
         return await forward(request, target, onward, manner)
 
 

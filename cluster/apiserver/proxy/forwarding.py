@@ -79,7 +79,7 @@ Failure = Callable[[Target, str], ApiError | web.Response]
 
 
 @dataclass(frozen=True, slots=True)
-class Manner:
+class ProxyOptions:
     """The options for proxying a request."""
 
     failure: Failure
@@ -94,7 +94,7 @@ class Manner:
 
 
 async def forward(
-    request: web.BaseRequest, target: Target, headers: CIMultiDict[str], manner: Manner
+    request: web.BaseRequest, target: Target, headers: CIMultiDict[str], manner: ProxyOptions
 ) -> web.StreamResponse:
     """
     Return the backend's response, or the result of `manner.failure` if the backend is unreachable.
@@ -132,7 +132,7 @@ async def _exchange(
     request: web.BaseRequest,
     target: Target,
     headers: CIMultiDict[str],
-    manner: Manner,
+    manner: ProxyOptions,
 ) -> web.StreamResponse:
     response: web.StreamResponse | None = None
     try:
@@ -198,7 +198,7 @@ async def _stream_response(
     await response.write_eof()
 
 
-def _failed(manner: Manner, target: Target, fault: BaseException) -> web.StreamResponse:
+def _failed(manner: ProxyOptions, target: Target, fault: BaseException) -> web.StreamResponse:
     failure = manner.failure(target, why(fault, target.authority))
     if isinstance(failure, ApiError):
         raise failure from None

@@ -14,7 +14,7 @@ from aiohttp import web
 from cluster.api import resources
 from cluster.apiserver.call import Call
 from cluster.apiserver.proxy import addresses, headers
-from cluster.apiserver.proxy.forwarding import Manner, Target, forward
+from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward
 from cluster.apiserver.proxy.links import Links
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.subresources.kubelet_proxy import KubeletProxy
@@ -113,7 +113,7 @@ class HttpProxy:
         onward = headers.onward(request.headers, request.remote or "")
         onward["X-Forwarded-Uri"] = raw_path
         links = Links(prefix, outer, target.authority)
-        return await forward(request, target, onward, Manner(_unreachable, rewriter=links))
+        return await forward(request, target, onward, ProxyOptions(_unreachable, rewriter=links))
 
 
 def split_scheme_name_port(text: str, what: str) -> SchemeNamePort:

@@ -13,7 +13,7 @@ from cluster.api import resources
 from cluster.apiserver.call import Call
 from cluster.apiserver.flags.options import Options
 from cluster.apiserver.proxy import headers
-from cluster.apiserver.proxy.forwarding import Manner, Target, forward
+from cluster.apiserver.proxy.forwarding import ProxyOptions, Target, forward
 from cluster.apiserver.registry.registry import Registry
 from cluster.apiserver.subresources import pod_log
 from cluster.apiserver.verbs import Verbs
@@ -92,7 +92,7 @@ class KubeletProxy:
         host, port = self.address_of(node)
         target = Target("https", host, port, path + (f"?{query}" if query else ""), self.context())
         onward = headers.onward(call.http.headers, call.http.remote or "")
-        return await forward(call.http, target, onward, Manner(_unreachable))
+        return await forward(call.http, target, onward, ProxyOptions(_unreachable))
 
 
 def _kubelet_query(call: Call, pod: Object) -> str:

@@ -16,7 +16,7 @@ from aiohttp import web
 from multidict import CIMultiDict
 from yarl import URL
 
-from cluster.apiserver.proxy.forwarding import CONNECT_SECONDS, Manner, Target, forward, new_session
+from cluster.apiserver.proxy.forwarding import CONNECT_SECONDS, ProxyOptions, Target, forward, new_session
 from cluster.apiserver.reads import watch_websocket
 from cluster.machinery.status_errors import ApiError, BadRequest, Forbidden, InternalError, NotFound, invalid
 from cluster.net.connection_errors import why
@@ -76,7 +76,7 @@ async def serve(request: web.BaseRequest, target: Target, headers: CIMultiDict[s
     """Stream the log. Raises ApiError."""
     if watch_websocket.is_requested(request):
         return await _serve_websocket(request, target, headers, pod)
-    manner = Manner(_unreachable, refusal=lambda status, text: refusal(status, text, pod))
+    manner = ProxyOptions(_unreachable, refusal=lambda status, text: refusal(status, text, pod))
     return await forward(request, target, headers, manner)
 
 

@@ -11,7 +11,7 @@ from yarl import URL
 from cluster.apiserver.authentication.authenticator import WEBSOCKET_TOKEN_PREFIX
 from cluster.apiserver.call import Call
 from cluster.apiserver.proxy import headers as proxied
-from cluster.apiserver.proxy.forwarding import Failure, Manner, Target, forward
+from cluster.apiserver.proxy.forwarding import Failure, ProxyOptions, Target, forward
 from cluster.machinery.status_errors import ApiError, ServiceUnavailable
 from federation.apiserver.views.view_request import CLUSTER_PARAMETER
 from federation.membership.member_clients import Member
@@ -43,7 +43,7 @@ async def send_on(call: Call, member: Member, path: str, query: str) -> web.Stre
     onward = proxied.onward(call.http.headers, call.http.remote or "")
     _without_our_tokens(onward)
     onward.update(member.client.credentials())
-    return await forward(call.http, target, onward, Manner(_unreachable(member.name)))
+    return await forward(call.http, target, onward, ProxyOptions(_unreachable(member.name)))
 
 
 def _without_our_tokens(headers: CIMultiDict[str]) -> None:
