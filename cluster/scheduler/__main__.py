@@ -17,13 +17,15 @@ from cluster.settings import SCHEDULER_PORT
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="kube-scheduler", description="Assigns Pods to Nodes.", allow_abbrev=False)
     add_component_flags(parser, lease="kube-scheduler", port=SCHEDULER_PORT)
-    parser.add_argument("--config", help="file with a KubeSchedulerConfiguration: profiles, plugins, their arguments")
-    parser.add_argument("--scheduler-name", default=DEFAULT_SCHEDULER, help="which Pods are ours: spec.schedulerName")
+    parser.add_argument("--config", help="KubeSchedulerConfiguration file with profiles, plugins and their arguments")
+    parser.add_argument(
+        "--scheduler-name", default=DEFAULT_SCHEDULER, help="schedule Pods with this spec.schedulerName"
+    )
     return parser
 
 
 def parse(argv: Sequence[str]) -> tuple[argparse.Namespace, Configuration]:
-    """Flags win over what the file says of the same. Exits with 2 for a wrong flag or file."""
+    """Parse the flags and the configuration file. Flags take precedence. Exits with 2 if either is invalid."""
     parser = _parser()
     path = _config_in(argv)
     if not path:
@@ -34,29 +36,29 @@ def parse(argv: Sequence[str]) -> tuple[argparse.Namespace, Configuration]:
         configuration = read_configuration(path)
     except (OSError, ValueError) as error:
         parser.error(str(error))
-    # Defaults that are strings go through the flag's own reading, as if they had been typed.
-    parser.set_defaults(**{name: _typed(value) for name, value in configuration.flags.items()})
+    # argparse converts string defaults with the flag's type, as if they were given on the command line.
+    parser.set_defaults(**{name: _as_flag_value(value) for name, value in configuration.flags.items()})
     given = list(argv)
-    if configuration.kubeconfig and not any(word.partition("=")[0] == "--kubeconfig" for word in given):
+    if configuration.kubeconfig and not any(arg.partition("=")[0] == "--kubeconfig" for arg in given):
         given.append(f"--kubeconfig={configuration.kubeconfig}")
     options = parse_flags(parser, given)
     if configuration.without_effect:
         names = ", ".join(configuration.without_effect)
-        sys.stderr.write(f"{parser.prog}: {path}: ignored, they change nothing here: {names}\n")
+        sys.stderr.write(f"{parser.prog}: {path}: ignoring fields that have no effect: {names}\n")
     return options, configuration
 
 
 def _config_in(argv: Sequence[str]) -> str:
-    """The file, which has to be known before the flags are read: it gives their defaults."""
+    """Return the --config path. It is needed before parsing, because the file provides the flag defaults."""
     found = ""
-    for word, following in zip(argv, [*argv[1:], ""], strict=True):
-        name, is_given, value = word.partition("=")
+    for arg, following in zip(argv, [*argv[1:], ""], strict=True):
+        name, is_given, value = arg.partition("=")
         if name == "--config":
             found = value if is_given else following
     return found
 
 
-def _typed(value: object) -> str:
+def _as_flag_value(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 

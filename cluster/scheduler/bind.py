@@ -1,11 +1,8 @@
 """
-Bind a Pod to the Node that the scheduling cycle chose.
+Bind a Pod to the Node that the scheduling cycle selected.
 
-The only place on the client side that sets `spec.nodeName`. It posts a Binding and never patches the Pod, so two
-schedulers racing for one Pod are settled by the apiserver: the second gets 409.
-
-Called by   cluster.scheduler.scheduler, once a Pod, after room on the Node is assumed.
-Not here    choosing the Node (cycle.py); trying again (queue.py).
+This is the only client code that sets `spec.nodeName`. It creates a Binding rather than patching the Pod, so the API
+server resolves a race between two schedulers: the second gets a 409.
 """
 
 from cluster.api import resources
@@ -18,14 +15,14 @@ async def bind_pod(client: ApiClient, pod: PodInfo, node_name: str) -> None:
     Assign a Pod to a Node by creating its Binding.
 
     Args:
-        client: Needs leave to `create` on `pods/binding`.
-        pod: Its uid guards against a Pod deleted and made anew under the same name.
-        node_name: `metadata.name` of the Node. Nobody checks here that it exists.
+        client: Needs permission to `create` `pods/binding`.
+        pod: Its UID guards against a Pod that was recreated with the same name.
+        node_name: `metadata.name` of the Node. Its existence is not checked.
 
     Raises:
-        Conflict: Bound already, perhaps elsewhere, or another uid. Drop the Pod; the watch will tell.
-        NotFound: Deleted meanwhile. Drop the Pod.
-        ServiceUnavailable: Outcome unknown. Try again after a while; binding twice is refused.
+        Conflict: The Pod is already bound or has another UID. Drop it; the watch delivers its state.
+        NotFound: The Pod was deleted. Drop it.
+        ServiceUnavailable: The outcome is unknown. Retry later; a second binding is rejected.
     """
     binding = {
         "apiVersion": "v1",

@@ -1,8 +1,8 @@
 """
-All Nodes and the Pods on them, as the scheduler sees them: what informers told, plus what it has just decided.
+The scheduler's cache of Nodes and their Pods: informer state plus its own recent decisions.
 
-A Pod is *assumed* on its Node from the decision until the watch shows the binding, so that the next Pod does not
-get the same room. No I/O.
+A Pod is *assumed* on its Node from the decision until the watch shows the binding, so that its resources are not given
+to the next Pod. No I/O.
 """
 
 from collections import Counter, defaultdict
@@ -14,43 +14,43 @@ from cluster.scheduler.pod_info import Mark, PodInfo
 from cluster.scheduler.pod_terms import PodTerm
 
 SMALL_DOMAIN = 8
-"""Nodes. In a smaller topology domain each is looked at again when a Pod comes to or leaves one of them."""
+"""In a topology domain with at most this many Nodes, a Pod change re-evaluates every Node."""
 
 
 KEPT_CHANGES = 20_000
 
 Change = tuple[str, Mark | None, int]
-"""Name of a Node, and what rules see of the Pod that came to it (1) or left it (-1); without: the Node changed."""
+"""A Node's name, and the Pod that was added (1) or removed (-1). Without a Pod, the Node itself changed."""
 
 
 class ClusterState:
     def __init__(self) -> None:
         self.nodes: dict[str, NodeInfo] = {}
         self.ready: dict[str, NodeInfo] = {}
-        """Those whose Node object is known."""
-        self._place: dict[str, str] = {}
+        """Nodes whose Node object is known."""
+        self._node_of_pod: dict[str, str] = {}
         self._assumed: set[str] = set()
         self.namespace_labels: dict[str, Mapping[str, str]] = {}
         self.terms: dict[PodTerm, Counter[str]] = {}
-        """Rules that the Pods here have about others, with the number of their Pods by topology value."""
+        """The affinity terms of scheduled Pods, with the number of such Pods per topology value."""
         self.rules_version = 0
-        """Grows when such a rule appears or goes, and when a namespace gets other labels."""
+        """Incremented when a term is added or removed, or a namespace's labels change."""
         self.namespaces_version = 0
         self.image_nodes: Counter[str] = Counter()
-        """On how many Nodes an image is."""
+        """The number of Nodes that have each image."""
         self.generation = 0
         self.changes: list[Change] = []
-        """One at each generation; the oldest are dropped."""
+        """One change per generation. The oldest are dropped."""
         self.labelled: dict[tuple[str, frozenset[tuple[str, str]]], dict[str, tuple[str, PodInfo]]] = {}
-        """The Pods on Nodes by namespace and labels, then by uid; each with its Node's name."""
+        """Scheduled Pods and their Node names, by namespace and labels, then by UID."""
         self.nominated: dict[str, tuple[str, PodInfo]] = {}
-        """Node that preemption makes room on, by the uid of the Pod it is for."""
+        """The nominated Node of each preempting Pod, by Pod UID."""
         self.nominated_on: dict[str, dict[str, PodInfo]] = {}
-        """The same by Node."""
+        """Nominated Pods by Node."""
         self.claim_users: dict[Key, set[str]] = {}
-        """Uids of the Pods on Nodes that name a PersistentVolumeClaim."""
+        """UIDs of the scheduled Pods that use each PersistentVolumeClaim."""
         self._expected: Counter[PodTerm] = Counter()
-        """Rules of those Pods, which concern whoever wants to go to their Nodes."""
+        """The affinity terms of nominated Pods, which also apply to other Pods on their Nodes."""
         self._domains: dict[str, defaultdict[str, set[str]]] = {}
         self._order: list[str] = []
 
@@ -85,7 +85,7 @@ class ClusterState:
             return
         self.image_nodes.subtract(info.images.keys())
         for pod in info.pods.values():
-            self._hold(pod, info, -1)
+            self._count_terms(pod, info, -1)
         for key, domains in self._domains.items():
             value = info.labels.get(key)
             if value is not None:
@@ -95,7 +95,7 @@ class ClusterState:
     def _enter_totals(self, info: NodeInfo) -> None:
         self.image_nodes.update(info.images.keys())
         for pod in info.pods.values():
-            self._hold(pod, info, 1)
+            self._count_terms(pod, info, 1)
         for key, domains in self._domains.items():
             value = info.labels.get(key)
             if value is not None:
@@ -103,13 +103,13 @@ class ClusterState:
                 domains[value].add(info.name)
 
     def _touch(self, domain: set[str]) -> None:
-        """Its size changed: what small domains are told by may have."""
+        """Mark the Nodes of a small domain as changed, because the domain's size changed."""
         if len(domain) <= SMALL_DOMAIN:
             for name in domain:
                 self._changed(self.nodes[name])
 
     def order(self) -> list[str]:
-        """The Nodes, one of each zone in turn, so that the first few are in all of them."""
+        """Return the Nodes interleaved by zone, so that any sample covers all zones."""
         if not self._order:
             zones: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
             for name, info in self.ready.items():
@@ -121,7 +121,7 @@ class ClusterState:
         return self._order
 
     def domains(self, topology_key: str) -> Mapping[str, set[str]]:
-        """Names of Nodes by their value of this label."""
+        """Return the Node names for each value of a topology label."""
         found = self._domains.get(topology_key)
         if found is None:
             found = self._domains[topology_key] = defaultdict(set)
@@ -132,7 +132,7 @@ class ClusterState:
         return found
 
     def is_large(self, topology_key: str, value: str) -> bool:
-        """Whether so many Nodes have this value of the label that they are not looked at one by one."""
+        """Return whether a topology domain is too large for its Nodes to be re-evaluated individually."""
         return len(self.domains(topology_key).get(value, ())) > SMALL_DOMAIN
 
     # --- Pods ----------------------------------------------------------------------------------------------
@@ -144,22 +144,22 @@ class ClusterState:
         self._assumed.add(pod.uid)
 
     def forget(self, uid: str) -> str:
-        """The binding failed: the room on this Node is free again. "" once the watch has shown the Pod bound."""
+        """Undo an assumed Pod after a failed binding. Return its Node, or "" if it was not assumed."""
         return self.remove_pod(uid) if uid in self._assumed else ""
 
     def is_assumed(self, uid: str) -> bool:
         return uid in self._assumed
 
     def set_pod(self, pod: PodInfo) -> PodInfo | None:
-        """The watch shows a bound Pod; it replaces what was known of it, which is returned."""
+        """Record a bound Pod from the watch, and return the previous entry."""
         self._assumed.discard(pod.uid)
-        known = self._place.get(pod.uid)
+        known = self._node_of_pod.get(pod.uid)
         before = None
         if known is not None:
             before = self.nodes[known].pods[pod.uid]
-            if known == pod.node_name and _counts_alike(before, pod):
+            if known == pod.node_name and _same_for_scheduling(before, pod):
                 pod.shape = before.shape
-                self.nodes[known].pods[pod.uid] = pod  # its status changed; nothing that counts
+                self.nodes[known].pods[pod.uid] = pod  # the change does not affect scheduling
                 self.labelled[_labels_of(pod)][pod.uid] = (known, pod)
                 if pod.shape.ports:
                     self.nodes[known].with_ports[pod.uid] = pod
@@ -171,16 +171,16 @@ class ClusterState:
         return before
 
     def remove_pod(self, uid: str) -> str:
-        """Name of the Node that it was on, or was about to be."""
+        """Remove a Pod and return the name of the Node it was bound to or assumed on."""
         self._assumed.discard(uid)
-        name = self._place.pop(uid, "")
+        name = self._node_of_pod.pop(uid, "")
         if not name:
             return ""
         info = self.nodes[name]
         pod = info.pods[uid]
         info.remove(uid)
         if info.node is not None:
-            self._hold(pod, info, -1)
+            self._count_terms(pod, info, -1)
         elif not info.pods:
             del self.nodes[name]
         if pod.shape.has_disks:
@@ -195,10 +195,10 @@ class ClusterState:
     def _add(self, pod: PodInfo, node_name: str) -> None:
         info = self.nodes.setdefault(node_name, NodeInfo(node_name))
         info.add(pod)
-        self._place[pod.uid] = node_name
+        self._node_of_pod[pod.uid] = node_name
         self.labelled.setdefault(_labels_of(pod), {})[pod.uid] = (node_name, pod)
         if info.node is not None:
-            self._hold(pod, info, 1)
+            self._count_terms(pod, info, 1)
         if pod.shape.has_disks:
             self._use_claims(pod, 1)
         self._changed(info, pod.mark, 1)
@@ -212,8 +212,8 @@ class ClusterState:
                 if not users:
                     del self.claim_users[claim]
 
-    def _hold(self, pod: PodInfo, info: NodeInfo, sign: int) -> None:
-        """Count the Pod's rules about others in the domains of its Node."""
+    def _count_terms(self, pod: PodInfo, info: NodeInfo, sign: int) -> None:
+        """Add or subtract the Pod's affinity terms in its Node's topology domains."""
         for term in pod.shape.terms:
             value = info.labels.get(term.topology_key)
             if value is not None:
@@ -236,7 +236,7 @@ class ClusterState:
             self.rules_version += 1
 
     def set_namespace(self, name: str, labels: Mapping[str, str] | None) -> None:
-        """None: it is gone."""
+        """Set a namespace's labels. None means that the namespace was deleted."""
         if self.namespace_labels.get(name) == labels:
             return
         if labels is None:
@@ -246,7 +246,7 @@ class ClusterState:
         self.namespaces_version += 1
         self.rules_version += 1
 
-    # --- room that is being made ---------------------------------------------------------------------------
+    # --- nominations ---
 
     def nominate(self, pod: PodInfo, node_name: str) -> None:
         self.forget_nomination(pod.uid)
@@ -258,7 +258,7 @@ class ClusterState:
         self._changed_by_name(node_name)
 
     def forget_nomination(self, uid: str) -> str:
-        """Name of the Node that was kept for the Pod."""
+        """Remove a Pod's nomination and return the nominated Node's name."""
         name, pod = self.nominated.pop(uid, ("", None))
         if pod is None:
             return ""
@@ -272,13 +272,13 @@ class ClusterState:
         return name
 
     def nominated_to(self, node_name: str, priority: int, but: str = "") -> list[PodInfo]:
-        """Pods of this priority or more that the Node is being cleared for, other than `but`."""
+        """Return the Pods nominated to a Node with at least this priority, except `but`."""
         expected = self.nominated_on.get(node_name)
         if not expected:
             return []
         return [pod for uid, pod in expected.items() if uid != but and pod.priority >= priority]
 
-    # --- what changed --------------------------------------------------------------------------------------
+    # --- change log ---
 
     def bound_pods(self) -> Iterable[tuple[NodeInfo, PodInfo]]:
         for info in self.ready.values():
@@ -297,14 +297,14 @@ class ClusterState:
             del self.changes[:KEPT_CHANGES]
 
     def changes_since(self, generation: int) -> list[Change] | None:
-        """What happened after `generation`; None when that is too long ago to know."""
+        """Return the changes after `generation`, or None if they are no longer in the log."""
         count = self.generation - generation
         if count > len(self.changes):
             return None
         return self.changes[len(self.changes) - count :] if count else []
 
     def changed_since(self, generation: int) -> set[str] | None:
-        """The same as names of Nodes."""
+        """Return the names of the Nodes that changed after `generation`, or None if unknown."""
         changes = self.changes_since(generation)
         return None if changes is None else {name for name, _, _ in changes}
 
@@ -313,8 +313,8 @@ def _labels_of(pod: PodInfo) -> tuple[str, frozenset[tuple[str, str]]]:
     return pod.key.namespace, frozenset(pod.labels.items())
 
 
-def _counts_alike(before: PodInfo, after: PodInfo) -> bool:
-    """Whether a Pod that changed means to others what it meant."""
+def _same_for_scheduling(before: PodInfo, after: PodInfo) -> bool:
+    """Return whether a Pod update leaves its effect on other Pods unchanged."""
     return (
         before.terminating == after.terminating
         and before.labels == after.labels

@@ -1,6 +1,4 @@
-"""
-What a Pod's status says of its scheduling, as patches. Pure.
-"""
+"""Build patches for the scheduling fields of a Pod's status. Pure."""
 
 import datetime
 
@@ -15,10 +13,10 @@ def not_scheduled(
     pod: Object, message: str, nominated_node: str | None = None, reason: str = UNSCHEDULABLE
 ) -> Object | None:
     """
-    The strategic merge patch for pods/status; None when the status says so already.
+    Return the strategic merge patch for an unscheduled Pod, or None if its status is up to date.
 
     Args:
-        nominated_node: where room is made for the Pod; empty: nowhere any more, None: as it was.
+        nominated_node: the nominated Node; "" clears it and None leaves it unchanged.
     """
     status = pod.get("status") or {}
     before = _condition(status, "PodScheduled")
@@ -36,7 +34,7 @@ def no_longer_nominated(pod: Object) -> Object | None:
 
 
 def preempted(pod: Object, scheduler_name: str) -> Object | None:
-    """For a victim, before it is deleted: why it goes."""
+    """Return the DisruptionTarget patch for a preemption victim, or None if it is already set."""
     reason = "PreemptionByScheduler"
     before = _condition(pod.get("status") or {}, "DisruptionTarget")
     if (before.get("status"), before.get("reason")) == ("True", reason):

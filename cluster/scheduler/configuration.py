@@ -1,8 +1,8 @@
 """
-The file of `--config`: a KubeSchedulerConfiguration (kubescheduler.config.k8s.io/v1) with upstream's field names.
+Read the `--config` file, a KubeSchedulerConfiguration (kubescheduler.config.k8s.io/v1).
 
-Pure, except for `read_configuration`. What cannot be done is refused; what only tunes upstream's own way of working is
-named in `without_effect`.
+Pure, except for `read_configuration`. Unsupported settings are rejected. Settings that only tune upstream's
+implementation are listed in `without_effect`.
 """
 
 from collections.abc import Mapping
@@ -38,13 +38,13 @@ class Configuration:
     last_backoff: float = LAST_BACKOFF
     kubeconfig: str = ""
     flags: Mapping[str, Any] = field(default_factory=dict)
-    """What the file says of leader election, by the name of the flag that says the same."""
+    """The file's leader election settings, by the name of the equivalent flag."""
     without_effect: tuple[str, ...] = ()
-    """Fields that change nothing here."""
+    """Fields that are accepted but have no effect."""
 
 
 def read_configuration(path: str) -> Configuration:
-    """Raises OSError, or ValueError that tells every fault with its path."""
+    """Read and validate the file. Raises OSError, or ValueError listing every invalid field."""
     given, reading = read(path, KIND, (API_VERSION,))
     found = _configuration(given, reading)
     reading.finish(KIND)
@@ -61,7 +61,7 @@ def _configuration(given: Fields, reading: Reading) -> Configuration:
         ),
     )  # fmt: skip
     if given.get("extenders"):
-        reading.faults.append(forbidden("extenders", "this scheduler asks no other program"))
+        reading.faults.append(forbidden("extenders", "scheduler extenders are not supported"))
     client = reading.fields(given.get("clientConnection"), "clientConnection")
     reading.known(client, "clientConnection", ("kubeconfig", *_CLIENT_TUNES))
     election = reading.fields(given.get("leaderElection"), "leaderElection")

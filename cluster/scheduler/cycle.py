@@ -1,8 +1,8 @@
 """
-One Pod: filter the Nodes, score those that are left, choose.
+The scheduling cycle for one Pod: filter the Nodes, score the feasible ones, and select the best.
 
-Pure apart from the state it reads. What Nodes think of a kind of Pod is kept in `equivalence.py`; here it is found
-out of which kind a Pod is.
+Pure apart from the state it reads. This module assigns each Pod to an equivalence class (its `Kind`), and
+`equivalence.py` caches the per-Node results for each class.
 """
 
 import random
@@ -17,7 +17,7 @@ from cluster.scheduler.equivalence import MIN_NODES_TO_FIND, EquivalenceClass
 from cluster.scheduler.plugins.affinity_and_spread import Rules
 from cluster.scheduler.plugins.claims import NO_DEVICE, WITHOUT_DEVICE, Claims, Unmet
 from cluster.scheduler.plugins.default_selector import DefaultSelectors
-from cluster.scheduler.plugins.filters import Refusal
+from cluster.scheduler.plugins.filters import Rejection
 from cluster.scheduler.pod_info import PodInfo, PodShape
 from cluster.scheduler.pod_terms import PodTerm, Spread
 from cluster.scheduler.preemption import Budget, Preemption, Preemptor, ineligible
@@ -25,28 +25,28 @@ from cluster.scheduler.profile import DEFAULT_PROFILE, Profile
 from cluster.scheduler.volumes.pod_volumes import Volumes
 from cluster.scheduler.what_if import Veto
 
-KEPT_JUDGEMENTS = 200_000
-"""Of single Nodes, over all kinds of Pods: about 60 MB."""
-MOST_KINDS, FEWEST_KINDS = 256, 16
-KEPT_TEMPLATES = 4096
+MAX_CACHED_RESULTS = 200_000
+"""Maximum cached per-Node results across all equivalence classes: about 60 MB."""
+MAX_CLASSES, MIN_CLASSES = 256, 16
+MAX_CACHED_TEMPLATES = 4096
 
 Template = tuple[object, ...]
 Kind = tuple[PodShape, int, str, Rules | None]
-"""With the priority and, where other Pods matter, the namespace."""
+"""An equivalence class key: shape, priority and, if other Pods matter, namespace and rules."""
 
 
 class Unschedulable(Exception):
-    """No Node takes the Pod. Its text is upstream's, for condition and event."""
+    """No Node fits the Pod. The message is upstream's, for the condition and the Event."""
 
     def __init__(
         self,
         node_count: int,
-        refusals: Mapping[Refusal, int] | None = None,
+        refusals: Mapping[Rejection, int] | None = None,
         *,
         reason: str = "",
         plugin: str = "",
     ) -> None:
-        """`reason` and `plugin`: what refused the Pod before any Node was asked."""
+        """`reason` and `plugin` describe a rejection that happened before any Node was evaluated."""
         self.node_count = node_count
         refusals = refusals or {}
         self.reason = reason
@@ -54,7 +54,7 @@ class Unschedulable(Exception):
         super().__init__(fit_message(node_count, refusals, reason))
 
 
-def fit_message(node_count: int, refusals: Mapping[Refusal, int], reason: str = "") -> str:
+def fit_message(node_count: int, refusals: Mapping[Rejection, int], reason: str = "") -> str:
     """`0/5 nodes are available: 1 node(s) were unschedulable, 4 Insufficient cpu.`"""
     if not node_count:
         return "no nodes available to schedule pods"
@@ -77,22 +77,22 @@ class Cycle:
         profile: Profile = DEFAULT_PROFILE,
         selectors: DefaultSelectors | None = None,
         claims: Claims | None = None,
-        dice: random.Random | None = None,
+        rng: random.Random | None = None,
         devices: DynamicResources | None = None,
         volumes: Volumes | None = None,
     ) -> None:
-        """`devices` gives out what Pods claim; without it they wait for others to do so."""
+        """`devices` allocates ResourceClaims. Without it, Pods wait for another component to allocate them."""
         self._devices, self._volumes = devices, volumes
         self._state, self._profile = state, profile
         self._selectors, self._claims = selectors or DefaultSelectors(), claims
-        self._dice = dice or random.Random()  # noqa: S311  (breaks ties, guards nothing)
+        self._rng = rng or random.Random()  # noqa: S311  (only breaks ties)
         self._classes: OrderedDict[Kind, EquivalenceClass] = OrderedDict()
         self._preemptors: dict[Kind, Preemptor] = {}
         self._kinds: dict[Template, Kind] = {}
         self._versions = (0, 0)
 
     def choose(self, pod: PodInfo) -> str:
-        """Name of the best Node. Raises Unschedulable."""
+        """Return the name of the best Node. Raises Unschedulable."""
         if not self._state.ready:
             raise Unschedulable(0)
         veto = self._veto_of(pod)
@@ -101,22 +101,22 @@ class Cycle:
             raise Unschedulable(len(self._state.ready), reason=unmet.reason, plugin=unmet.plugin)
         if pod.shape.only_nodes == frozenset() and "NodeAffinity" in self._profile.filters:
             raise Unschedulable(len(self._state.ready), reason="pod affinity terms conflict", plugin="NodeAffinity")
-        judges = self._class_of(pod)
+        equivalence = self._class_of(pod)
         claims = bool(pod.pod["spec"].get("resourceClaims")) and "DynamicResources" in self._profile.filters
         if claims and self._devices is not None and unmet in (None, WITHOUT_DEVICE):
-            return self._choose_with_devices(pod, judges, self._devices, veto)
+            return self._choose_with_devices(pod, equivalence, self._devices, veto)
         if unmet is not None and unmet.refusal is not None:
-            raise Unschedulable(len(self._state.ready), judges.refusals_and(unmet.refusal, veto))
-        kept_for_it, _ = self._state.nominated.get(pod.uid, ("", None))
-        if kept_for_it and judges.refusal_now(pod, kept_for_it, veto) is None:
-            return kept_for_it
-        found = judges.choose(veto)
+            raise Unschedulable(len(self._state.ready), equivalence.refusals_and(unmet.refusal, veto))
+        nominated, _ = self._state.nominated.get(pod.uid, ("", None))
+        if nominated and equivalence.refusal_now(pod, nominated, veto) is None:
+            return nominated
+        found = equivalence.choose(veto)
         if found is None:
-            raise Unschedulable(len(self._state.ready), judges.refusals(veto))
+            raise Unschedulable(len(self._state.ready), equivalence.refusals(veto))
         return found
 
     def _veto_of(self, pod: PodInfo) -> Veto | None:
-        """What its volumes say to Nodes; None when they do not matter. Raises Unschedulable when it has to wait."""
+        """Return the Pod's volume filter, or None if it has none. Raises Unschedulable if a claim is not ready."""
         if not pod.shape.has_disks or self._volumes is None:
             return None
         found = self._volumes.of(pod, self._profile.filters)
@@ -125,52 +125,52 @@ class Cycle:
         return found.refusal if found.checks else None
 
     def _choose_with_devices(
-        self, pod: PodInfo, judges: EquivalenceClass, devices: DynamicResources, veto: Veto | None
+        self, pod: PodInfo, equivalence: EquivalenceClass, devices: DynamicResources, veto: Veto | None
     ) -> str:
-        """The best of the Nodes that have all that the Pod claims. Raises Unschedulable."""
+        """Return the best Node that can satisfy the Pod's ResourceClaims. Raises Unschedulable."""
         ready = self._state.ready
 
-        def takes(name: str) -> bool:
-            return judges.refusal_now(pod, name, veto) is None
+        def fits(name: str) -> bool:
+            return equivalence.refusal_now(pod, name, veto) is None
 
         try:
-            places = devices.places(pod, ready, takes, MIN_NODES_TO_FIND)
+            places = devices.places(pod, ready, fits, MIN_NODES_TO_FIND)
         except CannotAllocate as error:
             raise Unschedulable(len(ready), reason=str(error), plugin="DynamicResources") from error
-        kept_for_it, _ = self._state.nominated.get(pod.uid, ("", None))
-        if kept_for_it in places:
-            return kept_for_it
+        nominated, _ = self._state.nominated.get(pod.uid, ("", None))
+        if nominated in places:
+            return nominated
         shape = replace(pod.shape, only_nodes=frozenset(places))
         found = self._class_of(replace(pod, shape=shape)).choose() if places else None
         if found is None:
-            raise Unschedulable(len(ready), judges.refusals_and(NO_DEVICE, veto))
+            raise Unschedulable(len(ready), equivalence.refusals_and(NO_DEVICE, veto))
         return found
 
-    def refusal_on(self, pod: PodInfo, node_name: str) -> Refusal | None:
-        """What this one Node says to the Pod now."""
+    def refusal_on(self, pod: PodInfo, node_name: str) -> Rejection | None:
+        """Return why one Node rejects the Pod now, or None if it fits."""
         try:
             veto = self._veto_of(pod)
         except Unschedulable as why:
-            return Refusal(min(why.plugins), (why.reason,), True)
+            return Rejection(min(why.plugins), (why.reason,), True)
         return self._class_of(pod).refusal_now(pod, node_name, veto)
 
     def ineligible_to_preempt(self, pod: PodInfo) -> str:
-        """After `choose` found no Node: why the Pod may not preempt others; empty when it may."""
-        cleared, _ = self._state.nominated.get(pod.uid, ("", None))
-        return ineligible(pod, self._class_of(pod), self._state.ready.get(cleared), self._veto_of(pod))
+        """Return why the Pod may not preempt others, or "" if it may. Call after `choose` has failed."""
+        nominated, _ = self._state.nominated.get(pod.uid, ("", None))
+        return ineligible(pod, self._class_of(pod), self._state.ready.get(nominated), self._veto_of(pod))
 
     def preempt(self, pod: PodInfo, budgets: Sequence[Budget]) -> Preemption | str:
-        """After `choose` found no Node: how to make room on one, or why none can be made."""
-        kind, judges, veto = self._kind_of(pod), self._class_of(pod), self._veto_of(pod)
+        """Return a preemption plan, or why there is none. Call after `choose` has failed."""
+        kind, equivalence, veto = self._kind_of(pod), self._class_of(pod), self._veto_of(pod)
         if veto is not None:
-            return Preemptor(judges, self._state, self._profile, self._dice, veto).plan(pod, budgets)
+            return Preemptor(equivalence, self._state, self._profile, self._rng, veto).plan(pod, budgets)
         preemptor = self._preemptors.get(kind)
         if preemptor is None:
-            preemptor = Preemptor(judges, self._state, self._profile, self._dice)
+            preemptor = Preemptor(equivalence, self._state, self._profile, self._rng)
             if kind in self._classes:
                 self._preemptors[kind] = preemptor
             else:
-                judges.choose()  # one that is not kept has forgotten what it said
+                equivalence.choose()  # an uncached class must evaluate the Nodes again
         return preemptor.plan(pod, budgets)
 
     def _class_of(self, pod: PodInfo) -> EquivalenceClass:
@@ -178,10 +178,10 @@ class Cycle:
         found = self._classes.pop(kind, None)
         if found is None:
             _, _, _, rules = kind
-            found = EquivalenceClass(pod, rules, self._state, self._profile, self._dice)
+            found = EquivalenceClass(pod, rules, self._state, self._profile, self._rng)
             if pod.shape.only_nodes is not None:
-                return found  # as many kinds as Nodes, each of one Pod
-            kept = max(FEWEST_KINDS, min(MOST_KINDS, KEPT_JUDGEMENTS // len(self._state.ready)))
+                return found  # not cached: there would be one class per Node, each with one Pod
+            kept = max(MIN_CLASSES, min(MAX_CLASSES, MAX_CACHED_RESULTS // len(self._state.ready)))
             while len(self._classes) >= kept:
                 dropped, _ = self._classes.popitem(last=False)
                 self._preemptors.pop(dropped, None)
@@ -189,9 +189,9 @@ class Cycle:
         return found
 
     def _kind_of(self, pod: PodInfo) -> Kind:
-        """Equal for Pods that every Node judges alike."""
+        """Return the Pod's equivalence class key. Every Node treats Pods with equal keys the same."""
         versions = (self._state.rules_version, self._selectors.version)
-        if versions != self._versions or len(self._kinds) > KEPT_TEMPLATES:
+        if versions != self._versions or len(self._kinds) > MAX_CACHED_TEMPLATES:
             self._versions = versions
             self._kinds.clear()
         owner = next((o["uid"] for o in pod.pod["metadata"].get("ownerReferences") or () if o.get("controller")), "")
@@ -204,7 +204,7 @@ class Cycle:
         return kind
 
     def _rules_of(self, pod: PodInfo) -> Rules | None:
-        """None when other Pods do not matter."""
+        """Return the affinity and spread rules that apply to the Pod, or None if there are none."""
         shape, profile, state = pod.shape, self._profile, self._state
         namespace, labels = pod.key.namespace, pod.labels
         among = state.namespace_labels.get(namespace, {})
@@ -219,7 +219,7 @@ class Cycle:
                 if (filters if term.anti and not term.weight else scores) and term.matches(namespace, labels, among)
             )
         spreads = self._spreads_of(pod)
-        if shape.only_nodes is not None and len(shape.only_nodes) < 2:  # nothing to compare
+        if shape.only_nodes is not None and len(shape.only_nodes) < 2:  # nothing to score
             own, held = tuple(t for t in own if not t.weight), tuple(t for t in held if t.anti and not t.weight)
             spreads = tuple(spread for spread in spreads if spread.hard)
         if not own and not held and not spreads:

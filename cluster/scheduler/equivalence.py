@@ -1,10 +1,9 @@
 """
-All Nodes as they judge Pods of one kind, remembered from one Pod to the next.
+Cache the per-Node filter and score results for one equivalence class of Pods.
 
-Replicas of a template are judged alike, so after each Pod only the Nodes that changed are judged again. Nodes to
-which other Pods mean the same stand in one group, where the best by its own points is first: choosing costs as many
-steps as there are groups, not Nodes. A kind that is new looks at a sample of the Nodes for each Pod, as upstream
-does for every Pod, until it knows them all.
+Replicas of a template get the same results, so only Nodes that changed are re-evaluated between Pods. Nodes with the
+same relation to other Pods form a group, ordered by resource score, so selection costs one step per group rather than
+per Node. A new class evaluates a sample of the Nodes for each Pod, as upstream always does, until it has seen all.
 """
 
 import heapq
@@ -17,42 +16,42 @@ from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.plugins import scores
 from cluster.scheduler.plugins.affinity_and_spread import Neighbours, Rules
-from cluster.scheduler.plugins.filters import NOT_NAMED, Refusal, refusal
+from cluster.scheduler.plugins.filters import NOT_NAMED, Rejection, refusal
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.profile import Profile
 from cluster.scheduler.what_if import Veto, WhatIf
 
 MIN_NODES_TO_FIND = 100
 MIN_PERCENT_TO_FIND = 5
-GONE = Refusal("", (), True)
-"""Of a Node that is no more."""
+NODE_DELETED = Rejection("", (), True)
+"""The result for a deleted Node."""
 
 
-class Place(NamedTuple):
-    """What comparing Nodes needs of one; equal for those that differ in their own points only."""
+class GroupKey(NamedTuple):
+    """The inputs to score normalization. Equal for Nodes that differ only in their resource score."""
 
     disliked: int
     preferred: int
     images: tuple[tuple[str, int], ...] = ()
     alone: str = ""
-    """Name of a Node that room is being made on: it is judged by itself."""
+    """The name of a Node with nominated Pods, which forms its own group."""
     around: tuple[object, ...] = ()
 
 
 _Entry = tuple[int, float, str]
-"""Points (negative: a heap gives the least first), a number that breaks ties, the Node's name."""
+"""The negated score (for a min-heap), a random tie-breaker, and the Node's name."""
 
 
-def nodes_to_find(count: int, percentage: int, *, choosy: bool) -> int:
+def nodes_to_find(count: int, percentage: int, *, has_preferences: bool) -> int:
     """
-    How many more Nodes that can take a Pod are enough to choose among.
+    Return how many more feasible Nodes to find before selecting one.
 
-    Upstream's numbers where they are asked for, and for Pods that prefer some Nodes. For others the least is enough:
-    the next Pod of the kind sees more.
+    Uses upstream's formula if a percentage is configured or the Pod has preferences. Otherwise the minimum is enough,
+    because the next Pod of the class evaluates more Nodes.
     """
     if count < MIN_NODES_TO_FIND:
         return count
-    if not percentage and not choosy:
+    if not percentage and not has_preferences:
         return MIN_NODES_TO_FIND
     percentage = percentage or max(50 - count // 125, MIN_PERCENT_TO_FIND)
     return max(count * percentage // 100, MIN_NODES_TO_FIND)
@@ -62,60 +61,60 @@ def nodes_to_find(count: int, percentage: int, *, choosy: bool) -> int:
 class _Group:
     heap: list[_Entry] = field(default_factory=list)
     size: int = 0
-    """Nodes in it; the heap has entries that no longer hold as well."""
+    """The number of Nodes in the group. The heap also contains stale entries."""
 
 
 class EquivalenceClass:
-    """Build one with a Pod of the kind; `choose` then serves all of them."""
+    """The cached results for one class. Build it from any Pod of the class; `choose` then serves all of them."""
 
     def __init__(
-        self, pod: PodInfo, rules: Rules | None, state: ClusterState, profile: Profile, dice: random.Random
+        self, pod: PodInfo, rules: Rules | None, state: ClusterState, profile: Profile, rng: random.Random
     ) -> None:
-        self._state, self._profile, self._dice = state, profile, dice
+        self._state, self._profile, self._rng = state, profile, rng
         self._shape, self._priority = pod.shape, pod.priority
         self._only = pod.shape.only_nodes if "NodeAffinity" in profile.filters else None
         self._neighbours = None if rules is None else Neighbours(pod, rules, state, profile)
         shape = pod.shape
-        self._choosy = bool(
+        self._has_preferences = bool(
             shape.preferred_nodes or shape.preferred_affinity or shape.preferred_anti_affinity or shape.spreads
         )
-        self._groups: dict[Place, _Group] = {}
-        self._entries: dict[str, tuple[Place, _Entry]] = {}
-        """Of each Node that takes the Pod as far as it alone is concerned."""
-        self._refusals: dict[str, Refusal] = {}
-        """Of the others."""
-        self._refused: Counter[Refusal] = Counter()
-        """Nodes by what they said."""
+        self._groups: dict[GroupKey, _Group] = {}
+        self._entries: dict[str, tuple[GroupKey, _Entry]] = {}
+        """Nodes that pass the filters that do not depend on other Nodes."""
+        self._refusals: dict[str, Rejection] = {}
+        """The rejection of each other Node."""
+        self._refused: Counter[Rejection] = Counter()
+        """The number of Nodes per rejection."""
         self._unseen: dict[str, None] = {}
         self._generation = -1
 
-    # --- judging -------------------------------------------------------------------------------------------
+    # --- evaluation ---
 
     def _refresh(self) -> None:
-        """Judge what changed since the last Pod."""
+        """Re-evaluate the Nodes that changed since the last Pod."""
         state = self._state
         if self._neighbours is not None:
             self._neighbours.refresh()
         changed = state.changed_since(self._generation) if self._generation >= 0 else None
         self._generation = state.generation
         if changed is None:
-            self._start_anew()
+            self._reset()
             return
         if self._neighbours is not None and changed:
-            changed |= self._beside(changed, self._neighbours)
+            changed |= self._domain_peers(changed, self._neighbours)
         if self._only is not None:
             changed &= self._only
         if len(changed) > 2 * MIN_NODES_TO_FIND:
-            # As good as a new kind, after others were served for long: it learns again, some with each Pod.
+            # Too many changes: treat the Nodes as unseen and re-evaluate some with each Pod.
             for name in changed:
                 self._forget(name)
                 self._unseen[name] = None
             return
         for name in changed:
             if name not in self._unseen:
-                self._judge(name)
+                self._evaluate(name)
 
-    def _start_anew(self) -> None:
+    def _reset(self) -> None:
         self._groups.clear()
         self._entries.clear()
         self._refusals.clear()
@@ -124,11 +123,11 @@ class EquivalenceClass:
             self._unseen = dict.fromkeys(name for name in self._only if name in self._state.ready)
             return
         order = self._state.order()
-        start = self._dice.randrange(len(order)) if order else 0
+        start = self._rng.randrange(len(order)) if order else 0
         self._unseen = dict.fromkeys([*order[start:], *order[:start]])
 
-    def _beside(self, changed: set[str], neighbours: Neighbours) -> set[str]:
-        """Other Nodes of small domains in which something changed: they are told apart by numbers."""
+    def _domain_peers(self, changed: set[str], neighbours: Neighbours) -> set[str]:
+        """Return the other Nodes of small domains that changed, whose group depends on the domain's Pod counts."""
         found: set[str] = set()
         for key in neighbours.topology_keys:
             domains = self._state.domains(key)
@@ -139,17 +138,17 @@ class EquivalenceClass:
                     found |= domains[value]
         return found
 
-    def _look_around(self, enough: int) -> None:
-        """Judge Nodes not seen yet until so many more take the Pod."""
+    def _evaluate_unseen(self, enough: int) -> None:
+        """Evaluate unseen Nodes until `enough` more are feasible."""
         while self._unseen and enough > 0:
             name = next(iter(self._unseen))
             del self._unseen[name]
-            enough -= self._judge(name)
+            enough -= self._evaluate(name)
 
     def _forget(self, name: str) -> None:
-        said = self._refusals.pop(name, None)
-        if said is not None:
-            self._refused[said] -= 1
+        cached = self._refusals.pop(name, None)
+        if cached is not None:
+            self._refused[cached] -= 1
         before = self._entries.pop(name, None)
         if before is not None:
             group = self._groups[before[0]]
@@ -157,66 +156,70 @@ class EquivalenceClass:
             if not group.size:
                 del self._groups[before[0]]
 
-    def _judge(self, name: str) -> bool:
-        """Whether the Node takes such Pods, as far as it alone is concerned."""
+    def _evaluate(self, name: str) -> bool:
+        """Evaluate one Node. Return whether it passes the filters that do not depend on other Nodes."""
         self._forget(name)
         node = self._state.ready.get(name)
         if node is None:
             return False
         expected = self._state.nominated_to(name, self._priority)
-        judged = node.copy(plus=expected) if expected else node
-        refused = refusal(self._shape, judged, self._profile)
+        simulated = node.copy(plus=expected) if expected else node
+        refused = refusal(self._shape, simulated, self._profile)
         if refused is not None:
             self._refusals[name] = refused
             self._refused[refused] += 1
             return False
         place = self._place_of(node, alone=bool(expected))
-        entry = (-scores.own_points(self._shape, node, self._profile), self._dice.random(), name)
+        entry = (-scores.own_points(self._shape, node, self._profile), self._rng.random(), name)
         self._entries[name] = (place, entry)
         group = self._groups.setdefault(place, _Group())
         group.size += 1
         heapq.heappush(group.heap, entry)
         if len(group.heap) > 2 * group.size + 16:
-            group.heap = [entry for entry in group.heap if self._holds(entry)]
+            group.heap = [entry for entry in group.heap if self._is_current(entry)]
             heapq.heapify(group.heap)
         return True
 
-    def _place_of(self, node: NodeInfo, *, alone: bool) -> Place:
+    def _place_of(self, node: NodeInfo, *, alone: bool) -> GroupKey:
         shape = self._shape
-        there = node.images
-        images = tuple((image, there[image]) for image in shape.images if image in there) if there else ()
-        disliked = scores.disliked_taints(shape, node) if node.taints else 0
+        node_images = node.images
+        images = (
+            tuple((image, node_images[image]) for image in shape.images if image in node_images) if node_images else ()
+        )
+        disliked = scores.untolerated_soft_taints(shape, node) if node.taints else 0
         prefers = shape.preferred_nodes or self._profile.added_preferred_nodes
         preferred = scores.preferred_nodes(shape, node, self._profile) if prefers else 0
         if self._neighbours is None:
-            return Place(disliked, preferred, images)
-        return Place(disliked, preferred, images, node.name if alone else "", self._neighbours.place_of(node))
+            return GroupKey(disliked, preferred, images)
+        return GroupKey(disliked, preferred, images, node.name if alone else "", self._neighbours.place_of(node))
 
-    def _holds(self, entry: _Entry) -> bool:
+    def _is_current(self, entry: _Entry) -> bool:
         current = self._entries.get(entry[2])
         return current is not None and current[1] is entry
 
     # --- choosing ------------------------------------------------------------------------------------------
 
     def choose(self, veto: Veto | None = None) -> str | None:
-        """Name of the best Node, None when no Node takes the Pod."""
+        """Return the name of the best Node, or None if no Node fits."""
         self._refresh()
-        enough = nodes_to_find(len(self._state.ready), self._profile.nodes_to_score, choosy=self._choosy)
+        enough = nodes_to_find(
+            len(self._state.ready), self._profile.nodes_to_score, has_preferences=self._has_preferences
+        )
         if veto is not None:
             return self._choose_among(veto, enough)
         while True:
-            self._look_around(enough)
+            self._evaluate_unseen(enough)
             best = self._best()
             if best is not None or not self._unseen:
                 return best
 
     def _choose_among(self, veto: Veto, enough: int) -> str | None:
-        """For a Pod that is not like the others of its kind: Nodes are asked one by one until enough take it."""
-        feasible: list[tuple[Place, NodeInfo, int, int]] = []
-        asked: set[str] = set()
+        """Choose for a Pod with its own extra filter, checking Nodes one by one until enough are feasible."""
+        feasible: list[tuple[GroupKey, NodeInfo, int, int]] = []
+        checked: set[str] = set()
         while True:
-            for name in [name for name in self._entries if name not in asked]:
-                asked.add(name)
+            for name in [name for name in self._entries if name not in checked]:
+                checked.add(name)
                 node = self._state.ready[name]
                 if veto(node, ()) is None and self._refused_by_neighbours(node) is None:
                     place, (points, _, _) = self._entries[name]
@@ -225,13 +228,13 @@ class EquivalenceClass:
                         return self._best_of(feasible)
             if not self._unseen:
                 return self._best_of(feasible)
-            self._look_around(enough)
+            self._evaluate_unseen(enough)
 
-    def refusal_now(self, pod: PodInfo, name: str, veto: Veto | None = None) -> Refusal | None:
-        """What one Node says, whatever was known; it may have been cleared for the Pod."""
+    def refusal_now(self, pod: PodInfo, name: str, veto: Veto | None = None) -> Rejection | None:
+        """Evaluate one Node without the cache, as it may be the Pod's nominated Node."""
         node = self._state.ready.get(name)
         if node is None:
-            return GONE
+            return NODE_DELETED
         if self._neighbours is not None:
             self._neighbours.refresh()
         return self.what_if(pod, node, veto).refusal()
@@ -239,7 +242,7 @@ class EquivalenceClass:
     def _best(self) -> str | None:
         feasible = []
         for place, group in self._groups.items():
-            while not self._holds(group.heap[0]):
+            while not self._is_current(group.heap[0]):
                 heapq.heappop(group.heap)
             points, _, name = group.heap[0]
             node = self._state.ready[name]
@@ -247,15 +250,15 @@ class EquivalenceClass:
                 feasible.append((place, node, group.size, -points))
         return self._best_of(feasible)
 
-    def _best_of(self, feasible: list[tuple[Place, NodeInfo, int, int]]) -> str | None:
+    def _best_of(self, feasible: list[tuple[GroupKey, NodeInfo, int, int]]) -> str | None:
         if len(feasible) < 2:
             return feasible[0][1].name if feasible else None
         totals = self._totals(feasible)
         most = max(totals)
         equal = [node.name for (_, node, _, _), total in zip(feasible, totals, strict=True) if total == most]
-        return equal[0] if len(equal) == 1 else self._dice.choice(equal)
+        return equal[0] if len(equal) == 1 else self._rng.choice(equal)
 
-    def _refused_by_neighbours(self, node: NodeInfo) -> Refusal | None:
+    def _refused_by_neighbours(self, node: NodeInfo) -> Rejection | None:
         neighbours = self._neighbours
         if neighbours is None or not neighbours.filters:
             return None
@@ -266,8 +269,8 @@ class EquivalenceClass:
                 return refused
         return neighbours.refusal(node)
 
-    def _totals(self, feasible: list[tuple[Place, NodeInfo, int, int]]) -> list[int]:
-        """Weighted points of the first of each group. Source: each plugin's NormalizeScore."""
+    def _totals(self, feasible: list[tuple[GroupKey, NodeInfo, int, int]]) -> list[int]:
+        """Return the weighted score of each group's best Node. Source: each plugin's NormalizeScore."""
         weights = self._profile.weights
         totals = [points for _, _, _, points in feasible]
         most_disliked = max(place.disliked for place, _, _, _ in feasible)
@@ -286,7 +289,7 @@ class EquivalenceClass:
         return totals
 
     def _add_neighbours(
-        self, totals: list[int], feasible: list[tuple[Place, NodeInfo, int, int]], neighbours: Neighbours
+        self, totals: list[int], feasible: list[tuple[GroupKey, NodeInfo, int, int]], neighbours: Neighbours
     ) -> None:
         weight = self._profile.weights.get("InterPodAffinity", 0)
         if weight and neighbours.prefers:
@@ -307,18 +310,18 @@ class EquivalenceClass:
     # --- explaining ----------------------------------------------------------------------------------------
 
     @property
-    def minds_others(self) -> bool:
-        """Whether a Pod on one Node can keep this kind away from another."""
+    def depends_on_other_nodes(self) -> bool:
+        """Whether a Pod on one Node can make another Node infeasible for this class."""
         return self._neighbours is not None and self._neighbours.filters
 
     def what_if(self, pod: PodInfo, node: NodeInfo, veto: Veto | None = None) -> WhatIf:
-        """The Node as this Pod finds it, to try it with other Pods on it."""
-        neighbours = self._neighbours if self.minds_others else None
+        """Return a simulation of the Node for this Pod, in which other Pods can be removed."""
+        neighbours = self._neighbours if self.depends_on_other_nodes else None
         expected = self._state.nominated_to(node.name, pod.priority, but=pod.uid)
         return WhatIf(self._shape, self._profile, neighbours, node, expected, veto)
 
-    def refusal_of(self, name: str, veto: Veto | None = None) -> Refusal | None:
-        """What a Node said when `choose` found none."""
+    def refusal_of(self, name: str, veto: Veto | None = None) -> Rejection | None:
+        """Return why a Node was rejected, after `choose` found none."""
         if self._only is not None and name not in self._only:
             return NOT_NAMED
         refused = self._refusals.get(name)
@@ -328,14 +331,14 @@ class EquivalenceClass:
         refused = veto(node, ()) if veto is not None else None
         return refused or self._refused_by_neighbours(node)
 
-    def refusals(self, veto: Veto | None = None) -> Counter[Refusal]:
-        """What Nodes said when `choose` found none, with the number of Nodes."""
+    def refusals(self, veto: Veto | None = None) -> Counter[Rejection]:
+        """Return the number of Nodes per rejection, after `choose` found none."""
         found = +self._refused
         if self._only is not None:
             found[NOT_NAMED] += len(self._state.ready) - len(self._refusals) - len(self._entries)
         if veto is not None:
-            said = (self.refusal_of(name, veto) for name in self._entries)
-            found.update(refused for refused in said if refused is not None)
+            cached = (self.refusal_of(name, veto) for name in self._entries)
+            found.update(refused for refused in cached if refused is not None)
             return +found
         for group in self._groups.values():
             refused = self._refused_by_neighbours(self._state.ready[group.heap[0][2]])
@@ -343,10 +346,10 @@ class EquivalenceClass:
                 found[refused] += group.size
         return +found
 
-    def refusals_and(self, refused: Refusal, veto: Veto | None = None) -> Counter[Refusal]:
-        """The same when all Nodes that would take the Pod refuse it for this."""
+    def refusals_and(self, refused: Rejection, veto: Veto | None = None) -> Counter[Rejection]:
+        """Like `refusals`, but count all otherwise feasible Nodes as rejected with `refused`."""
         self._refresh()
-        self._look_around(len(self._unseen) + 1)
+        self._evaluate_unseen(len(self._unseen) + 1)
         self._best()
         found = self.refusals(veto)
         found[refused] += len(self._state.ready) - found.total()

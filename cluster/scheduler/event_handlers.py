@@ -1,8 +1,4 @@
-"""
-What the watches tell: keeps the state and the queue current.
-
-No I/O: it is called by the informers, one event at a time.
-"""
+"""Informer event handlers that keep the cluster state and the scheduling queue up to date. No I/O."""
 
 from collections.abc import Container
 
@@ -26,12 +22,18 @@ class EventHandlers:
         state: ClusterState,
         selectors: DefaultSelectors,
         queue: SchedulingQueue,
-        ours: Container[str],
+        scheduler_names: Container[str],
         binder: VolumeBinder,
     ) -> None:
-        """`ours`: names of schedulers whose Pods we place."""
+        """`scheduler_names` are the schedulerName values of the Pods to schedule."""
         self._binder = binder
-        self._watches, self._state, self._selectors, self._queue, self._ours = watches, state, selectors, queue, ours
+        self._watches, self._state, self._selectors, self._queue, self._scheduler_names = (
+            watches,
+            state,
+            selectors,
+            queue,
+            scheduler_names,
+        )
         self._claims = watches.claims()
         self._budgets: tuple[Budget, ...] | None = None
         watches.nodes.add_handler(self._node_added, self._node_updated, self._node_deleted)
@@ -58,7 +60,7 @@ class EventHandlers:
 
     def _watch_devices(self, informer: Informer) -> None:
         def changed(_: Object) -> None:
-            self._queue.look_at_gates()
+            self._queue.recheck_gated()
             self._queue.announce(ClusterEvent(Change.DEVICE_CHANGED))
 
         informer.add_handler(changed, lambda _, new: changed(new), None)
@@ -91,7 +93,7 @@ class EventHandlers:
     # --- budgets -------------------------------------------------------------------------------------------
 
     def budgets(self) -> tuple[Budget, ...]:
-        """The same object until one changes."""
+        """Return the PodDisruptionBudgets. The same tuple is returned until one changes."""
         if self._budgets is None:
             self._budgets = tuple(map(Budget.of, self._watches.budgets.list()))
         return self._budgets
@@ -119,13 +121,13 @@ class EventHandlers:
         elif metadata.get("deletionTimestamp"):
             self._binder.changed(uid)
             self._queue.remove(uid)
-            self._room_is_free(uid)
-        elif (spec.get("schedulerName") or "") in self._ours and not self._state.is_assumed(uid):
+            self._release_nomination(uid)
+        elif (spec.get("schedulerName") or "") in self._scheduler_names and not self._state.is_assumed(uid):
             info = PodInfo.of(pod)
             nominated = (pod.get("status") or {}).get("nominatedNodeName") or ""
             if nominated != nominated_before and nominated != self._state.nominated.get(uid, ("",))[0]:
                 self._state.forget_nomination(uid)
-                if nominated:  # by us before a restart, or by somebody else
+                if nominated:  # nominated before a restart, or by another component
                     self._state.nominate(info, nominated)
             self._queue.set(info)
 
@@ -147,24 +149,24 @@ class EventHandlers:
         if node_name:
             self.left(PodInfo.of(pod), node_name)
         else:
-            self._room_is_free(uid)
+            self._release_nomination(uid)
 
     def left(self, pod: PodInfo, node_name: str) -> None:
-        """There is room again on the Node. The first to try is who it was made for."""
+        """Announce that a Pod left a Node. Pods nominated to the Node are retried first."""
         event = ClusterEvent(Change.POD_GONE, node_name, pod)
         for waiting in list(self._state.nominated_on.get(node_name, {}).values()):
             self._queue.announce_to(waiting.uid, event)
         self._queue.announce(event)
 
-    def _room_is_free(self, uid: str) -> None:
-        """A Pod is gone for which a Node was cleared."""
+    def _release_nomination(self, uid: str) -> None:
+        """Release the nomination of a deleted Pod."""
         node_name, pod = self._state.nominated.get(uid, ("", None))
         if pod is not None:
             self._state.forget_nomination(uid)
             self._queue.announce(ClusterEvent(Change.POD_GONE, node_name, pod))
 
     def gate(self, pod: PodInfo) -> bool:
-        """Whether the Pod is not to be queued yet: it has scheduling gates, or names a claim that is not there."""
+        """Return whether to keep the Pod out of the queue: it has scheduling gates or a missing ResourceClaim."""
         spec = pod.pod["spec"]
         return bool(spec.get("schedulingGates")) or (
             bool(spec.get("resourceClaims")) and bool(self._claims.missing_device_claim(pod.pod))
@@ -175,5 +177,5 @@ class EventHandlers:
 
 
 def _for_filters(node: Object) -> object:
-    """What of a Node filters look at; its heartbeats are not among it."""
+    """Return the Node fields that filters use, which exclude heartbeats."""
     return node.get("spec"), node["metadata"].get("labels"), (node.get("status") or {}).get("allocatable")

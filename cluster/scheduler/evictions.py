@@ -1,5 +1,5 @@
 """
-Carry out a preemption: the victims learn why and are deleted, the Pod they go for waits until that is done.
+Execute a preemption: mark and delete the victims while the preempting Pod waits.
 
 Source: kube-scheduler, framework/preemption/executor.go.
 """
@@ -23,20 +23,20 @@ log = logging.getLogger(__name__)
 
 
 class StatusWriter:
-    """Patches the status of Pods, so many at once, and what one Pod is told in the order of the calls."""
+    """Patches Pod statuses with bounded concurrency, preserving the call order for each Pod."""
 
     def __init__(self, client: ApiClient, slots: asyncio.Semaphore) -> None:
         self._client, self._slots = client, slots
-        self._turns: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
-        """By uid."""
+        self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
+        """One lock per Pod UID."""
 
     async def patch(self, pod: PodInfo, patch: Object | None) -> None:
-        """Does nothing without a patch. Raises ApiError, but for a Pod that is gone."""
+        """Apply a status patch, if any. Raises ApiError, except for a deleted Pod."""
         if patch is None:
             return
         key = pod.key
         try:
-            async with self._turns.setdefault(pod.uid, asyncio.Lock()), self._slots:
+            async with self._locks.setdefault(pod.uid, asyncio.Lock()), self._slots:
                 await self._client.patch(
                     resources.PODS,
                     key.name,
@@ -49,11 +49,11 @@ class StatusWriter:
             return
 
     async def report(self, pod: PodInfo, patch: Object | None) -> None:
-        """The same; a failure is logged."""
+        """Like `patch`, but log failures instead of raising."""
         try:
             await self.patch(pod, patch)
         except ApiError as error:
-            log.warning("the status of %s could not be written: %s", pod.key, error)
+            log.warning("cannot update the status of %s: %s", pod.key, error)
 
 
 class Evictions:
@@ -61,24 +61,24 @@ class Evictions:
         self._client, self._state, self._queue, self._status = client, state, queue, status
 
     async def evict(self, pod: PodInfo, preemption: Preemption, events: EventRecorder, scheduler_name: str) -> None:
-        """Make room for the Pod, which the queue holds; it is released when the last victim is about to go."""
+        """Evict the victims. The queue holds the Pod until just before the last victim is deleted."""
         node_name = preemption.node_name
         try:
-            await self._send_away_lesser(pod, node_name)
+            await self._clear_lower_nominations(pod, node_name)
             leaving = [victim for victim in preemption.victims if not victim.terminating]
             await asyncio.gather(
                 *(self._preempt(victim, pod, node_name, events, scheduler_name) for victim in leaving[:-1])
             )
-            self._queue.release(pod.uid)  # before the last one goes, whose end is what wakes the Pod
+            self._queue.release(pod.uid)  # first, because the last victim's deletion requeues the Pod
             for victim in leaving[-1:]:
                 await self._preempt(victim, pod, node_name, events, scheduler_name)
         except ApiError as error:
-            log.warning("room for %s on %s could not be made, trying again: %s", pod.key, node_name, error)
+            log.warning("preemption for %s on %s failed, retrying: %s", pod.key, node_name, error)
             self._queue.release(pod.uid)
             self._queue.retry(pod.uid)
 
-    async def _send_away_lesser(self, pod: PodInfo, node_name: str) -> None:
-        """Less important Pods that were to come here as well look for another place now."""
+    async def _clear_lower_nominations(self, pod: PodInfo, node_name: str) -> None:
+        """Clear the nominations of lower-priority Pods on this Node and requeue them."""
         for lesser in list(self._state.nominated_on.get(node_name, {}).values()):
             if lesser.priority < pod.priority:
                 self._state.forget_nomination(lesser.uid)
@@ -95,6 +95,6 @@ class Evictions:
                 resources.PODS, key.name, namespace=key.namespace, options={"preconditions": {"uid": victim.uid}}
             )
         except (NotFound, Conflict):
-            return  # gone, or another one of that name by now
+            return  # already deleted or replaced
         message = f"Preempted by pod {pod.uid} on node {node_name}"
         events.record(victim.pod, "Normal", "Preempted", message, action="Preempting")

@@ -1,7 +1,7 @@
 """
-A Node with the sum of what runs on it, kept current one Pod at a time.
+A Node and the totals of its Pods. Pure.
 
-Pure. Aggregates are added to and taken from, never summed anew: at a thousand Nodes that is what the cycle lives on.
+Totals are updated incrementally and never recomputed, which keeps the cycle fast with a thousand Nodes.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,7 +21,7 @@ UNSCHEDULABLE_TAINT: Object = {"key": "node.kubernetes.io/unschedulable", "effec
 class NodeInfo:
     name: str
     node: Object | None = None
-    """None while Pods are known on a Node that is not: it takes no more."""
+    """None if Pods are bound to an unknown Node, which then accepts no more Pods."""
     labels: Mapping[str, str] = field(default_factory=dict)
     allocatable: Requests = field(default_factory=dict)
     taints: tuple[Object, ...] = ()
@@ -32,7 +32,7 @@ class NodeInfo:
     counted_cpu: int = 0
     counted_memory: int = 0
     pods: dict[str, PodInfo] = field(default_factory=dict)
-    """By uid."""
+    """Pods by UID."""
     with_ports: dict[str, PodInfo] = field(default_factory=dict)
     with_disks: dict[str, PodInfo] = field(default_factory=dict)
 
@@ -80,7 +80,7 @@ class NodeInfo:
         return any(wanted.collides(port) for pod in self.with_ports.values() for port in pod.shape.ports)
 
     def copy(self, *, without: Iterable[str] = (), plus: Iterable[PodInfo] = ()) -> "NodeInfo":
-        """As it would be without and with these Pods; for what-ifs."""
+        """Return a copy with some Pods removed and others added, for simulations."""
         other = NodeInfo(
             self.name,
             self.node,

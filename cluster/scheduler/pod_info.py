@@ -1,7 +1,7 @@
 """
-What the scheduling cycle needs to know of a Pod, worked out once for all Pods of one template.
+The scheduling-relevant fields of a Pod, computed once per template.
 
-Pure. `PodShape` is what a Node could care about; replicas share one object, and the cycle tells them by it.
+Pure. `PodShape` holds what Node filters use. Replicas share one instance, which identifies their equivalence class.
 """
 
 from collections.abc import Mapping
@@ -44,19 +44,19 @@ class HostPort:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class PodShape:
-    """The part of a Pod that Nodes judge. Two Pods with the same object are judged alike by every Node alone."""
+    """The fields of a Pod that Node filters and scores use. Pods that share an instance get the same results."""
 
     requests: Requests
     wanted: tuple[tuple[str, int], ...]
     """The requests that are not zero."""
     counted: Requests
-    """With defaults for cpu and memory that are left out: what scores count."""
+    """Requests with defaults for missing CPU and memory, used for scoring."""
     ports: tuple[HostPort, ...]
     tolerations: tuple[Object, ...]
     node_selector: Mapping[str, str]
     node_terms: tuple[NodeTerm, ...] | None
     only_nodes: frozenset[str] | None
-    """The Nodes that its affinity names; the others are not asked."""
+    """The Nodes that the affinity names explicitly. Other Nodes are not evaluated."""
     preferred_nodes: tuple[tuple[int, NodeTerm], ...]
     affinity: tuple[PodTerm, ...]
     anti_affinity: tuple[PodTerm, ...]
@@ -64,29 +64,29 @@ class PodShape:
     preferred_anti_affinity: tuple[PodTerm, ...]
     spreads: tuple[Spread, ...]
     images: tuple[str, ...]
-    """Of containers, init containers and image volumes, each with a tag."""
+    """The images of containers, init containers and image volumes, each with a tag."""
     containers: int
     has_disks: bool = False
-    """Whether it has volumes that not every Node may give it: claims, and disks that are named."""
+    """Whether the Pod has volumes that restrict its Nodes: claims or inline disks."""
 
     @property
     def terms(self) -> tuple[PodTerm, ...]:
-        """All its rules about other Pods, as they concern newcomers."""
+        """All of the Pod's affinity and anti-affinity terms."""
         return (*self.affinity, *self.anti_affinity, *self.preferred_affinity, *self.preferred_anti_affinity)
 
 
 class Mark(NamedTuple):
-    """What rules of other Pods see of a Pod."""
+    """The fields of a Pod that other Pods' rules match on."""
 
     namespace: str
     labels: Mapping[str, str]
     leaving: bool
-    """It is being deleted."""
+    """Whether the Pod is terminating."""
 
 
 @dataclass(slots=True, eq=False)
 class PodInfo:
-    """One Pod, ready for the cycle. Build with `of`."""
+    """A Pod prepared for scheduling. Create it with `of`."""
 
     pod: Object
     key: Key
@@ -120,7 +120,7 @@ _shapes: dict[bytes, PodShape] = {}
 
 
 def _shape_of(pod: Object, spec: Object, metadata: Object) -> PodShape:
-    """The one object for this template. The oldest are forgotten first; a Pod of theirs makes a new one."""
+    """Return the shared PodShape for the Pod's template. The cache evicts the oldest entries first."""
     status = pod.get("status") or {}
     affinity, spreads = spec.get("affinity"), spec.get("topologySpreadConstraints")
     volumes = spec.get("volumes") or ()
@@ -155,8 +155,8 @@ def _shape_of(pod: Object, spec: Object, metadata: Object) -> PodShape:
 
 def _new_shape(pod: Object, spec: Object, metadata: Object) -> PodShape:
     affinity = spec.get("affinity") or {}
-    near, rather_near = pod_terms(affinity.get("podAffinity"), pod, anti=False)
-    apart, rather_apart = pod_terms(affinity.get("podAntiAffinity"), pod, anti=True)
+    near, preferred_near = pod_terms(affinity.get("podAffinity"), pod, anti=False)
+    apart, preferred_apart = pod_terms(affinity.get("podAntiAffinity"), pod, anti=True)
     requests = pod_requests(pod)
     node_terms = required_nodes(affinity.get("nodeAffinity"))
     containers = (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
@@ -174,8 +174,8 @@ def _new_shape(pod: Object, spec: Object, metadata: Object) -> PodShape:
         preferred_nodes=preferred_nodes(affinity.get("nodeAffinity")),
         affinity=near,
         anti_affinity=apart,
-        preferred_affinity=rather_near,
-        preferred_anti_affinity=rather_apart,
+        preferred_affinity=preferred_near,
+        preferred_anti_affinity=preferred_apart,
         spreads=tuple(
             spread_of(constraint, metadata.get("labels") or {})
             for constraint in spec.get("topologySpreadConstraints") or ()

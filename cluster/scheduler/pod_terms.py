@@ -1,7 +1,7 @@
 """
-The rules of a Pod about Nodes and about other Pods, read once: affinities and topology spread.
+Parse a Pod's node affinity, Pod affinity and topology spread constraints.
 
-Pure. Equal terms of Pods about others are one object, so that Pods of one template can be told by identity.
+Pure. Equal Pod affinity terms are interned, so that Pods of one template can be compared by identity.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,13 +16,13 @@ from cluster.machinery.objects import Object
 
 
 def required_nodes(affinity: Object | None) -> tuple[NodeTerm, ...] | None:
-    """Terms of which one must fit; None when nothing is required."""
+    """Return the required node affinity terms, of which one must match, or None if there is no requirement."""
     required = (affinity or {}).get("requiredDuringSchedulingIgnoredDuringExecution")
     return None if required is None else tuple(map(node_term, required.get("nodeSelectorTerms") or ()))
 
 
 def only_nodes(terms: tuple[NodeTerm, ...] | None) -> frozenset[str] | None:
-    """The Nodes that required terms name, as a DaemonSet's do; None when a term leaves it open."""
+    """Return the Nodes that the terms name explicitly, as for a DaemonSet, or None if any term names none."""
     if not terms:
         return None
     found: set[str] = set()
@@ -49,7 +49,7 @@ class PodTerm:
     topology_key: str
     anti: bool
     weight: int
-    """0: required."""
+    """The weight of a preferred term; 0 for a required term."""
 
     def matches(self, namespace: str, labels: Mapping[str, str], namespace_labels: Mapping[str, str]) -> bool:
         if namespace not in self.namespaces and not self.namespace_selector.matches(namespace_labels):
@@ -129,7 +129,7 @@ def spread_of(constraint: Object, labels: Mapping[str, str]) -> Spread:
 
 
 def own_labels_in_rules(spec: Object, labels: Mapping[str, str]) -> list[tuple[str, str | None]]:
-    """The labels of the Pod that its own rules refer to by key alone."""
+    """Return the Pod's labels that its rules reference through matchLabelKeys or mismatchLabelKeys."""
     affinity = spec.get("affinity") or {}
     rules = list(spec.get("topologySpreadConstraints") or ())
     for kind in ("podAffinity", "podAntiAffinity"):

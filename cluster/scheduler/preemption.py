@@ -1,8 +1,8 @@
 """
-Make room for a more important Pod: which Node, and which Pods must go.
+Plan a preemption: choose the Node and the Pods to evict for a higher-priority Pod.
 
-Pure. Victims are of lower priority; as many as possible are spared, first those whose disruption budget would be
-violated. Source: kube-scheduler, framework/preemption, plugins/defaultpreemption.
+Pure. As many lower-priority Pods as possible are spared, starting with those whose disruption budget would be violated.
+Source: kube-scheduler, framework/preemption, plugins/defaultpreemption.
 """
 
 import heapq
@@ -37,7 +37,7 @@ class Budget:
     selector: Selector
     allowed: int
     disrupted: frozenset[str] = frozenset()
-    """Names of Pods whose eviction is counted already."""
+    """Names of Pods whose eviction is already counted."""
 
     @staticmethod
     def of(budget: Object) -> "Budget":
@@ -60,37 +60,37 @@ class Budget:
 
 @dataclass(frozen=True, slots=True)
 class Preemption:
-    """Evict these Pods from this Node."""
+    """A set of Pods to evict from one Node."""
 
     node_name: str
     victims: tuple[PodInfo, ...]
-    """The most important first."""
+    """The victims, highest priority first."""
     violations: int
-    """How many of the evictions a disruption budget forbids."""
+    """The number of evictions that violate a disruption budget."""
     harm: tuple[float, ...]
-    """The less, the better: violations, highest priority, sum of priorities, number, how long they have run."""
+    """Sort key, lower is better: violations, highest priority, sum of priorities, victim count, running time."""
 
 
-def ineligible(pod: PodInfo, judges: EquivalenceClass, node: NodeInfo | None, veto: Veto | None = None) -> str:
+def ineligible(pod: PodInfo, equivalence: EquivalenceClass, node: NodeInfo | None, veto: Veto | None = None) -> str:
     """
-    Why the Pod may not preempt others now; empty when it may.
+    Return why the Pod may not preempt others now, or "" if it may.
 
     Args:
-        node: the one that an earlier preemption cleared for it.
+        node: the Node nominated by an earlier preemption.
     """
     if (pod.pod.get("spec") or {}).get("preemptionPolicy") == "Never":
         return "not eligible due to preemptionPolicy=Never."
     if node is None:
         return ""
-    refused = judges.refusal_now(pod, node.name, veto)
+    refused = equivalence.refusal_now(pod, node.name, veto)
     if refused is not None and refused.final:
         return ""
-    if any(other.priority < pod.priority and _leaves_for_preemption(other) for other in node.pods.values()):
+    if any(other.priority < pod.priority and _is_terminating_by_preemption(other) for other in node.pods.values()):
         return "not eligible due to a terminating pod on the nominated node."
     return ""
 
 
-def _leaves_for_preemption(pod: PodInfo) -> bool:
+def _is_terminating_by_preemption(pod: PodInfo) -> bool:
     conditions = (pod.pod.get("status") or {}).get("conditions") or ()
     target = next((c for c in conditions if c.get("type") == "DisruptionTarget"), None)
     if target is None or not pod.terminating:
@@ -100,30 +100,30 @@ def _leaves_for_preemption(pod: PodInfo) -> bool:
 
 class Preemptor:
     """
-    Finds victims for one kind of Pod, or for one Pod alone when something is true of it that is not of the others.
+    Finds victims for an equivalence class, or for a single Pod that has its own extra filter.
 
-    What a Node answered holds until it changes. Each Pod looks at a share of the Nodes, so that after some all are
-    known; then the next one costs as much as changed since the last.
+    A Node's result is cached until the Node changes. Each Pod evaluates a sample of the Nodes; once all are known, the
+    cost per Pod depends only on what changed.
     """
 
     def __init__(
         self,
-        judges: EquivalenceClass,
+        equivalence: EquivalenceClass,
         state: ClusterState,
         profile: Profile,
-        dice: random.Random,
+        rng: random.Random,
         veto: Veto | None = None,
     ) -> None:
-        self._judges, self._state, self._profile, self._dice, self._veto = judges, state, profile, dice, veto
-        self._answers: dict[str, Preemption | Reasons] = {}
+        self._equivalence, self._state, self._profile, self._rng, self._veto = equivalence, state, profile, rng, veto
+        self._results: dict[str, Preemption | Reasons] = {}
         self._best: list[tuple[tuple[float, ...], float, Preemption]] = []
-        """By harm; with some that no longer hold."""
+        """A heap ordered by harm, including stale entries."""
         self._unseen: dict[str, None] = {}
         self._budgets: Sequence[Budget] = ()
         self._generation = -1
 
     def plan(self, pod: PodInfo, budgets: Sequence[Budget]) -> Preemption | str:
-        """The least harmful way to make room, or what upstream says when there is none."""
+        """Return the least harmful preemption, or upstream's message if there is none."""
         self._refresh(pod, budgets)
         nodes = len(self._state.ready)
         wanted = max(nodes * self._profile.candidate_percentage // 100, self._profile.candidates)
@@ -133,51 +133,51 @@ class Preemptor:
                 break
             name = next(iter(self._unseen))
             del self._unseen[name]
-            wanted -= self._ask(pod, name)
+            wanted -= self._evaluate(pod, name)
         best = self._least_harmful()
         if best is not None:
             return best
-        refused = (answer for answer in self._answers.values() if not isinstance(answer, Preemption))
-        reasons = Counter(reason for answer in refused for reason in answer)
+        refused = (result for result in self._results.values() if not isinstance(result, Preemption))
+        reasons = Counter(reason for result in refused for reason in result)
         listed = ", ".join(sorted(f"{count} {reason}" for reason, count in reasons.items()))
         return f"0/{nodes} nodes are available: {listed}."
 
     def _refresh(self, pod: PodInfo, budgets: Sequence[Budget]) -> None:
         state = self._state
-        # When Pods on one Node keep this kind away from others, no answer holds for long.
-        same = budgets is self._budgets and not self._judges.minds_others and self._generation >= 0
+        # With inter-Pod rules, a change on one Node can invalidate the results of others.
+        same = budgets is self._budgets and not self._equivalence.depends_on_other_nodes and self._generation >= 0
         changed = state.changed_since(self._generation) if same else None
         self._generation, self._budgets = state.generation, budgets
         if changed is None:
             order = state.order()
-            start = self._dice.randrange(len(order))
+            start = self._rng.randrange(len(order))
             self._unseen = dict.fromkeys([*order[start:], *order[:start]])
-            self._answers.clear()
+            self._results.clear()
             self._best.clear()
             return
         for name in changed:
             if name not in self._unseen:
-                self._ask(pod, name)
+                self._evaluate(pod, name)
 
-    def _ask(self, pod: PodInfo, name: str) -> bool:
-        """Whether the Node has victims for the Pod."""
+    def _evaluate(self, pod: PodInfo, name: str) -> bool:
+        """Evaluate one Node and return whether preemption can succeed there."""
         node = self._state.ready.get(name)
         if node is None:
-            self._answers.pop(name, None)
+            self._results.pop(name, None)
             return False
-        refused = self._judges.refusal_of(name, self._veto)
+        refused = self._equivalence.refusal_of(name, self._veto)
         helps = refused is not None and not refused.final
-        answer = victims_on(pod, node, self._judges, self._budgets, self._veto) if helps else (NOT_HELPFUL,)
-        self._answers[name] = answer
-        if not isinstance(answer, Preemption):
+        result = victims_on(pod, node, self._equivalence, self._budgets, self._veto) if helps else (NOT_HELPFUL,)
+        self._results[name] = result
+        if not isinstance(result, Preemption):
             return False
-        heapq.heappush(self._best, (answer.harm, self._dice.random(), answer))
+        heapq.heappush(self._best, (result.harm, self._rng.random(), result))
         return True
 
     def _least_harmful(self) -> Preemption | None:
         while self._best:
             best = self._best[0][2]
-            if self._answers.get(best.node_name) is best:
+            if self._results.get(best.node_name) is best:
                 return best
             heapq.heappop(self._best)
         return None
@@ -186,15 +186,15 @@ class Preemptor:
 def victims_on(
     pod: PodInfo,
     node: NodeInfo,
-    judges: EquivalenceClass,
+    equivalence: EquivalenceClass,
     budgets: Sequence[Budget],
     veto: Veto | None = None,
 ) -> Preemption | Reasons:
-    """Which Pods would have to leave this Node; the reasons when even without all lesser ones there is no room."""
+    """Return the victims on this Node, or the reasons why evicting all lower-priority Pods is not enough."""
     lesser = sorted((other for other in node.pods.values() if other.priority < pod.priority), key=_importance)
     if not lesser:
         return (NO_VICTIMS,)
-    node_then = judges.what_if(pod, node, veto)
+    node_then = equivalence.what_if(pod, node, veto)
     for other in lesser:
         node_then.remove(other)
     refused = node_then.refusal()
@@ -202,7 +202,7 @@ def victims_on(
         return refused.reasons
     violating = _violating(lesser, budgets)
     victims = set()
-    # Bring back those first that a budget protects, and the important ones before the others.
+    # Reprieve Pods protected by a budget first, then by descending priority.
     for other in sorted(lesser, key=lambda p: p.uid not in violating):
         node_then.add(other)
         if node_then.refusal() is not None:
@@ -216,7 +216,7 @@ def victims_on(
 
 
 def _violating(pods: Iterable[PodInfo], budgets: Sequence[Budget]) -> set[str]:
-    """Those whose eviction their budgets forbid, when they are evicted in this order."""
+    """Return the UIDs of Pods whose eviction, in this order, would violate a budget."""
     left = [budget.allowed for budget in budgets]
     found = set()
     for pod in pods:
@@ -229,7 +229,7 @@ def _violating(pods: Iterable[PodInfo], budgets: Sequence[Budget]) -> set[str]:
 
 
 def _started(pod: PodInfo) -> float:
-    """A Pod that has not started counts as starting now, later than all that have."""
+    """Return the Pod's start time. A Pod that has not started sorts last."""
     started = (pod.pod.get("status") or {}).get("startTime")
     return parse_time(started).timestamp() if started else float("inf")
 

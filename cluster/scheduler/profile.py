@@ -1,8 +1,8 @@
 """
-How one scheduler name decides: which plugins filter and score, with which weights and arguments.
+A scheduling profile: the enabled filter and score plugins, with their weights and arguments.
 
-Pure data; `configuration.py` makes it of a file. Names and defaults are upstream's: apis/config/v1/default_plugins.go
-and defaults.go.
+Pure data, built by `configuration.py`. Names and defaults are upstream's: apis/config/v1/default_plugins.go and
+defaults.go.
 """
 
 from collections.abc import Mapping
@@ -45,7 +45,7 @@ class ScoringStrategy:
     resources: tuple[tuple[str, int], ...] = (("cpu", 1), ("memory", 1))
     """Names and weights."""
     shape: tuple[tuple[int, int], ...] = ()
-    """For RequestedToCapacityRatio: percent of use, and points from 0 to 100."""
+    """For RequestedToCapacityRatio: utilization percentages and scores from 0 to 100."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -53,28 +53,28 @@ class Profile:
     name: str = DEFAULT_SCHEDULER
     filters: frozenset[str] = FILTERS
     weights: Mapping[str, int] = field(default_factory=lambda: WEIGHTS)
-    """Of the plugins that score."""
+    """The weights of the score plugins."""
     preempts: bool = True
     nodes_to_score: int = 0
-    """Percent of the Nodes that are looked at for a Pod of a new kind; 0: fewer, the more there are."""
+    """The percentage of Nodes evaluated for a Pod of a new class; 0 adapts it to the cluster size."""
     ignored_resources: frozenset[str] = frozenset()
     ignored_resource_groups: frozenset[str] = frozenset()
     strategy: ScoringStrategy = ScoringStrategy()
     balanced_resources: tuple[str, ...] = ("cpu", "memory")
     added_nodes: tuple[NodeTerm, ...] | None = None
-    """Node affinity that every Pod of the profile has on top."""
+    """Node affinity added to every Pod of the profile."""
     added_preferred_nodes: tuple[tuple[int, NodeTerm], ...] = ()
     default_spreads: tuple[DefaultSpread, ...] = SYSTEM_SPREADS
     needs_all_topologies: bool = False
-    """Whether a default constraint leaves out Nodes that lack another one's label; the system's do not."""
+    """Whether a default constraint ignores Nodes that lack another one's label. The system defaults do not."""
     hard_affinity_weight: int = 1
     ignore_preferred_terms_of_others: bool = False
     candidate_percentage: int = 10
-    """Percent of the Nodes on which preemption looks for victims, …"""
+    """The percentage of Nodes on which preemption searches for victims."""
     candidates: int = 100
-    """… but at least so many."""
+    """The minimum number of Nodes on which preemption searches for victims."""
     bind_timeout: int = 600
-    """Seconds that a Pod on its way to its Node waits for its volumes."""
+    """Seconds that a Pod's binding waits for its volumes."""
 
 
 DEFAULT_PROFILE = Profile()

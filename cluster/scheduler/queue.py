@@ -1,9 +1,9 @@
 """
-Pods that wait for a Node: ready ones by priority, failed ones for their backoff, hopeless ones for an event.
+The scheduling queue: active Pods by priority, Pods in backoff, and unschedulable Pods waiting for an event.
 
-No I/O and no tasks; `pop` is the only thing that waits. A Pod that failed waits for something that could change the
-verdict of the filters that refused it: `queueing_hints.py` knows what. Every five minutes it gets a chance anyway.
-A backoff is cut short when nobody else wants to be scheduled.
+No I/O and no tasks; only `pop` waits. An unschedulable Pod waits for an event that could change the result of the
+filters that rejected it (see `queueing_hints.py`), and is retried after five minutes regardless. A backoff ends early
+when the active queue is empty.
 Source: kube-scheduler, backend/queue/{scheduling_queue,backoff_queue,active_queue}.go.
 """
 
@@ -21,33 +21,33 @@ from cluster.scheduler.volumes.pod_claims import claim_keys
 
 FIRST_BACKOFF = 1.0  # seconds
 LAST_BACKOFF = 10.0  # seconds
-MAX_UNSCHEDULABLE = 300.0  # seconds without an event until a Pod is tried again
-SWEEP_INTERVAL = 30.0  # seconds between looks for those
+MAX_UNSCHEDULABLE = 300.0  # seconds without an event before a Pod is retried
+SWEEP_INTERVAL = 30.0  # seconds between checks for such Pods
 TOPOLOGICAL = frozenset({"InterPodAffinity", "PodTopologySpread"})
 
 _Backoff = tuple[float, int, int, str]
-"""When it ends, the negative priority, a number that breaks ties, the Pod's uid."""
+"""The backoff's end time, the negated priority, a tie-breaker, and the Pod's UID."""
 
 
 @dataclass(slots=True, eq=False)
 class QueuedPod:
     info: PodInfo
     since: float
-    """When it was last queued; earlier ones of a priority go first."""
+    """When the Pod was last queued. Pods of equal priority are ordered by this time."""
     attempts: int = 0
     refusals: int = 0
     errors: int = 0
-    """In a row."""
+    """`refusals` and `errors` set the backoff; `errors` counts consecutive errors."""
     refused_by: frozenset[str] = frozenset()
-    """Plugins. Empty: the try failed for another reason."""
+    """The plugins that rejected the Pod. Empty if the attempt failed with an error."""
     due: float = 0.0
-    """When its backoff ends."""
+    """When the Pod's backoff ends."""
     first: float = field(default_factory=time.monotonic)
-    """When it came into the queue for the first time."""
+    """When the Pod was first queued."""
 
     @property
     def kind(self) -> Hashable:
-        """Equal for Pods that an event helps alike."""
+        """A key that is equal for Pods that the same events can help."""
         info = self.info
         labels = frozenset(info.labels.items()) if self.refused_by & TOPOLOGICAL else None
         disks = info.uid if info.shape.has_disks else ""
@@ -64,25 +64,25 @@ class SchedulingQueue:
         first_backoff: float = FIRST_BACKOFF,
         last_backoff: float = LAST_BACKOFF,
     ) -> None:
-        """`clock`: time.monotonic, unless told otherwise."""
+        """`clock` defaults to time.monotonic."""
         clock = clock or time.monotonic
         self._clock, self._hint, self._gate = clock, hint, gate
         self._first_backoff, self._last_backoff = first_backoff, last_backoff
         self._pods: dict[str, QueuedPod] = {}
-        """Everything that waits, by uid. What is popped is no longer here."""
+        """All queued Pods by UID, excluding popped ones."""
         self._active: list[tuple[int, float, int, str]] = []
         self._backoff: list[_Backoff] = []
         self._after_error: list[_Backoff] = []
-        """As the one above, but nothing cuts these short."""
+        """Pods in backoff after an error, which never ends early."""
         self._unschedulable: dict[str, Hashable] = {}
         self._kinds: dict[Hashable, dict[str, QueuedPod]] = {}
-        """The same by kind."""
+        """Unschedulable Pods grouped by `QueuedPod.kind`."""
         self._claimants: dict[Key, set[str]] = {}
-        """Those of them that name a PersistentVolumeClaim."""
+        """Unschedulable Pods by the PersistentVolumeClaims they use."""
         self._gated: set[str] = set()
         self._held: set[str] = set()
-        self._flying: dict[str, list[ClusterEvent]] = {}
-        """Pods being scheduled, with what happened meanwhile."""
+        self._in_flight: dict[str, list[ClusterEvent]] = {}
+        """Pods being scheduled, with the events that occurred in the meantime."""
         self._binding: set[str] = set()
         self._count = itertools.count()
         self._wake = asyncio.Event()
@@ -102,11 +102,11 @@ class SchedulingQueue:
         }
 
     def set(self, info: PodInfo) -> None:
-        """A Pod without a Node was added or changed."""
+        """Add or update an unscheduled Pod."""
         uid = info.uid
         queued = self._pods.get(uid)
         if queued is None:
-            if uid not in self._flying and uid not in self._binding:
+            if uid not in self._in_flight and uid not in self._binding:
                 queued = self._pods[uid] = QueuedPod(info, self._clock())
                 self._activate(queued)
             return
@@ -115,22 +115,22 @@ class SchedulingQueue:
             self._gated.discard(uid)
             self._activate(queued)
         elif uid in self._unschedulable:
-            self._take_aside(uid)
+            self._remove_unschedulable(uid)
             if own_change(before, info) & queued.refused_by:
                 self._retry(queued)
             else:
-                self._put_aside(queued)
+                self._add_unschedulable(queued)
 
     def remove(self, uid: str) -> None:
-        """Deleted, or bound by whomever."""
-        self._take_aside(uid)
+        """Remove a Pod that was deleted or bound."""
+        self._remove_unschedulable(uid)
         self._pods.pop(uid, None)
         self._gated.discard(uid)
         self._held.discard(uid)
         self.done(uid)
 
     async def pop(self) -> QueuedPod:
-        """The next Pod to schedule. Say `done` or `put_back` afterwards."""
+        """Wait for the next Pod to schedule. Call `done` or `put_back` afterwards."""
         while True:
             queued = self.pop_now()
             if queued is not None:
@@ -143,17 +143,17 @@ class SchedulingQueue:
                 continue
 
     def pop_now(self) -> QueuedPod | None:
-        """The next Pod to schedule if there is one."""
+        """Return the next Pod to schedule, or None."""
         now = self._clock()
         self._end_backoffs(now)
         self._sweep(now)
         while self._active:
             _, _, _, uid = heapq.heappop(self._active)
             queued = self._pods.get(uid)
-            # Others are entries from before the Pod was put aside, or twice.
+            # Skip stale and duplicate heap entries.
             if queued is not None and uid not in self._unschedulable and uid not in self._gated and not queued.due:
                 return self._start(queued)
-        if self._backoff:  # nobody else waits: no need to back off
+        if self._backoff:  # the active queue is empty, so end a backoff early
             return self._start(self._pods[heapq.heappop(self._backoff)[3]])
         return None
 
@@ -162,24 +162,24 @@ class SchedulingQueue:
         del self._pods[uid]
         queued.attempts += 1
         queued.due = 0.0
-        self._flying[uid] = []
+        self._in_flight[uid] = []
         return queued
 
     def binding(self, uid: str) -> None:
-        """A Node is found: what happens from now on cannot help the Pod."""
-        self._flying.pop(uid, None)
+        """Mark a Pod as binding. Events no longer need to be tracked for it."""
+        self._in_flight.pop(uid, None)
         self._binding.add(uid)
 
     def done(self, uid: str) -> None:
-        self._flying.pop(uid, None)
+        self._in_flight.pop(uid, None)
         self._binding.discard(uid)
 
     def put_back(self, queued: QueuedPod, refused_by: frozenset[str]) -> None:
-        """No Node took it, or something failed: then nobody refused it."""
+        """Requeue a Pod after a failed attempt. `refused_by` is empty after an error."""
         uid = queued.info.uid
-        if uid not in self._flying and uid not in self._binding:
-            return  # deleted while we tried
-        meanwhile = self._flying.pop(uid, ())
+        if uid not in self._in_flight and uid not in self._binding:
+            return  # deleted during the attempt
+        meanwhile = self._in_flight.pop(uid, ())
         self._binding.discard(uid)
         queued.refused_by, queued.since = refused_by, self._clock()
         self._pods[uid] = queued
@@ -191,11 +191,11 @@ class SchedulingQueue:
         if not refused_by or any(self._hint(queued.info, refused_by, event) for event in meanwhile):
             self._retry(queued)
         else:
-            self._put_aside(queued)
+            self._add_unschedulable(queued)
 
     def announce(self, event: ClusterEvent) -> None:
-        """Something changed: give the Pods a chance that it may help."""
-        for meanwhile in self._flying.values():
+        """Retry the unschedulable Pods that an event may help."""
+        for meanwhile in self._in_flight.values():
             meanwhile.append(event)
         if event.claim is not None:
             for uid in list(self._claimants.get(event.claim, ())):
@@ -205,31 +205,31 @@ class SchedulingQueue:
             first = next(iter(waiting.values()))
             if self._hint(first.info, first.refused_by, event):
                 for queued in list(waiting.values()):
-                    self._take_aside(queued.info.uid)
+                    self._remove_unschedulable(queued.info.uid)
                     self._retry(queued)
 
     def announce_to(self, uid: str, event: ClusterEvent) -> None:
-        """The same for one Pod alone."""
+        """Retry one unschedulable Pod if the event may help it."""
         queued = self._pods.get(uid)
         if queued is not None and uid in self._unschedulable and self._hint(queued.info, queued.refused_by, event):
-            self._take_aside(uid)
+            self._remove_unschedulable(uid)
             self._retry(queued)
 
-    def look_at_gates(self) -> None:
-        """Something changed that kept Pods from being queued at all."""
+    def recheck_gated(self) -> None:
+        """Re-evaluate all gated Pods."""
         for uid in list(self._gated):
             self._gated.discard(uid)
             self._retry(self._pods[uid])
 
     def retry(self, uid: str) -> None:
-        """Try this one again whatever refused it."""
+        """Retry an unschedulable Pod unconditionally."""
         queued = self._pods.get(uid)
         if queued is not None and uid in self._unschedulable:
-            self._take_aside(uid)
+            self._remove_unschedulable(uid)
             self._retry(queued)
 
     def hold(self, uid: str) -> None:
-        """Do not try this Pod until `release`: room is being made for it."""
+        """Keep a Pod out of the active queue until `release`, while its preemption runs."""
         self._held.add(uid)
 
     def release(self, uid: str) -> None:
@@ -238,9 +238,9 @@ class SchedulingQueue:
             self._gated.discard(uid)
             self._retry(self._pods[uid])
 
-    # --- parts ---------------------------------------------------------------------------------------------
+    # --- sub-queues ---
 
-    def _put_aside(self, queued: QueuedPod) -> None:
+    def _add_unschedulable(self, queued: QueuedPod) -> None:
         uid = queued.info.uid
         kind = self._unschedulable[uid] = queued.kind
         self._kinds.setdefault(kind, {})[uid] = queued
@@ -248,7 +248,7 @@ class SchedulingQueue:
             for claim in claim_keys(queued.info.pod):
                 self._claimants.setdefault(claim, set()).add(uid)
 
-    def _take_aside(self, uid: str) -> None:
+    def _remove_unschedulable(self, uid: str) -> None:
         kind = self._unschedulable.pop(uid, None)
         if kind is None:
             return
@@ -278,7 +278,7 @@ class SchedulingQueue:
         self._wake.set()
 
     def _retry(self, queued: QueuedPod) -> None:
-        """When its backoff is over, which may be now."""
+        """Activate a Pod when its backoff ends, which may be now."""
         count = queued.errors or queued.refusals
         due = queued.since + min(self._first_backoff * 2.0 ** (count - 1), self._last_backoff) if count else 0.0
         if due <= self._clock():
@@ -301,7 +301,7 @@ class SchedulingQueue:
                     self._activate(self._pods[entry[3]])
 
     def _sweep(self, now: float) -> None:
-        """Give those that have waited too long for an event another try. Looked at twice a minute."""
+        """Retry Pods that have waited too long for an event. Runs every SWEEP_INTERVAL."""
         if now - self._swept < SWEEP_INTERVAL:
             return
         self._swept = now
@@ -309,6 +309,6 @@ class SchedulingQueue:
             self.retry(uid)
 
     def _until_next(self) -> float:
-        """Seconds until something falls due by itself; half a minute when nothing does."""
+        """Return the seconds until the next backoff ends, at most 30."""
         due = self._after_error[0][0] - self._clock() if self._after_error else 30.0
         return min(max(due, 0.0), 30.0)

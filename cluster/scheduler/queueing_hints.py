@@ -1,8 +1,8 @@
 """
-Which Pods that no Node took an event may help.
+Decide which unschedulable Pods a cluster event may help.
 
-Pure. First by the filters that refused a Pod, as upstream's plugins register for events; then by asking the Node on
-which something happened. Too few hints would leave Pods waiting for minutes, too many only cost time.
+Pure. Events are first matched against the filters that rejected a Pod, as upstream's plugins register for events, and
+then checked on the affected Node. Too few hints leave Pods waiting for minutes; too many only cost time.
 Source: kube-scheduler, the plugins' EventsToRegister and their hint functions.
 """
 
@@ -19,14 +19,14 @@ from cluster.scheduler.volumes.pod_claims import claim_keys
 
 
 class Change(Enum):
-    """What happened in the cluster, as far as it may help a waiting Pod."""
+    """A type of cluster event that may help a waiting Pod."""
 
     NODE_ADDED = auto()
     NODE_CHANGED = auto()
     NODE_GONE = auto()
     POD_PLACED = auto()
     POD_CHANGED = auto()
-    """Its labels, or it asks for less."""
+    """The Pod's labels or requests changed."""
     POD_GONE = auto()
     VOLUME_CHANGED = auto()
     DEVICE_CHANGED = auto()
@@ -44,25 +44,25 @@ _HELPED: Mapping[Change, frozenset[str] | None] = {
     Change.VOLUME_CHANGED: _VOLUMES,
     Change.DEVICE_CHANGED: frozenset({"DynamicResources"}),
 }
-"""Filters that may judge anew; None: all."""
+"""The filters whose result each change can affect; None means all."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterEvent:
     change: Change
     node: str = ""
-    """The Node that changed, or on which a Pod did."""
+    """The Node that changed, or whose Pod changed."""
     pod: PodInfo | None = None
     claim: Key | None = None
-    """The PersistentVolumeClaim that changed, itself or by its volume: it helps the Pods that name it."""
+    """The PersistentVolumeClaim that changed, or whose volume did. Only Pods that use it are affected."""
 
 
 Hint = Callable[[PodInfo, frozenset[str], ClusterEvent], bool]
-"""Whether a Pod, refused by these plugins, should be tried again after this event."""
+"""Returns whether a Pod rejected by these plugins should be retried after this event."""
 
 
 def concerns(pod: PodInfo, refused_by: frozenset[str], event: ClusterEvent) -> bool:
-    """Whether any of the plugins may judge anew, as far as can be told without asking a Node."""
+    """Return whether the event can affect any of the plugins, without evaluating a Node."""
     helped = _HELPED[event.change]
     if helped is not None and refused_by and helped.isdisjoint(refused_by):
         return False
@@ -70,7 +70,7 @@ def concerns(pod: PodInfo, refused_by: frozenset[str], event: ClusterEvent) -> b
 
 
 def own_change(before: PodInfo, after: PodInfo) -> frozenset[str]:
-    """The filters that may judge a waiting Pod anew because it was changed itself."""
+    """Return the filters whose result can change because the waiting Pod itself was updated."""
     found: set[str] = set()
     if before.labels != after.labels:
         found |= _TOPOLOGY
@@ -90,7 +90,7 @@ def _share_a_claim(pod: PodInfo, other: PodInfo) -> bool:
 
 
 class Hints:
-    """`helps` is the Hint that asks the Node."""
+    """Queueing hints that also evaluate the affected Node. Use `helps` as the Hint."""
 
     def __init__(self, state: ClusterState, cycles: Mapping[str, Cycle]) -> None:
         self._state, self._cycles = state, cycles
@@ -102,24 +102,24 @@ class Hints:
             return True
         if event.pod is None:
             if refused_by & _TOPOLOGY:
-                return True  # its labels and taints count for the other Nodes as well
+                return True  # the Node's labels and taints also affect other Nodes
         elif refused_by & _TOPOLOGY and self._is_neighbour(pod, event.pod):
             return True
         if event.change is Change.POD_PLACED:
             return False
         if event.pod is not None and "VolumeRestrictions" in refused_by and _share_a_claim(pod, event.pod):
-            return True  # wherever the other one was
+            return True  # regardless of the other Pod's Node
         refused = self._cycles[pod.pod["spec"].get("schedulerName") or ""].refusal_on(pod, event.node)
         if refused is None:
             return True
         if refused.final or (event.pod is not None and event.pod.priority < pod.priority):
             return False
-        # No room yet; but it can be made now, perhaps, where a Pod went that was not to be evicted.
+        # The Pod still does not fit, but preemption may succeed now that a non-preemptible Pod has left.
         node = self._state.ready[event.node]
         return any(other.priority < pod.priority for other in node.pods.values())
 
     def _is_neighbour(self, pod: PodInfo, other: PodInfo) -> bool:
-        """Whether a required rule of one Pod is about the other."""
+        """Return whether a required rule of either Pod matches the other."""
         if pod.key.namespace == other.key.namespace and any(
             spread.hard and spread.selector.matches(other.labels) for spread in pod.shape.spreads
         ):

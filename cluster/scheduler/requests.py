@@ -1,8 +1,8 @@
 """
-What a Pod asks of a Node: amounts by resource.
+Compute a Pod's effective resource requests.
 
-Pure. Requests count as upstream counts them: containers and sidecars together, or the most demanding init
-container if that is more; overhead on top. Source: k8s.io/component-helpers, resource/helpers.go.
+Pure. As upstream: the sum of containers and sidecars, or the largest init container if that is more, plus overhead.
+Source: k8s.io/component-helpers, resource/helpers.go.
 """
 
 from collections.abc import Mapping
@@ -14,20 +14,20 @@ from cluster.machinery.quantity import parse_quantity
 
 DEFAULT_MILLI_CPU = 100
 DEFAULT_MEMORY = 200 * 1024 * 1024
-"""What a container without requests counts as in scores, so that such Pods spread too."""
+"""The requests assumed for scoring when a container has none, so that such Pods are also spread."""
 _DEFAULTS = {"cpu": DEFAULT_MILLI_CPU, "memory": DEFAULT_MEMORY}
 
 Requests = dict[str, int]
-"""By resource; cpu in thousandths of a core, everything else in its own unit, rounded up."""
+"""Amounts by resource: CPU in millicores, everything else in its own unit, rounded up."""
 
 
 @lru_cache(maxsize=8192)
 def amount(resource: str, quantity: str) -> int:
-    """Raises QuantityError."""
+    """Convert a quantity to an integer amount. Raises QuantityError."""
     value = parse_quantity(quantity)
     scaled = value * 1000 if resource == "cpu" else value
-    whole = int(scaled)
-    return whole if whole == scaled else whole + 1
+    base = int(scaled)
+    return base if base == scaled else base + 1
 
 
 def amounts(quantities: Mapping[str, Any] | None) -> Requests:
@@ -35,18 +35,18 @@ def amounts(quantities: Mapping[str, Any] | None) -> Requests:
 
 
 def pod_requests(pod: Object) -> Requests:
-    """What the Pod needs at its most demanding moment."""
+    """Return the Pod's peak resource requests."""
     return _requests(pod, {})
 
 
 def counted_requests(pod: Object) -> Requests:
-    """The same, with defaults for cpu and memory that containers leave out: what scores count. Both are in it."""
+    """Return the requests used for scoring, with defaults for missing CPU and memory."""
     return {"cpu": 0, "memory": 0} | _requests(pod, _DEFAULTS)
 
 
 def _requests(pod: Object, defaults: Mapping[str, int]) -> Requests:
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
-    resized = _sizes_in_force(status)
+    resized = _allocated_by_container(status)
     total: Requests = {}
     for container in spec.get("containers") or ():
         _add(total, _of_container(container, resized, defaults))
@@ -62,13 +62,13 @@ def _requests(pod: Object, defaults: Mapping[str, int]) -> Requests:
             _add(needed, sidecars)
         _raise_to(peak, needed)
     _raise_to(total, peak)
-    whole = amounts((spec.get("resources") or {}).get("requests"))
-    total |= {name: value for name, value in whole.items() if _for_whole_pods(name)}
+    base = amounts((spec.get("resources") or {}).get("requests"))
+    total |= {name: value for name, value in base.items() if _is_pod_level_resource(name)}
     _add(total, amounts(spec.get("overhead")))
     return total
 
 
-def _for_whole_pods(resource: str) -> bool:
+def _is_pod_level_resource(resource: str) -> bool:
     return resource in ("cpu", "memory") or resource.startswith("hugepages-")
 
 
@@ -83,11 +83,11 @@ def _of_container(container: Object, resized: Mapping[str, Requests], defaults: 
     return found
 
 
-def _sizes_in_force(status: Object) -> dict[str, Requests]:
+def _allocated_by_container(status: Object) -> dict[str, Requests]:
     """
-    By container, what the kubelet still gives it or has promised: less frees nothing before it is done.
+    Return the resources that the kubelet has allocated to each container. A resize frees none until it is done.
 
-    The name "" stands for a resize that the Node can never do: then what the spec wants does not count.
+    The key "" marks an infeasible resize, in which case the spec's requests are ignored.
     """
     found: dict[str, Requests] = {"": {}} if resize_is_infeasible(status) else {}
     for state in (*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())):

@@ -1,8 +1,8 @@
 """
-Informers in, bindings out: runs the cycle for every Pod that waits.
+The scheduler's main loop: runs the scheduling cycle for every pending Pod.
 
-The cycle itself does no I/O; binding, conditions, evictions and events go on beside it, so that a slow apiserver
-answer costs one Pod its time and not the queue.
+The cycle does no I/O. Bindings, conditions, evictions and Events are written concurrently, so a slow API response
+delays one Pod rather than the queue.
 """
 
 import asyncio
@@ -30,32 +30,34 @@ from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.preemption import Preemption
 from cluster.scheduler.queue import QueuedPod, SchedulingQueue
 from cluster.scheduler.queueing_hints import Hints
-from cluster.scheduler.volumes.free_volumes import Promise
+from cluster.scheduler.volumes.free_volumes import AssumedBinding
 from cluster.scheduler.volumes.pre_bind import NotBound, VolumeBinder
 from cluster.scheduler.watches import Watches
 
 log = logging.getLogger(__name__)
 
-BINDINGS_AT_ONCE = 16
-"""Each has a connection of its own, which costs more than its requests until it has served a few."""
-CYCLES_AT_ONCE = 16
-"""Pods scheduled before the event loop gets its turn."""
+CONCURRENT_BINDINGS = 16
+"""Concurrent bindings. Each needs its own connection, which is expensive to establish."""
+CYCLES_PER_YIELD = 16
+"""Pods scheduled before yielding to the event loop."""
 
-ATTEMPTS = Counter("scheduler_schedule_attempts_total", "Tries to schedule a Pod, by result.", ("result", "profile"))
-DURATION = Histogram(
-    "scheduler_scheduling_attempt_duration_seconds", "Seconds from the queue to the decision.", ("result", "profile")
+ATTEMPTS = Counter(
+    "scheduler_schedule_attempts_total", "Number of attempts to schedule Pods, by result.", ("result", "profile")
 )
-ALGORITHM = Histogram("scheduler_scheduling_algorithm_duration_seconds", "Seconds of the choice of a Node.")
+DURATION = Histogram(
+    "scheduler_scheduling_attempt_duration_seconds", "Scheduling attempt latency in seconds.", ("result", "profile")
+)
+ALGORITHM = Histogram("scheduler_scheduling_algorithm_duration_seconds", "Node selection latency in seconds.")
 VOLUMES = Histogram(
     "scheduler_volume_scheduling_duration_seconds", "Seconds until the volumes of a Pod were bound.", ("operation",)
 )
-WHOLE = Histogram(
+END_TO_END = Histogram(
     "scheduler_pod_scheduling_sli_duration_seconds",
     "Seconds from a Pod's first time in the queue until it was bound.",
     ("attempts",),
     (0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.28, 2.56, 5.12, 10.24, 20.48, 40.96, 81.92, 163.84, 327.68),
 )
-PENDING = Gauge("scheduler_pending_pods", "Pods that wait, by part of the queue.", ("queue",))
+PENDING = Gauge("scheduler_pending_pods", "Number of pending Pods, by queue.", ("queue",))
 
 
 class Scheduler:
@@ -80,7 +82,7 @@ class Scheduler:
             last_backoff=configuration.last_backoff,
         )
         self._handlers = EventHandlers(self._watches, self.state, selectors, self.queue, self._cycles, self._binder)
-        self._slots = asyncio.Semaphore(BINDINGS_AT_ONCE)
+        self._slots = asyncio.Semaphore(CONCURRENT_BINDINGS)
         self._status = StatusWriter(client, self._slots)
         self._evictions = Evictions(client, self.state, self.queue, self._status)
         self._tasks = asyncio.TaskGroup()
@@ -97,7 +99,7 @@ class Scheduler:
                 tasks.create_task(events.run(), name=f"events of {name}")
             for informer in informers.values():
                 await informer.wait_synced()
-            log.info("scheduling: %d nodes, %d pods wait", len(self.state.ready), len(self.queue))
+            log.info("scheduling: %d nodes, %d pending pods", len(self.state.ready), len(self.queue))
             tasks.create_task(self._schedule(), name="scheduling")
 
     @property
@@ -112,7 +114,7 @@ class Scheduler:
     async def _schedule(self) -> None:
         while True:
             queued: QueuedPod | None = await self.queue.pop()
-            for _ in range(CYCLES_AT_ONCE):
+            for _ in range(CYCLES_PER_YIELD):
                 if queued is None:
                     break
                 self._schedule_one(queued)
@@ -131,14 +133,14 @@ class Scheduler:
             claimed: Sequence[Reservation] = ()
             if pod.pod["spec"].get("resourceClaims"):
                 claimed = self._devices.reserve(pod, self.state.ready[node_name])
-            promised: Sequence[Promise] = ()
+            promised: Sequence[AssumedBinding] = ()
             if pod.shape.has_disks and "VolumeBinding" in self._profiles[name].filters:
                 promised = self._volumes.reserve(pod, self.state.ready[node_name])
         except Unschedulable as why:
             result = "unschedulable"
             self._unschedulable(queued, name, why)
         except Exception as error:
-            # A Pod we cannot even read (a rule we do not know) must not end the scheduler for all the others.
+            # One unparsable Pod, such as one with an unknown rule, must not stop the scheduler.
             log.exception("%s cannot be scheduled", pod.key)
             result = "error"
             self._failed(queued, name, f"{type(error).__name__}: {error}")
@@ -159,7 +161,7 @@ class Scheduler:
         name: str,
         node_name: str,
         claimed: Sequence[Reservation],
-        promised: Sequence[Promise],
+        promised: Sequence[AssumedBinding],
     ) -> None:
         pod = queued.info
         try:
@@ -171,31 +173,31 @@ class Scheduler:
                 await bind_pod(self._client, pod, node_name)
         except NotBound as error:
             log.info("%s is not bound to %s: %s", pod.key, node_name, error)
-            self._give_up(queued, name, f'running PreBind plugin "VolumeBinding": {error}')
+            self._handle_bind_failure(queued, name, f'running PreBind plugin "VolumeBinding": {error}')
         except (Conflict, NotFound) as gone:
             log.info("%s is not bound to %s: %s", pod.key, node_name, gone)
-            self._give_up(queued, name, "")
-        except ServiceUnavailable as error:  # nor could anybody be told
+            self._handle_bind_failure(queued, name, "")
+        except ServiceUnavailable as error:  # a status update would fail too
             log.warning("%s could not be bound to %s, trying again: %s", pod.key, node_name, error)
-            self._give_up(queued, name, "")
+            self._handle_bind_failure(queued, name, "")
         except ApiError as error:
             log.warning("%s could not be bound to %s, trying again: %s", pod.key, node_name, error)
-            self._give_up(queued, name, f'running Bind plugin "DefaultBinder": {error}')
+            self._handle_bind_failure(queued, name, f'running Bind plugin "DefaultBinder": {error}')
         else:
             self.queue.done(pod.uid)
-            WHOLE.observe(time.monotonic() - queued.first, str(queued.attempts))
+            END_TO_END.observe(time.monotonic() - queued.first, str(queued.attempts))
             message = f"Successfully assigned {pod.key} to {node_name}"
             self._events[name].record(pod.pod, "Normal", "Scheduled", message, action="Binding")
 
-    async def _bind_volumes(self, pod: PodInfo, name: str, node_name: str, promised: Sequence[Promise]) -> None:
-        """Raises NotBound or ApiError. What was promised is kept from others until it is written."""
+    async def _bind_volumes(self, pod: PodInfo, name: str, node_name: str, promised: Sequence[AssumedBinding]) -> None:
+        """Bind the Pod's volumes, keeping them reserved until written. Raises NotBound or ApiError."""
         began = time.perf_counter()
         try:
             await self._binder.bind(
                 pod,
                 self.state.nodes[node_name],
                 promised,
-                is_wanted=lambda: self._waits(pod),
+                is_wanted=lambda: self._is_pending(pod),
                 slot=self._slots,
                 seconds=self._profiles[name].bind_timeout,
             )
@@ -203,12 +205,12 @@ class Scheduler:
             VOLUMES.observe(time.perf_counter() - began, "bind")
             self._volumes.forget(pod, promised)
 
-    def _give_up(self, queued: QueuedPod, name: str, fault: str) -> None:
-        """After a failed binding: the room is free for others, and the Pod back in the queue if it still waits."""
+    def _handle_bind_failure(self, queued: QueuedPod, name: str, fault: str) -> None:
+        """Handle a failed binding: free the Node's resources and requeue the Pod if it is still pending."""
         pod = queued.info
         freed = self.state.forget(pod.uid)
         self._devices.forget(pod)
-        if not self._waits(pod):
+        if not self._is_pending(pod):
             self.queue.done(pod.uid)
         elif fault:
             self._failed(queued, name, fault)
@@ -217,8 +219,8 @@ class Scheduler:
         if freed:
             self._handlers.left(pod, freed)
 
-    def _waits(self, pod: PodInfo) -> bool:
-        """Whether the Pod still wants a Node. The watch knows better than we."""
+    def _is_pending(self, pod: PodInfo) -> bool:
+        """Return whether the Pod is still pending, according to the informer cache."""
         current = self._handlers.current(pod.key)
         return (
             current is not None
@@ -228,7 +230,7 @@ class Scheduler:
         )
 
     def _failed(self, queued: QueuedPod, name: str, message: str) -> None:
-        """Nobody refused the Pod, something went wrong."""
+        """Report and requeue a Pod after an error, as opposed to a rejection."""
         pod = queued.info
         self.state.forget_nomination(pod.uid)
         self._events[name].record(pod.pod, "Warning", "FailedScheduling", message, action="Scheduling")
@@ -239,11 +241,11 @@ class Scheduler:
         pod = queued.info
         message = str(why)
         nominated: str | None = None
-        """None: as it was."""
+        """None leaves the nomination unchanged."""
         if not why.node_count:
             nominated = ""
         elif why.reason and "DynamicResources" not in why.plugins:
-            # Upstream's words when the Pod was refused before its resource claims were looked at.
+            # Upstream's wording for a Pod that was rejected before its resource claims were checked.
             message += " not found"
         else:
             outcome = self._preempt(pod, name)
@@ -267,7 +269,7 @@ class Scheduler:
         self.queue.put_back(queued, why.plugins)
 
     def _preempt(self, pod: PodInfo, name: str) -> Preemption | tuple[str, str | None]:
-        """Whom to evict; or why nobody, and whether the Node kept for the Pod is given up ("") or not (None)."""
+        """Return a preemption plan, or a message and the new nomination ("" to clear it, None to keep it)."""
         if not self._profiles[name].preempts:
             return "", None
         cycle = self._cycles[name]

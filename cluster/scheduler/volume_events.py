@@ -1,5 +1,5 @@
 """
-Which Pods a change of volumes may help: wakes them in the queue, and the bindings that wait for it.
+Requeue Pods and wake pending bindings when volumes change.
 
 Source: kube-scheduler, the volume plugins' EventsToRegister and their hint functions.
 """
@@ -17,7 +17,7 @@ _FOR_ALL = ClusterEvent(Change.VOLUME_CHANGED)
 
 
 def announce_volumes(watches: Watches, queue: SchedulingQueue, binder: VolumeBinder) -> None:
-    """Call it after whoever keeps what the informers tell: a Pod that is woken is judged by that."""
+    """Register the handlers. Call this after the caches have registered theirs, so that requeued Pods see new state."""
 
     def claim_changed(key: Key) -> None:
         binder.changed(key)
@@ -35,14 +35,14 @@ def announce_volumes(watches: Watches, queue: SchedulingQueue, binder: VolumeBin
 
     def volume_updated(old: Object, new: Object) -> None:
         before = old["spec"].get("claimRef")
-        if before and not new["spec"].get("claimRef"):  # somebody may wait for it to be bound
+        if before and not new["spec"].get("claimRef"):  # a binding may be waiting for this volume
             binder.changed(Key(before.get("namespace") or "", before.get("name") or ""))
         volume_set(new)
 
     def for_all(_: Object) -> None:
         queue.announce(_FOR_ALL)
 
-    def room_changed(old: Object, new: Object) -> None:
+    def capacity_changed(old: Object, new: Object) -> None:
         if largest_volume(new) > largest_volume(old):
             queue.announce(_FOR_ALL)
 
@@ -58,6 +58,6 @@ def announce_volumes(watches: Watches, queue: SchedulingQueue, binder: VolumeBin
     watches.volumes.add_handler(volume_set, volume_updated, volume_set)
     always(watches.storage_classes)
     always(watches.csi_drivers)
-    watches.capacities.add_handler(for_all, room_changed, None)
+    watches.capacities.add_handler(for_all, capacity_changed, None)
     watches.csi_nodes.add_handler(for_all, node_changed, None)
     watches.attachments.add_handler(None, None, for_all)

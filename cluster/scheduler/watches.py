@@ -1,6 +1,4 @@
-"""
-The informers of one scheduler, and what is worked out of them alone.
-"""
+"""The scheduler's informers, and the caches derived from them."""
 
 from collections.abc import Callable, Mapping
 
@@ -25,7 +23,7 @@ _OWNERS = {
 
 
 def kept(*fields: str) -> Callable[[Object], Object]:
-    """Keeps name and version of an object and these fields."""
+    """Return a transform that keeps only an object's basic metadata and the given fields."""
 
     def keep(obj: Object) -> Object:
         metadata = obj["metadata"]
@@ -39,7 +37,7 @@ def kept(*fields: str) -> Callable[[Object], Object]:
 
 
 def _selector(obj: Object) -> Object:
-    """Keeps what chooses Pods."""
+    """Keep only an object's basic metadata and its Pod selector."""
     return {**kept()(obj), "spec": {"selector": (obj.get("spec") or {}).get("selector")}}
 
 
@@ -88,7 +86,7 @@ class Watches:
         return Claims(self.resource_claims.get, self.device_classes.get)
 
     def pod_volumes(self, state: ClusterState) -> Volumes:
-        """Follows what the informers tell of volumes."""
+        """Return the volume state, kept up to date by the informers."""
         free, capacities = FreeVolumes(), Capacities()
         self.volumes.add_handler(free.set, free.replace, free.remove)
         self.capacities.add_handler(capacities.set, lambda _, new: capacities.set(new), capacities.remove)
@@ -101,7 +99,7 @@ class Watches:
         return self.attachments.by_index("by-node", node_name)
 
     def devices(self) -> DynamicResources:
-        """Follows what the informers tell of devices."""
+        """Return the device state, kept up to date by the informers."""
         found = DynamicResources(self.resource_claims.get, self.device_classes.get, self.resource_slices.list)
         self.resource_claims.add_handler(
             found.claim_changed, lambda _, new: found.claim_changed(new), found.claim_deleted

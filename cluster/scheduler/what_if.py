@@ -1,21 +1,19 @@
-"""
-One Node as it would be with more or fewer Pods than it has, for a Pod that looks for room there.
-"""
+"""Simulate a Node with Pods added or removed, for preemption."""
 
 from collections.abc import Callable, Collection, Sequence
 
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.plugins.affinity_and_spread import Neighbours
-from cluster.scheduler.plugins.filters import Refusal, refusal
+from cluster.scheduler.plugins.filters import Rejection, refusal
 from cluster.scheduler.pod_info import PodInfo, PodShape
 from cluster.scheduler.profile import Profile
 
-Veto = Callable[[NodeInfo, Collection[str]], Refusal | None]
-"""Why one Pod cannot run on a Node, though others of its kind can, if the Pods with these uids had left the Node."""
+Veto = Callable[[NodeInfo, Collection[str]], Rejection | None]
+"""A filter specific to one Pod rather than its class. The second argument lists the UIDs of removed Pods."""
 
 
 class WhatIf:
-    """Pods that the Node is being cleared for count as there, and as not."""
+    """A simulated Node. The Pod must fit both with and without the Node's nominated Pods."""
 
     def __init__(
         self,
@@ -37,11 +35,11 @@ class WhatIf:
         self._gone[pod.uid] = pod
 
     def add(self, pod: PodInfo) -> None:
-        """One that was removed before."""
+        """Add back a Pod that was removed."""
         self._then.add(pod)
         del self._gone[pod.uid]
 
-    def refusal(self) -> Refusal | None:
+    def refusal(self) -> Rejection | None:
         refused = refusal(self._shape, self._then, self._profile)
         if refused is None and self._veto is not None:
             refused = self._veto(self._then, self._gone)

@@ -1,1 +1,1 @@
-"""Snapshots of etcd: sealed, named and thinned out in one way, on hosts that take them and where they are opened."""
+"""Encryption, naming and retention of etcd snapshots, shared by the hosts that take them and the tools that restore."""

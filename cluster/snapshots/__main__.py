@@ -1,7 +1,7 @@
 """
-`python -m cluster.snapshots`: take one snapshot of this host's member of etcd. A timer starts it.
+`python -m cluster.snapshots`: take one snapshot of this host's etcd member. Started by a systemd timer.
 
-Nothing here can open what it leaves: the key that does is the operator's.
+The host cannot decrypt the snapshot: only the operator has the private key.
 """
 
 import argparse
@@ -18,12 +18,12 @@ from cluster.snapshots.take import Plan, SnapshotError, take
 def parse_flags(argv: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="etcd-snapshot", description=__doc__, allow_abbrev=False)
     add = parser.add_argument
-    add("--cluster", required=True, help="its name, for names and labels")
-    add("--seal-key", required=True, type=Path, help="file with the cluster's public key for snapshots")
-    add("--folder", type=Path, default=Path(settings.SNAPSHOT_DIR), help="where they lie (%(default)s)")
-    add("--keep", type=int, required=True, help="how many stay")
-    add("--endpoint", default=OWN_MEMBER, help="the member (%(default)s)")
-    add("--etcd-programs", type=PurePosixPath, default=EtcdPrograms().folder, help="where etcdctl is (%(default)s)")
+    add("--cluster", required=True, help="cluster name, used in file names and labels")
+    add("--seal-key", required=True, type=Path, help="file with the cluster's public key for encrypting snapshots")
+    add("--folder", type=Path, default=Path(settings.SNAPSHOT_DIR), help="snapshot directory (%(default)s)")
+    add("--keep", type=int, required=True, help="number of snapshots to keep")
+    add("--endpoint", default=OWN_MEMBER, help="etcd member URL (%(default)s)")
+    add("--etcd-programs", type=PurePosixPath, default=EtcdPrograms().folder, help="etcdctl directory (%(default)s)")
     return parser.parse_args(argv)
 
 
@@ -42,7 +42,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stderr.write(f"no snapshot was taken: {error}\n")
         return 1
     size, packed = taken.bytes / 1e6, taken.snapshot.path.stat().st_size / 1e6
-    sys.stdout.write(f"{taken.snapshot.name}: {taken.objects} objects, {size:.1f} MB, {packed:.1f} MB sealed\n")
+    sys.stdout.write(f"{taken.snapshot.name}: {taken.objects} objects, {size:.1f} MB, {packed:.1f} MB encrypted\n")
     return 0
 
 

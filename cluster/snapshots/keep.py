@@ -1,4 +1,4 @@
-"""Which snapshots there are, and which may go. Names say cluster, time and revision."""
+"""List snapshots and choose which to delete. File names contain the cluster, time and revision."""
 
 import datetime as dt
 import re
@@ -13,13 +13,13 @@ _TIME = "%Y%m%dT%H%M%SZ"
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """One sealed file."""
+    """One encrypted snapshot file."""
 
     path: Path
     cluster: str
     taken: dt.datetime
     revision: int
-    """etcd's, when it was taken."""
+    """The etcd revision of the snapshot."""
 
     @property
     def name(self) -> str:
@@ -31,38 +31,38 @@ def file_name(cluster: str, taken: dt.datetime, revision: int) -> str:
 
 
 def parsed(path: Path) -> Snapshot | None:
-    """What a file's name says; None for one that is named otherwise. Pure."""
+    """Parse a snapshot's file name. Return None for any other name."""
     named = _NAME.fullmatch(path.name)
     if named is None:
         return None
     try:
         taken = dt.datetime.strptime(named["time"], _TIME).replace(tzinfo=dt.UTC)
     except ValueError:
-        return None  # the 99th of a month
+        return None  # not a valid date
     return Snapshot(path, named["cluster"], taken, int(named["revision"]))
 
 
 def snapshots_in(folder: Path) -> list[Snapshot]:
-    """Oldest first. What is named otherwise is not ours, and is left out."""
+    """Return the snapshots in a directory, oldest first, ignoring other files."""
     found = [parsed(path) for path in (folder.glob(f"*{SUFFIX}") if folder.is_dir() else ())]
     return in_order(one for one in found if one is not None)
 
 
 def in_order(snapshots: Iterator[Snapshot] | Sequence[Snapshot]) -> list[Snapshot]:
-    """Oldest first."""
+    """Sort snapshots, oldest first."""
     return sorted(snapshots, key=lambda one: (one.taken, one.revision, one.name))
 
 
 def surplus(snapshots: Sequence[Snapshot], keep: int) -> list[Snapshot]:
     """
-    What goes so that `keep` stay, oldest first; at least one stays whatever is asked. Pure.
+    Return the snapshots to delete so that `keep` remain (at least one), oldest first. Pure.
 
-    A third of the places is for the newest, a third for the last of each hour before these, a third for the last of
-    each day before those; places that nobody needs yet are the youngest others'. So 48 that are taken every 15 minutes
-    reach back for two weeks and more.
+    A third of the slots go to the newest snapshots, a third to the last of each earlier hour, and a third to the last
+    of each earlier day. Unused slots go to the newest of the rest. With 48 slots and a snapshot every 15 minutes, the
+    history covers more than two weeks.
 
     Args:
-        snapshots: Of one cluster, oldest first.
+        snapshots: The snapshots of one cluster, oldest first.
     """
     keep = max(1, keep)
     newest_first = list(reversed(snapshots))
@@ -76,7 +76,7 @@ def surplus(snapshots: Sequence[Snapshot], keep: int) -> list[Snapshot]:
 def _last_of_each(
     newest_first: Sequence[Snapshot], period: Callable[[Snapshot], dt.datetime], most: int
 ) -> tuple[list[Snapshot], list[Snapshot]]:
-    """The last of each of the `most` newest periods, and what is older than these periods."""
+    """Return the last snapshot of each of the `most` newest periods, and all older snapshots."""
     last: dict[dt.datetime, Snapshot] = {}
     for at, one in enumerate(newest_first):
         if period(one) not in last:

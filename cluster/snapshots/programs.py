@@ -1,4 +1,4 @@
-"""How etcd's own programs are called, and what they answer. Pure: who asks runs them, here or on another host."""
+"""Build etcdctl and etcdutl command lines and parse their output. Pure: the caller runs them, locally or remotely."""
 
 import json
 import re
@@ -14,47 +14,47 @@ OWN_MEMBER = f"https://127.0.0.1:{settings.ETCD_CLIENT_PORT}"
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EtcdPrograms:
-    """Of one host, for its own member unless another one is named."""
+    """The etcd tools on one host. The default endpoint is the host's own member."""
 
     folder: PurePosixPath = settings.CURRENT_RELEASE / "bin"
     endpoint: str = OWN_MEMBER
     pki: PurePosixPath = settings.ETCD_PKI_DIR
 
     def etcdctl(self, *arguments: str) -> list[str]:
-        """Ends within three seconds, unless the arguments say otherwise."""
+        """Return an etcdctl command with a three-second timeout, which `arguments` may override."""
         tls = [
             f"--cacert={self.pki}/ca.crt",
             f"--cert={self.pki}/healthcheck-client.crt",
             f"--key={self.pki}/healthcheck-client.key",
         ]
-        asked = [f"--endpoints={self.endpoint}", *(tls if self.endpoint.startswith("https:") else ())]
-        return [str(self.folder / "etcdctl"), *asked, "--command-timeout=3s", *arguments]
+        flags = [f"--endpoints={self.endpoint}", *(tls if self.endpoint.startswith("https:") else ())]
+        return [str(self.folder / "etcdctl"), *flags, "--command-timeout=3s", *arguments]
 
     def save(self, path: str) -> list[str]:
         return self.etcdctl("--command-timeout=300s", "snapshot", "save", path)
 
     def count(self, revision: int = 0) -> list[str]:
-        """Of keys at a revision; of those there are now at 0. Read it with `counted`."""
-        # All are counted whatever the limit; etcd 3.4 has no --count-only.
+        """Return the command that counts keys at a revision (0 for the latest). Parse its output with `counted`."""
+        # The count ignores the limit. etcd 3.4 has no --count-only.
         wanted = ["get", "", "--prefix", "--keys-only", "--limit=1", "-w", "fields", f"--rev={revision}"]
         return self.etcdctl("--command-timeout=60s", *wanted)
 
     def check(self, path: str) -> list[str]:
-        """Reads all of a snapshot; fails for one whose pages do not fit together. Read it with `checked`."""
+        """Return the command that verifies a snapshot file. Parse its output with `checked`."""
         return self.on_files("snapshot", "status", path, "-w", "json")
 
     def on_files(self, *arguments: str) -> list[str]:
-        """What etcdutl does; in etcd 3.4, which has none, etcdctl looks at files, too."""
+        """Return an etcdutl command. Falls back to etcdctl for etcd 3.4, which has no etcdutl."""
         return ["sh", "-c", _ON_FILES, "sh", str(self.folder), *arguments]
 
 
 class Checked(NamedTuple):
-    """What `etcdutl snapshot status` says of a file that is whole."""
+    """The output of `etcdutl snapshot status` for a valid file."""
 
     hash: int
     revision: int
     keys: int
-    """With earlier revisions and what is deleted."""
+    """The number of keys, including old revisions and deleted keys."""
 
 
 def checked(said: str) -> Checked:
@@ -63,6 +63,6 @@ def checked(said: str) -> Checked:
 
 
 def counted(said: str) -> int | None:
-    """None for what is no answer."""
+    """Return the key count in etcdctl's output, or None if it has none."""
     found = re.search(r'^"Count" : (\d+)$', said, re.M)
     return int(found[1]) if found else None

@@ -1,7 +1,7 @@
 """
-One snapshot of the host's own member: taken, checked, sealed, and only then under its name. Old ones go afterwards.
+Take a snapshot of the host's etcd member: save, verify, encrypt, rename into place, then prune old ones.
 
-Whatever ends it on its way, all that it leaves lies in one folder, which the unit, or the next run, removes.
+An interrupted run leaves files in only one temporary directory, which the systemd unit or the next run removes.
 """
 
 import contextlib
@@ -21,76 +21,76 @@ from cluster.snapshots.programs import EtcdPrograms, checked, counted
 from cluster.snapshots.seal import PIECE, SnapshotLabel, sealed
 
 UNFINISHED = ".taking"
-"""Below the folder of snapshots. What is in there is not sealed yet."""
+"""The temporary directory inside the snapshot directory. Its contents are not yet encrypted."""
 RESERVE = 0.1
-"""Part of the disk that stays free: with less, a kubelet ends Pods."""
+"""The fraction of the disk to keep free. Below this, the kubelet evicts Pods."""
 _DIGEST = hashlib.sha256().digest_size
 
 
 class SnapshotError(RuntimeError):
-    """There is no new snapshot. The message says why, and what to do."""
+    """No snapshot was taken. The message gives the reason and the fix."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Plan:
-    """What to take, and where it goes."""
+    """The settings for taking a snapshot."""
 
     cluster: str
     folder: Path
     keep: int
-    """How many stay."""
+    """The number of snapshots to keep."""
     public_key: bytes
     etcd: EtcdPrograms
 
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """A new one."""
+    """A newly taken snapshot."""
 
     snapshot: Snapshot
     objects: int
     bytes: int
-    """Of etcd's file."""
+    """The size of etcd's uncompressed file."""
 
 
 def take(plan: Plan, now: dt.datetime) -> Taken:
     """
-    Blocks for as long as it takes.
+    Take one snapshot. Blocking.
 
     Raises:
-        SnapshotError: another run takes one; the member does not answer or has no quorum; there is no room; what etcd
-            gave is damaged.
-        OSError: as the disk says.
+        SnapshotError: another run is in progress, the member is unreachable or has no quorum, the disk is too
+            full, or the snapshot is corrupt.
+        OSError: a file operation failed.
     """
     plan.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with _alone(plan.folder), _unfinished(plan.folder) as unfinished:
+    with _lock(plan.folder), _unfinished(plan.folder) as unfinished:
         _prune(plan)
-        _require_room(plan.folder, 2 * _database_bytes(plan.etcd))
+        _require_space(plan.folder, 2 * _database_bytes(plan.etcd))
         raw = unfinished / "raw.db"
-        _ask(plan.etcd.save(str(raw)), "give a snapshot")
-        revision = checked(_ask(plan.etcd.check(str(raw)), "read its own snapshot")).revision
-        objects = counted(_ask(plan.etcd.count(revision), "count its objects"))
+        _run(plan.etcd.save(str(raw)), "save an etcd snapshot")
+        revision = checked(_run(plan.etcd.check(str(raw)), "verify the etcd snapshot")).revision
+        objects = counted(_run(plan.etcd.count(revision), "count the etcd keys"))
         if objects is None:
-            raise SnapshotError("etcd does not say how many objects there are; `journalctl -u etcd` says more")
+            raise SnapshotError("etcd returned no key count; see `journalctl -u etcd`")
         label = SnapshotLabel(plan.cluster, revision, objects, now.isoformat(timespec="seconds"))
         snapshot = Snapshot(plan.folder / file_name(plan.cluster, now, revision), plan.cluster, now, revision)
-        half = unfinished / snapshot.name
-        _write(half, sealed(whole(_pieces(raw)), plan.public_key, label))
-        half.replace(snapshot.path)
-        _settle(plan.folder)
+        partial = unfinished / snapshot.name
+        _write(partial, sealed(verified(_pieces(raw)), plan.public_key, label))
+        partial.replace(snapshot.path)
+        _sync_directory(plan.folder)
         _prune(plan, new=snapshot.name)
         return Taken(snapshot, objects, raw.stat().st_size)
 
 
 @contextlib.contextmanager
-def _alone(folder: Path) -> Iterator[None]:
-    """The kernel drops the lock when its holder dies."""
+def _lock(folder: Path) -> Iterator[None]:
+    """Lock the snapshot directory. The kernel releases the lock if the process dies."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            raise SnapshotError(f"another run takes a snapshot into {folder}; wait for it") from error
+            raise SnapshotError(f"another snapshot is in progress in {folder}; wait for it to finish") from error
         yield
     finally:
         os.close(descriptor)
@@ -98,7 +98,7 @@ def _alone(folder: Path) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _unfinished(folder: Path) -> Iterator[Path]:
-    """A folder that is empty in the beginning, and gone in the end."""
+    """Provide an empty temporary directory and delete it afterwards."""
     path = folder / UNFINISHED
     shutil.rmtree(path, ignore_errors=not path.exists())
     path.mkdir(mode=0o700)
@@ -109,34 +109,34 @@ def _unfinished(folder: Path) -> Iterator[Path]:
 
 
 def _prune(plan: Plan, new: str = "") -> None:
-    """The new one stays, whatever the clock says of the others."""
-    ours = [one for one in snapshots_in(plan.folder) if one.cluster == plan.cluster]
-    for old in surplus(ours, plan.keep):
+    """Delete surplus snapshots. The new one is always kept, even if others have later timestamps."""
+    own = [one for one in snapshots_in(plan.folder) if one.cluster == plan.cluster]
+    for old in surplus(own, plan.keep):
         if old.name != new:
             old.path.unlink()
 
 
 def _database_bytes(etcd: EtcdPrograms) -> int:
-    """Also finds out at once whether the member answers."""
-    [told] = json.loads(_ask(etcd.etcdctl("endpoint", "status", "-w", "json"), "say how it is"))
+    """Return the size of etcd's database. Also fails fast if the member is unreachable."""
+    [told] = json.loads(_run(etcd.etcdctl("endpoint", "status", "-w", "json"), "get the etcd member's status"))
     return int(told["Status"]["dbSize"])
 
 
-def _require_room(folder: Path, needed: int) -> None:
+def _require_space(folder: Path, needed: int) -> None:
     disk = os.statvfs(folder)
     free = disk.f_bavail * disk.f_frsize - int(RESERVE * disk.f_blocks * disk.f_frsize)
     if free < needed:
         raise SnapshotError(
-            f"{folder} has no room: {needed / 1e6:.0f} MB are needed, {max(free, 0) / 1e6:.0f} MB are free beside the "
-            f"{RESERVE:.0%} that stay so; make room, or keep fewer (`etcd.snapshots_kept` in the inventory)"
+            f"not enough space in {folder}: {needed / 1e6:.0f} MB needed, {max(free, 0) / 1e6:.0f} MB free above the "
+            f"{RESERVE:.0%} reserve; free up space, or keep fewer snapshots (`etcd.snapshots_kept` in the inventory)"
         )
 
 
-def _ask(argv: Sequence[str], what: str) -> str:
+def _run(argv: Sequence[str], what: str) -> str:
     done = subprocess.run(argv, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         said = (done.stderr or done.stdout).strip()[-300:] or f"exit code {done.returncode}"
-        raise SnapshotError(f"etcd does not {what}: {said}; `journalctl -u etcd` says more")
+        raise SnapshotError(f"cannot {what}: {said}; see `journalctl -u etcd`")
     return done.stdout
 
 
@@ -146,9 +146,9 @@ def _pieces(path: Path) -> Iterator[bytes]:
             yield piece
 
 
-def whole(pieces: Iterable[bytes]) -> Iterator[bytes]:
+def verified(pieces: Iterable[bytes]) -> Iterator[bytes]:
     """
-    The same pieces; they are what etcd sent, or the end is an error. Its file ends with the SHA-256 of what is before.
+    Yield the chunks unchanged, verifying the SHA-256 digest at the end of etcd's file.
 
     Raises SnapshotError.
     """
@@ -159,7 +159,7 @@ def whole(pieces: Iterable[bytes]) -> Iterator[bytes]:
         digest.update(held[:-_DIGEST])
         held = held[-_DIGEST:]
     if held != digest.digest():
-        raise SnapshotError("the snapshot is damaged: its digest is another one; look after the host's disk")
+        raise SnapshotError("the snapshot is damaged: its checksum does not match; check the host's disk")
 
 
 def _write(path: Path, parts: Iterable[bytes]) -> None:
@@ -170,8 +170,8 @@ def _write(path: Path, parts: Iterable[bytes]) -> None:
         os.fsync(file.fileno())
 
 
-def _settle(folder: Path) -> None:
-    """The new name, too, is on the disk."""
+def _sync_directory(folder: Path) -> None:
+    """Sync the directory, so that the rename is durable."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)

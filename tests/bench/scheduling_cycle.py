@@ -140,7 +140,7 @@ def _cluster(size: int, owners: Sequence[str] = ("bench",)) -> tuple[ClusterStat
         selector = {"matchLabels": {"app": name}}
         owner = {"metadata": {"name": name, "namespace": "bench"}, "spec": {"selector": selector}}
         selectors.set_owner("ReplicaSet", owner)
-    return state, Cycle(state, selectors=selectors, dice=random.Random(1))
+    return state, Cycle(state, selectors=selectors, rng=random.Random(1))
 
 
 def _rate(pods: list[PodInfo], place: Callable[[PodInfo], None]) -> float:

@@ -1,8 +1,8 @@
 """
-Secrets of type kubernetes.io/service-account-token get a token, the CA and the namespace, and go with their account.
+Populate kubernetes.io/service-account-token Secrets, and delete them with their ServiceAccount.
 
-For who cannot ask for tokens: CI systems, Argo CD's clusters. Source: kube-controller-manager,
-pkg/controller/serviceaccount/tokens_controller.go.
+These Secrets hold a token, the CA and the namespace, for clients that cannot use TokenRequest, such as CI systems and
+Argo CD. Source: kube-controller-manager, pkg/controller/serviceaccount/tokens_controller.go.
 """
 
 import base64
@@ -28,7 +28,7 @@ def _encoded(text: str | bytes) -> str:
 
 
 class ServiceAccountTokenController:
-    """Raises OSError or ValueError when the signing key or the CA cannot be read."""
+    """The token controller. Raises OSError or ValueError if the signing key or the CA cannot be read."""
 
     def __init__(self, context: Context) -> None:
         self._client = context.client
@@ -39,8 +39,8 @@ class ServiceAccountTokenController:
         self._secrets = context.informers.of(resources.SECRETS, field_selector=f"type={SECRET_TYPE}")
         self._accounts = context.informers.of(resources.SERVICE_ACCOUNTS)
         self.controller = Controller("serviceaccount-token", self.reconcile, workers=5)
-        self._secrets.add_handler(self._secret_changed, lambda _, new: self._secret_changed(new), self._secret_gone)
-        self._accounts.add_handler(on_delete=self._account_gone)
+        self._secrets.add_handler(self._secret_changed, lambda _, new: self._secret_changed(new), self._secret_deleted)
+        self._accounts.add_handler(on_delete=self._account_deleted)
 
     async def run(self) -> None:
         await self.controller.run()
@@ -49,9 +49,9 @@ class ServiceAccountTokenController:
         if is_token_secret(secret):
             self.controller.enqueue(secret)
 
-    _secret_gone = _secret_changed
+    _secret_deleted = _secret_changed
 
-    def _account_gone(self, account: Object) -> None:
+    def _account_deleted(self, account: Object) -> None:
         namespace, name = key_of(account)
         for secret in self._secrets.list(namespace):
             if is_token_secret(secret) and (secret["metadata"].get("annotations") or {}).get(ACCOUNT) == name:
@@ -75,10 +75,10 @@ class ServiceAccountTokenController:
             if wanted != secret:
                 await self._client.update(resources.SECRETS, wanted)
         except (NotFound, Conflict):
-            return  # the watch tells what it is by now
+            return  # the watch will deliver the current state
 
     async def _account_of(self, namespace: str, name: str, uid: str | None) -> Object | None:
-        """Asked for live before a Secret is deleted for the lack of it."""
+        """Return the Secret's ServiceAccount. A cache miss is confirmed live, because it causes a deletion."""
         account = self._accounts.get(Key(namespace, name))
         if account is None or uid not in (None, account["metadata"]["uid"]):
             try:
@@ -88,7 +88,7 @@ class ServiceAccountTokenController:
         return account if uid in (None, account["metadata"]["uid"]) else None
 
     def _filled(self, secret: Object, account: Object) -> Object:
-        """What is there already stays, but for a CA that has changed."""
+        """Return the Secret with missing fields filled in and the CA updated."""
         data = dict(secret.get("data") or {})
         if self._root_ca_file is not None:
             data["ca.crt"] = _encoded(self._root_ca_file.read_bytes())
@@ -102,7 +102,7 @@ class ServiceAccountTokenController:
         return wanted
 
     async def _forget(self, key: Key) -> None:
-        """An account that names a Secret which is gone names it no longer."""
+        """Remove references to a deleted Secret from ServiceAccounts."""
         for account in self._accounts.list(key.namespace):
             named = account.get("secrets") or []
             kept = [reference for reference in named if reference.get("name") != key.name]

@@ -1,7 +1,7 @@
 """
-Everything behind VolumeSnapshots, at work as long as the addon's definitions are there.
+Run the VolumeSnapshot controllers while the snapshot addon's CRDs are installed.
 
-Clusters where others have defined these kinds have their own controller, and this one rests.
+If the CRDs were installed by other means, the cluster has its own snapshot controller and this one stays idle.
 """
 
 import asyncio
@@ -27,7 +27,9 @@ class SnapshotController:
         self._definition = context.informers.of(DEFINITIONS, field_selector=selector)
         self._changed = asyncio.Event()
         self._snapshots: Snapshots | None = None
-        self._definition.add_handler(self._look, lambda _, new: self._look(new), self._look)
+        self._definition.add_handler(
+            self._definition_changed, lambda _, new: self._definition_changed(new), self._definition_changed
+        )
         self._claims.add_handler(self._claim_changed, lambda _, new: self._claim_changed(new), self._claim_changed)
 
     async def run(self) -> None:
@@ -43,7 +45,7 @@ class SnapshotController:
                 end.cancel()
                 await asyncio.gather(work, end, return_exceptions=True)
 
-    def _look(self, _: Object) -> None:
+    def _definition_changed(self, _: Object) -> None:
         self._changed.set()
 
     async def _until(self, *, wanted: bool) -> None:

@@ -1,8 +1,4 @@
-"""
-The driver's side of snapshots for the class `local`: a copy on the node that has the volume.
-
-What csi-snapshotter does beside a CSI driver.
-"""
+"""Take snapshots of `local` volumes by copying them on their node. The equivalent of a CSI driver's csi-snapshotter."""
 
 import time
 from datetime import UTC, datetime
@@ -20,10 +16,10 @@ from cluster.machinery.objects import Key, Object, copy_object
 from cluster.machinery.status_errors import ApiError
 from cluster.machinery.timestamps import format_time
 
-LOOK_AT_COPY, TRY_AGAIN = 1.0, 10.0
-"""Seconds between looks at a copy under way, and until one that failed is tried again."""
+COPY_POLL_INTERVAL, RETRY_DELAY = 1.0, 10.0
+"""Seconds between polls of a running copy, and before a failed copy is retried."""
 IN_USE = "whileInUse"
-"""Parameter of a VolumeSnapshotClass: `copy` takes files as they are while Pods write to them."""
+"""VolumeSnapshotClass parameter. The value `copy` allows copying files while Pods write to them."""
 
 
 class LocalContents:
@@ -46,18 +42,18 @@ class LocalContents:
         if content is None or content["spec"]["driver"] != LOCAL_PROVISIONER:
             return None
         if is_being_deleted(content):
-            await self._end(content)
+            await self._finalize(content)
             return None
         if (content.get("status") or {}).get("readyToUse"):
             return None
         try:
-            return await self._fill(content)
+            return await self._take_snapshot(content)
         except (NoSource, ApiError) as error:
-            await self._tell_error(content, str(error))
-            return Requeue(TRY_AGAIN)
+            await self._report_error(content, str(error))
+            return Requeue(RETRY_DELAY)
 
-    async def _fill(self, content: Object) -> Requeue | None:
-        """Raises NoSource, ApiError."""
+    async def _take_snapshot(self, content: Object) -> Requeue | None:
+        """Take the snapshot, or poll its progress. Raises NoSource or ApiError."""
         source = content["spec"]["source"]
         if handle := source.get("snapshotHandle"):
             found = of_content({**content, "status": {"snapshotHandle": handle}})
@@ -65,15 +61,15 @@ class LocalContents:
             return None
         volume = self._volumes.get(Key("", source["volumeHandle"]))
         if volume is None or not is_local(volume):
-            raise NoSource(f"volume {source['volumeHandle']} is gone")
+            raise NoSource(f"volume {source['volumeHandle']} no longer exists")
         found, name = of_volume(volume), f"snap-{content['metadata']['name'].removeprefix('snapcontent-')}"
         node = self._node(found.host)
         if node is None:
-            raise NoSource(f"volume {found.name} is on node {found.host}, which is gone from the cluster")
+            raise NoSource(f"volume {found.name} is on node {found.host}, which is no longer in the cluster")
         chosen = self._classes.get(Key("", content["spec"].get("volumeSnapshotClassName") or "")) or {}
         live = (chosen.get("parameters") or {}).get(IN_USE) == "copy"
         if await found.copied(self._disks, node, name, found.size, live=live) is None:
-            return Requeue(LOOK_AT_COPY)
+            return Requeue(COPY_POLL_INTERVAL)
         await self._write(content, LocalSource(found.host, name, found.size, found.mode, found.is_image))
         return None
 
@@ -82,17 +78,17 @@ class LocalContents:
         size = {"restoreSize": taken.size} if taken.size else {}
         await self._client.update(kinds.CONTENTS, {**content, "status": status | size}, subresource="status")
 
-    async def _tell_error(self, content: Object, why: str) -> None:
-        """Once, until it changes."""
+    async def _report_error(self, content: Object, why: str) -> None:
+        """Record an error in the status and as an Event, unless it is unchanged."""
         status = content.get("status") or {}
         if (status.get("error") or {}).get("message") == why:
             return
-        told = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(datetime.now(UTC))}}
-        written = await self._client.update(kinds.CONTENTS, {**content, "status": told}, subresource="status")
+        updated = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(datetime.now(UTC))}}
+        written = await self._client.update(kinds.CONTENTS, {**content, "status": updated}, subresource="status")
         self._events.record(written, "Warning", "SnapshotCreationFailed", f"Failed to create snapshot: {why}")
 
-    async def _end(self, content: Object) -> None:
-        """Not before its VolumeSnapshot goes too."""
+    async def _finalize(self, content: Object) -> None:
+        """Finalize a deleted VolumeSnapshotContent, but only once its VolumeSnapshot is also being deleted."""
         metadata = content["metadata"]
         noted = metadata.get("annotations") or {}
         if content["spec"]["volumeSnapshotRef"].get("uid") and kinds.BEING_DELETED not in noted:
@@ -106,7 +102,7 @@ class LocalContents:
         await self._client.update(kinds.CONTENTS, changed)
 
     async def _remove(self, content: Object) -> None:
-        """Also what is only half copied. With its node gone there is nothing that could be asked."""
+        """Delete the snapshot's data, including a partial copy. Does nothing if its node was removed."""
         try:
             taken = of_content(content)
         except NoSource:

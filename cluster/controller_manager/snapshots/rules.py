@@ -1,5 +1,5 @@
 """
-What a VolumeSnapshot wants of a VolumeSnapshotContent, and what it is told of it. Pure.
+Build the VolumeSnapshotContent for a VolumeSnapshot, and derive the snapshot's status from it. Pure.
 
 Source: kubernetes-csi/external-snapshotter, pkg/common-controller/snapshot_controller.go.
 """
@@ -18,12 +18,12 @@ from cluster.machinery.quantity import BINARY_SI, Quantity
 _SECRET = "csi.storage.k8s.io/snapshotter-secret-name", "csi.storage.k8s.io/snapshotter-secret-namespace"
 
 
-class Refusal(Exception):
-    """No snapshot can be taken as things are. Remedy: what the message says; it is looked at again."""
+class SnapshotError(Exception):
+    """The snapshot cannot be taken now. The message says why; the controller retries after a change."""
 
 
 def source_claim(snapshot: Object) -> str:
-    """Name of the claim that it is taken of; empty for one that was there before."""
+    """Return the name of the source claim, or "" for a pre-provisioned snapshot."""
     return str(snapshot["spec"]["source"].get("persistentVolumeClaimName") or "")
 
 
@@ -33,36 +33,38 @@ def content_name(snapshot: Object) -> str:
 
 
 def driver_of(volume: Object) -> str:
-    """Who can copy it. Raises Refusal."""
+    """Return the driver that can snapshot the volume. Raises SnapshotError."""
     if is_local(volume):
         return LOCAL_PROVISIONER
     if csi := as_csi(volume)["spec"].get("csi"):
         return str(csi["driver"])
     name = volume["metadata"]["name"]
-    raise Refusal(f"volume {name} can have no snapshots: neither a CSI driver nor the class `local` has made it")
+    raise SnapshotError(
+        f"volume {name} does not support snapshots: it is neither a CSI volume nor of the class `local`"
+    )
 
 
 def class_for(snapshot: Object, driver: str, classes: Iterable[Object]) -> Object:
-    """Raises Refusal."""
+    """Return the snapshot's named class, or the driver's default class. Raises SnapshotError."""
     by_name = {one["metadata"]["name"]: one for one in classes}
     wanted = snapshot["spec"].get("volumeSnapshotClassName")
     if wanted:
         if wanted not in by_name:
-            raise Refusal(f'volumesnapshotclass.snapshot.storage.k8s.io "{wanted}" not found')
+            raise SnapshotError(f'volumesnapshotclass.snapshot.storage.k8s.io "{wanted}" not found')
         if by_name[wanted]["driver"] != driver:
-            text = f"it is for driver {by_name[wanted]['driver']}, and the volume is of {driver}"
-            raise Refusal(f"VolumeSnapshotClass {wanted} does not fit: {text}")
+            text = f"it is for driver {by_name[wanted]['driver']}, but the volume uses {driver}"
+            raise SnapshotError(f"VolumeSnapshotClass {wanted} does not match: {text}")
         return by_name[wanted]
     marked = [one for one in by_name.values() if annotation(one, kinds.DEFAULT_CLASS) == "true"]
     fitting = [one for one in marked if one["driver"] == driver]
     if len(fitting) != 1:
         names = ", ".join(sorted(one["metadata"]["name"] for one in fitting)) or "none"
-        raise Refusal(f"driver {driver} needs one default VolumeSnapshotClass, and has {names}: name one")
+        raise SnapshotError(f"driver {driver} needs exactly one default VolumeSnapshotClass, found {names}")
     return fitting[0]
 
 
 def new_content(snapshot: Object, volume: Object, snapshot_class: Object) -> Object:
-    """What asks the driver for a snapshot. Raises Refusal."""
+    """Build the VolumeSnapshotContent that requests a snapshot from the driver. Raises SnapshotError."""
     driver, mode = driver_of(volume), volume_mode(volume)
     handle = (
         volume["metadata"]["name"] if driver == LOCAL_PROVISIONER else as_csi(volume)["spec"]["csi"]["volumeHandle"]
@@ -93,12 +95,12 @@ def new_content(snapshot: Object, volume: Object, snapshot_class: Object) -> Obj
 
 
 def _deletion_secret(parameters: Mapping[str, str], snapshot: Object, content: str) -> dict[str, str]:
-    """Annotations by which a driver finds its login when the class may be gone."""
+    """Return annotations that name the driver's Secret, for use after the class is deleted."""
     given = [parameters.get(name, "") for name in _SECRET]
     if not any(given):
         return {}
     if not all(given):
-        raise Refusal(f"a VolumeSnapshotClass has both parameters {' and '.join(_SECRET)}, or none")
+        raise SnapshotError(f"a VolumeSnapshotClass must set both {' and '.join(_SECRET)}, or neither")
     namespace, name = key_of(snapshot)
     values = {"volumesnapshotcontent.name": content, "volumesnapshot.namespace": namespace, "volumesnapshot.name": name}
     for key, value in values.items():
@@ -107,14 +109,14 @@ def _deletion_secret(parameters: Mapping[str, str], snapshot: Object, content: s
 
 
 def is_bound(content: Object, snapshot: Object) -> bool:
-    """Whether the content speaks of this snapshot, or of one of its name that had no uid yet."""
+    """Return whether the content references this snapshot, by UID or (if pre-bound) by name."""
     about = content["spec"]["volumeSnapshotRef"]
     same = (about.get("namespace") or "", about.get("name")) == key_of(snapshot)
     return same and (about.get("uid") or snapshot["metadata"]["uid"]) == snapshot["metadata"]["uid"]
 
 
-def told_status(content: Object) -> Object:
-    """A VolumeSnapshot's status, from its content's."""
+def snapshot_status(content: Object) -> Object:
+    """Return a VolumeSnapshot's status, derived from its content."""
     found = content.get("status") or {}
     status: Object = {
         "boundVolumeSnapshotContentName": content["metadata"]["name"],

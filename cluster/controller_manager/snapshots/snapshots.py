@@ -1,7 +1,7 @@
 """
-VolumeSnapshots: each gets a VolumeSnapshotContent, which its driver fills, and is told what came of that.
+Create a VolumeSnapshotContent for each VolumeSnapshot and copy its status back.
 
-The same work as upstream's snapshot-controller: drivers come with an unmodified csi-snapshotter.
+Equivalent to upstream's snapshot-controller, so drivers work with an unmodified csi-snapshotter.
 Source: kubernetes-csi/external-snapshotter, pkg/common-controller/snapshot_controller.go.
 """
 
@@ -15,14 +15,14 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.snapshots.rules import (
-    Refusal,
+    SnapshotError,
     class_for,
     content_name,
     driver_of,
     is_bound,
     new_content,
+    snapshot_status,
     source_claim,
-    told_status,
 )
 from cluster.controller_manager.volumes.protection import CLAIMS
 from cluster.machinery.objects import Key, Object, copy_object, key_of
@@ -41,21 +41,21 @@ class Snapshots:
         self.snapshots.add_index(_BY_CLAIM, lambda one: [str(Key(key_of(one).namespace, source_claim(one)))])
         self.controller = Controller("volume-snapshots", self.reconcile, workers=5)
         enqueue, about = self.controller.enqueue, self._content_changed
-        self.snapshots.add_handler(enqueue, lambda _, new: enqueue(new), self._look_at_claim)
+        self.snapshots.add_handler(enqueue, lambda _, new: enqueue(new), self._enqueue_siblings)
         self.contents.add_handler(about, lambda _, new: about(new), about)
-        self.classes.add_handler(self._class_made, lambda _, new: self._class_made(new))
+        self.classes.add_handler(self._class_changed, lambda _, new: self._class_changed(new))
 
-    # --- who has to look again -----------------------------------------------------------------------------
+    # --- event handlers ---
 
     def claim_changed(self, claim: Object) -> None:
-        """It may be bound by now; or it was made of a snapshot that is to go."""
+        """Requeue the snapshots of a claim, and the snapshot that it is restored from."""
         for snapshot in self.snapshots.by_index(_BY_CLAIM, str(key_of(claim))):
             self.controller.enqueue(snapshot)
         if name := _restored(claim):
             self.controller.queue.add(Key(key_of(claim).namespace, name))
 
-    def _look_at_claim(self, snapshot: Object) -> None:
-        """Other snapshots of the claim see to its finalizer; without any the claim goes on by itself."""
+    def _enqueue_siblings(self, snapshot: Object) -> None:
+        """Requeue the claim's other snapshots, which then manage the claim's finalizer."""
         for other in self.snapshots.by_index(_BY_CLAIM, str(Key(key_of(snapshot).namespace, source_claim(snapshot)))):
             self.controller.enqueue(other)
 
@@ -63,55 +63,55 @@ class Snapshots:
         about = content["spec"]["volumeSnapshotRef"]
         self.controller.queue.add(Key(about.get("namespace") or "", about.get("name") or ""))
 
-    def _class_made(self, _: Object) -> None:
+    def _class_changed(self, _: Object) -> None:
         for snapshot in self.snapshots.list():
             if not (snapshot.get("status") or {}).get("boundVolumeSnapshotContentName"):
                 self.controller.enqueue(snapshot)
 
-    # --- one snapshot --------------------------------------------------------------------------------------
+    # --- reconciliation ---
 
     async def reconcile(self, key: Key) -> None:
         snapshot = self.snapshots.get(key)
         if snapshot is None:
             return
         if is_being_deleted(snapshot):
-            await self._end(snapshot)
+            await self._finalize(snapshot)
             return
-        snapshot = await self._guard(snapshot)
+        snapshot = await self._add_finalizers(snapshot)
         try:
             content = await self._content(snapshot)
-        except Refusal as refusal:
-            await self._tell_error(snapshot, str(refusal))
+        except SnapshotError as refusal:
+            await self._report_error(snapshot, str(refusal))
             return
-        status = told_status(content)
+        status = snapshot_status(content)
         if status != snapshot.get("status"):
             written = await self._client.update(kinds.SNAPSHOTS, {**snapshot, "status": status}, subresource="status")
             if status["readyToUse"] and not (snapshot.get("status") or {}).get("readyToUse"):
                 self._events.record(written, "Normal", "SnapshotReady", f"Snapshot {key} is ready to use.")
         if source_claim(snapshot):
-            await self._guard_claim(snapshot)
+            await self._sync_claim_finalizer(snapshot)
 
-    async def _guard(self, snapshot: Object) -> Object:
-        there = snapshot["metadata"].get("finalizers") or []
-        missing = [one for one in (kinds.SOURCE_SNAPSHOT, kinds.BOUND_SNAPSHOT) if one not in there]
+    async def _add_finalizers(self, snapshot: Object) -> Object:
+        present = snapshot["metadata"].get("finalizers") or []
+        missing = [one for one in (kinds.SOURCE_SNAPSHOT, kinds.BOUND_SNAPSHOT) if one not in present]
         if not missing:
             return snapshot
         changed = copy_object(snapshot)
-        changed["metadata"]["finalizers"] = [*there, *missing]
+        changed["metadata"]["finalizers"] = [*present, *missing]
         return await self._client.update(kinds.SNAPSHOTS, changed)
 
     async def _content(self, snapshot: Object) -> Object:
-        """Its own, made when it is missing. Raises Refusal, ApiError."""
+        """Return the snapshot's content, creating it if necessary. Raises SnapshotError or ApiError."""
         name = content_name(snapshot)
         content = self.contents.get(Key("", name))
         if content is None and not source_claim(snapshot):
-            raise Refusal(f"VolumeSnapshotContent {name} is missing")
+            raise SnapshotError(f"VolumeSnapshotContent {name} is missing")
         if content is None:
             if (snapshot.get("status") or {}).get("readyToUse"):
-                raise Refusal(f"VolumeSnapshotContent {name} is missing: what it stood for may be lost")
-            return await self._ask(snapshot)
+                raise SnapshotError(f"VolumeSnapshotContent {name} is missing: the snapshot's data may be lost")
+            return await self._create_content(snapshot)
         if not is_bound(content, snapshot):
-            raise Refusal(f"VolumeSnapshotContent {name} is bound to another VolumeSnapshot")
+            raise SnapshotError(f"VolumeSnapshotContent {name} is bound to another VolumeSnapshot")
         if content["spec"]["volumeSnapshotRef"].get("uid"):
             return content
         bound = copy_object(content)
@@ -119,56 +119,56 @@ class Snapshots:
         bound["metadata"]["finalizers"] = sorted({*(content["metadata"].get("finalizers") or ()), kinds.BOUND_CONTENT})
         return await self._client.update(kinds.CONTENTS, bound)
 
-    async def _ask(self, snapshot: Object) -> Object:
+    async def _create_content(self, snapshot: Object) -> Object:
         namespace, name = key_of(snapshot).namespace, source_claim(snapshot)
         claim = self._claims.get(Key(namespace, name))
         if claim is None:
-            raise Refusal(f'persistentvolumeclaim "{name}" not found')
+            raise SnapshotError(f'persistentvolumeclaim "{name}" not found')
         volume = self._volumes.get(Key("", claim["spec"].get("volumeName") or ""))
         if not is_fully_bound(claim) or volume is None:
-            raise Refusal(f"the PVC {name} is not yet bound to a PV, will not attempt to take a snapshot")
+            raise SnapshotError(f"the PVC {name} is not yet bound to a PV, will not attempt to take a snapshot")
         chosen = class_for(snapshot, driver_of(volume), self.classes.list())
         wanted = new_content(snapshot, volume, chosen)
-        await self._keep_claim(claim)
+        await self._protect_claim(claim)
         if not snapshot["spec"].get("volumeSnapshotClassName"):
             snapshot = copy_object(snapshot)
             snapshot["spec"]["volumeSnapshotClassName"] = chosen["metadata"]["name"]
             snapshot = await self._client.update(kinds.SNAPSHOTS, snapshot)
         try:
             made = await self._client.create(kinds.CONTENTS, wanted)
-        except AlreadyExists:  # made before we were stopped
+        except AlreadyExists:  # created before a restart
             return await self._client.get(kinds.CONTENTS, wanted["metadata"]["name"])
         text = f"Waiting for a snapshot {key_of(snapshot)} to be created by the CSI driver."
         self._events.record(snapshot, "Normal", "CreatingSnapshot", text)
         return made
 
-    async def _tell_error(self, snapshot: Object, why: str) -> None:
-        """Once, until it changes."""
+    async def _report_error(self, snapshot: Object, why: str) -> None:
+        """Record an error in the status and as an Event, unless it is unchanged."""
         status = snapshot.get("status") or {}
         if (status.get("error") or {}).get("message") == why:
             return
-        told = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(datetime.now(UTC))}}
-        await self._client.update(kinds.SNAPSHOTS, {**snapshot, "status": told}, subresource="status")
+        updated = {**status, "readyToUse": False, "error": {"message": why, "time": format_time(datetime.now(UTC))}}
+        await self._client.update(kinds.SNAPSHOTS, {**snapshot, "status": updated}, subresource="status")
         self._events.record(snapshot, "Warning", "SnapshotContentCreationFailed", why)
 
-    # --- the claim that is copied --------------------------------------------------------------------------
+    # --- source claim protection ---
 
-    async def _keep_claim(self, claim: Object) -> None:
+    async def _protect_claim(self, claim: Object) -> None:
         finalizers = claim["metadata"].get("finalizers") or []
         if kinds.SOURCE_CLAIM not in finalizers:
             changed = copy_object(claim)
             changed["metadata"]["finalizers"] = [*finalizers, kinds.SOURCE_CLAIM]
             await self._client.update(CLAIMS, changed)
 
-    async def _guard_claim(self, snapshot: Object) -> None:
-        """It may go when no snapshot is being taken of it."""
+    async def _sync_claim_finalizer(self, snapshot: Object) -> None:
+        """Keep the finalizer on the source claim only while a snapshot of it is in progress."""
         key = Key(key_of(snapshot).namespace, source_claim(snapshot))
         claim = self._claims.get(key)
         if claim is None:
             return
         if any(self._is_being_taken(one) for one in self.snapshots.by_index(_BY_CLAIM, str(key))):
-            if not is_being_deleted(claim):  # another snapshot may have let it go before this one was known
-                await self._keep_claim(claim)
+            if not is_being_deleted(claim):  # another snapshot may have removed the finalizer
+                await self._protect_claim(claim)
             return
         if kinds.SOURCE_CLAIM not in (claim["metadata"].get("finalizers") or ()):
             return
@@ -180,12 +180,12 @@ class Snapshots:
         content = self.contents.get(Key("", content_name(snapshot)))
         return content is not None and not (content.get("status") or {}).get("readyToUse")
 
-    # --- the end -------------------------------------------------------------------------------------------
+    # --- deletion ---
 
-    async def _end(self, snapshot: Object) -> None:
-        """What is stored first, by the content's policy; then the finalizers."""
+    async def _finalize(self, snapshot: Object) -> None:
+        """Delete the content according to its deletion policy, then remove the snapshot's finalizers."""
         if self._is_source(snapshot):
-            return  # the claim's next change brings it back
+            return  # the claim's next change requeues the snapshot
         content = await self._known_content(snapshot)
         if content is not None and is_bound(content, snapshot):
             noted = content["metadata"].get("annotations") or {}
@@ -195,9 +195,9 @@ class Snapshots:
             if content["spec"]["deletionPolicy"] == "Delete":
                 if not is_being_deleted(content):
                     await self._client.delete(kinds.CONTENTS, content["metadata"]["name"])
-                return  # its end brings the snapshot back
+                return  # the content's deletion requeues the snapshot
         if source_claim(snapshot):
-            await self._guard_claim(snapshot)
+            await self._sync_claim_finalizer(snapshot)
         finalizers = snapshot["metadata"].get("finalizers") or []
         left = [one for one in finalizers if one not in (kinds.SOURCE_SNAPSHOT, kinds.BOUND_SNAPSHOT)]
         if left != finalizers:
@@ -209,7 +209,7 @@ class Snapshots:
                 return
 
     async def _known_content(self, snapshot: Object) -> Object | None:
-        """Also one that was made just now: without its snapshot nobody would ever delete it."""
+        """Return the snapshot's content, checking live so that a newly created one is not leaked."""
         name = content_name(snapshot)
         if (found := self.contents.get(Key("", name))) is not None:
             return found
@@ -224,7 +224,7 @@ class Snapshots:
 
 
 def _restored(claim: Object) -> str:
-    """Name of the VolumeSnapshot that the claim begins with."""
+    """Return the name of the VolumeSnapshot that the claim is restored from, or ""."""
     source = claim["spec"].get("dataSource") or {}
     return str(source["name"]) if (source.get("apiGroup"), source.get("kind")) == _KIND else ""
 

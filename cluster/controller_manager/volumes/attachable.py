@@ -1,7 +1,4 @@
-"""
-Volumes that can be attached to Nodes, and the Pods that need them there: PersistentVolumes of claims, and the clouds'
-disks that Pods name themselves.
-"""
+"""Find attachable volumes and the Pods that use them: PersistentVolumes of claims, and inline cloud disks."""
 
 from collections.abc import Mapping
 
@@ -14,11 +11,11 @@ from cluster.machinery.objects import Key, Object, key_of
 
 _PODS_BY_DISK, BY_VOLUME = "by-disk", "of-volume"
 _DISK = "kubernetes.io/csi/"
-"""No PersistentVolume is called so."""
+"""Prefix of inline disk names, which cannot collide with a PersistentVolume name."""
 
 
 def needs_volumes(pod: Object) -> bool:
-    """Whether a kubelet may have them mounted for it."""
+    """Return whether a kubelet may have the Pod's volumes mounted."""
     if is_terminal(pod):
         return False
     if not pod["metadata"].get("deletionTimestamp"):
@@ -30,21 +27,21 @@ def needs_volumes(pod: Object) -> bool:
 
 
 def volume_of(attachment: Object) -> str:
-    """By what `AttachableVolumes` knows it; empty for one that nobody here can know."""
+    """Return the attachment's volume name as `AttachableVolumes` uses it, or "" for an unknown source."""
     source = attachment["spec"].get("source") or {}
     csi = (source.get("inlineVolumeSpec") or {}).get("csi")
     return name_on_node(csi["driver"], csi["volumeHandle"]) if csi else str(source.get("persistentVolumeName") or "")
 
 
 def source_of(name: str, volume: Object) -> Object:
-    """How an attachment tells its driver of the volume."""
+    """Return the `spec.source` of a VolumeAttachment for the volume."""
     if name.startswith(_DISK):
         return {"inlineVolumeSpec": volume["spec"]}
     return {"persistentVolumeName": name}
 
 
 class AttachableVolumes:
-    """Each has a name: that of its PersistentVolume, or what a Node's status calls the disk."""
+    """Attachable volumes, identified by PersistentVolume name or, for inline disks, by their name in Node status."""
 
     def __init__(self, pods: Informer, claims: Informer, volumes: Informer, attachments: Informer) -> None:
         self._pods, self._claims, self._volumes, self._attachments = pods, claims, volumes, attachments
@@ -53,7 +50,7 @@ class AttachableVolumes:
         attachments.add_index(BY_VOLUME, lambda attachment: [volume_of(attachment)])
 
     def find(self, name: str) -> Object | None:
-        """As its driver has it; None for one that is gone, or that no driver looks after."""
+        """Return the volume in CSI form, or None if it does not exist or is not a CSI volume."""
         if not name.startswith(_DISK):
             volume = self._volumes.get(Key("", name))
             found = as_csi(volume) if volume is not None else None
@@ -76,7 +73,7 @@ class AttachableVolumes:
         return {name for name, volume in volumes.items() if (volume["spec"].get("csi") or {}).get("driver") == driver}
 
     def users(self, name: str) -> Mapping[str, list[Object]]:
-        """Pods that need it, by Node."""
+        """Return the Pods that need the volume, by Node."""
         found: dict[str, list[Object]] = {}
         for pod in self._pods_with(name):
             if pod["spec"].get("nodeName") and needs_volumes(pod):
@@ -96,7 +93,7 @@ class AttachableVolumes:
 
 
 def _disks(pod: Object) -> dict[str, Object]:
-    """Those that the Pod names itself."""
+    """Return the Pod's inline cloud disks by name."""
     namespace = key_of(pod).namespace
     found = (disk_of_pod(volume, namespace) for volume in pod["spec"].get("volumes") or ())
     disks = (disk for disk in found if disk is not None)

@@ -1,8 +1,8 @@
 """
-PersistentVolumes and PersistentVolumeClaims find each other, and volumes that nobody claims any more are released.
+Bind PersistentVolumeClaims to PersistentVolumes, and release volumes whose claim was deleted.
 
-binding.py decides, bound_objects.py says what is written. Every write is made against the version that was judged, and
-may be repeated: two binders at once, or one that was stopped half-way, come to the same end.
+binding.py plans the steps and bound_objects.py builds the updates. Every write is conditional on the resourceVersion
+and idempotent, so concurrent or interrupted binders converge.
 Source: kube-controller-manager, pkg/controller/volume/persistentvolume.
 """
 
@@ -21,9 +21,9 @@ from cluster.controller_manager.ownership import is_being_deleted
 from cluster.controller_manager.pods import is_terminal
 from cluster.controller_manager.volumes import bound_objects
 from cluster.controller_manager.volumes.binding import (
+    BindingContext,
     ClaimStep,
     Note,
-    Surroundings,
     VolumeStep,
     plan_claim,
     plan_volume,
@@ -32,19 +32,19 @@ from cluster.controller_manager.volumes.protection import CLAIMS, PODS_BY_CLAIM,
 from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.status_errors import NotFound
 
-LOOK_AGAIN = 15.0
-"""Seconds between looks at a claim that waits; whether its Pod waits as well changes what it is told."""
-TELL_AGAIN = 1800.0
-"""Seconds after which an unchanged reason is told anew: Events are forgotten after an hour."""
+RECHECK_INTERVAL = 15.0
+"""Seconds between checks of a pending claim, whose Event depends on whether a Pod is waiting."""
+EVENT_REPEAT_INTERVAL = 1800.0
+"""Seconds after which an unchanged Event is recorded again, because Events expire after an hour."""
 
 _BY_HOLDER, _BY_VOLUME, _WAITING = "by-holder", "by-volume", "waiting-by-class"
-_NOBODY, _NO_CLASS = "", "/"
+_UNCLAIMED, _NO_CLASS = "", "/"
 
 
 def holder_index(volume: Object) -> list[str]:
-    """Index function: `NAMESPACE/NAME` of the claim that a volume is bound to or kept for, empty for none."""
+    """Index function: the `NAMESPACE/NAME` in a volume's claimRef, or "" if it has none."""
     holder = volume["spec"].get("claimRef")
-    return [str(Key(holder.get("namespace") or "", holder["name"])) if holder else _NOBODY]
+    return [str(Key(holder.get("namespace") or "", holder["name"])) if holder else _UNCLAIMED]
 
 
 def _waiting_index(claim: Object) -> list[str]:
@@ -59,9 +59,9 @@ class VolumeBinder:
         self._events = context.events("persistentvolume-controller")
         self._written = WrittenVersions()
         self._binding: set[str] = set()
-        """Volumes that a claim is getting at this moment."""
-        self._told: dict[str, tuple[Note, float]] = {}
-        """What a claim or a volume was told last, by uid."""
+        """Volumes that are currently being bound."""
+        self._last_events: dict[str, tuple[Note, float]] = {}
+        """The last Event of each claim or volume, by UID."""
         self._claims = context.informers.of(CLAIMS)
         self._claims.add_index(_BY_VOLUME, lambda claim: [claim["spec"].get("volumeName") or ""])
         self._claims.add_index(_WAITING, _waiting_index)
@@ -74,8 +74,8 @@ class VolumeBinder:
         self.volumes = Controller("persistentvolume-binder-volumes", self.reconcile_volume, workers=10)
         enqueue_all(self.claims, self._claims)
         enqueue_all(self.volumes, self._volumes)
-        self._claims.add_handler(self._claim_changed, lambda _, new: self._claim_changed(new), self._claim_gone)
-        self._volumes.add_handler(self._volume_changed, lambda _, new: self._volume_changed(new), self._volume_gone)
+        self._claims.add_handler(self._claim_changed, lambda _, new: self._claim_changed(new), self._claim_deleted)
+        self._volumes.add_handler(self._volume_changed, lambda _, new: self._volume_changed(new), self._volume_deleted)
         self._classes.add_handler(self._class_changed, lambda _, new: self._class_changed(new))
 
     async def run(self) -> None:
@@ -83,16 +83,16 @@ class VolumeBinder:
             tasks.create_task(self.claims.run())
             tasks.create_task(self.volumes.run())
 
-    # --- who has to look when something changes --------------------------------------------------------------
+    # --- event handlers ---
 
     def _claim_changed(self, claim: Object) -> None:
         for volume in self._volumes.by_index(_BY_HOLDER, str(key_of(claim))):
             self.volumes.enqueue(volume)
 
-    def _claim_gone(self, claim: Object) -> None:
+    def _claim_deleted(self, claim: Object) -> None:
         uid = claim["metadata"]["uid"]
         self._written.forget(uid)
-        self._told.pop(uid, None)
+        self._last_events.pop(uid, None)
         self._claim_changed(claim)
 
     def _volume_changed(self, volume: Object) -> None:
@@ -100,19 +100,21 @@ class VolumeBinder:
         if holder:
             self.claims.queue.add(Key(holder.get("namespace") or "", holder["name"]))
         elif (volume.get("status") or {}).get("phase") == "Available":
-            self._wake([class_of_volume(volume), *([] if class_of_volume(volume) else [_NO_CLASS])])
+            self._enqueue_pending_claims([class_of_volume(volume), *([] if class_of_volume(volume) else [_NO_CLASS])])
         for claim in self._claims.by_index(_BY_VOLUME, volume["metadata"]["name"]):
             self.claims.enqueue(claim)
 
-    def _volume_gone(self, volume: Object) -> None:
+    def _volume_deleted(self, volume: Object) -> None:
         self._written.forget(volume["metadata"]["name"])
-        self._told.pop(volume["metadata"]["uid"], None)
+        self._last_events.pop(volume["metadata"]["uid"], None)
         self._volume_changed(volume)
 
     def _class_changed(self, storage_class: Object) -> None:
-        self._wake([storage_class["metadata"]["name"], *([_NO_CLASS] if is_default_class(storage_class) else [])])
+        self._enqueue_pending_claims(
+            [storage_class["metadata"]["name"], *([_NO_CLASS] if is_default_class(storage_class) else [])]
+        )
 
-    def _wake(self, classes: Iterable[str]) -> None:
+    def _enqueue_pending_claims(self, classes: Iterable[str]) -> None:
         for name in classes:
             for claim in self._claims.by_index(_WAITING, name):
                 self.claims.enqueue(claim)
@@ -127,23 +129,23 @@ class VolumeBinder:
             return Requeue(CATCH_UP)
         if is_being_deleted(claim) and annotation(claim, annotations.BIND_COMPLETED) is None:
             return None
-        step = plan_claim(claim, self._around(key))
+        step = plan_claim(claim, self._binding_context(key))
         if step.phase == "Lost" and not await self._is_lost(claim):
             return Requeue(CATCH_UP)
         if step.bind is not None:
             return await self._bind(claim, step.bind)
-        return await self._carry_out(claim, step)
+        return await self._apply(claim, step)
 
-    def _around(self, key: Key) -> Surroundings:
-        return Surroundings(
+    def _binding_context(self, key: Key) -> BindingContext:
+        return BindingContext(
             volume=lambda name: self._volumes.get(Key("", name)),
             candidates=lambda: [
                 *self._volumes.by_index(_BY_HOLDER, str(key)),
-                *self._volumes.by_index(_BY_HOLDER, _NOBODY),
+                *self._volumes.by_index(_BY_HOLDER, _UNCLAIMED),
             ],
             classes={c["metadata"]["name"]: c for c in self._classes.list()},
             waiting_pods=lambda: self._waiting_pods(key),
-            taken=_Taken(self._binding, self._written),
+            taken=_BusyVolumes(self._binding, self._written),
         )
 
     def _waiting_pods(self, key: Key) -> list[str]:
@@ -151,7 +153,9 @@ class VolumeBinder:
         return sorted(p["metadata"]["name"] for p in pods if not p["spec"].get("nodeName") and not is_terminal(p))
 
     async def _is_lost(self, claim: Object) -> bool:
-        """Asked of the server: the cache may not have the volume yet, and nobody undoes what follows from a loss."""
+        """
+        Confirm with the API server that a claim is lost: the cache may be stale, and the effects are irreversible.
+        """
         name = claim["spec"].get("volumeName")
         if not name:
             return True
@@ -162,36 +166,36 @@ class VolumeBinder:
         holder = volume["spec"].get("claimRef")
         return holder is not None and holder.get("uid") != claim["metadata"]["uid"]
 
-    async def _carry_out(self, claim: Object, step: ClaimStep) -> Requeue | None:
+    async def _apply(self, claim: Object, step: ClaimStep) -> Requeue | None:
         if step.class_name:
             changed = copy_object(claim)
             changed["spec"]["storageClassName"] = step.class_name
             await self._write_claim(changed)
-            return None  # its event brings the claim back
+            return None  # the update requeues the claim
         if step.provisioner:
-            asked = bound_objects.provisioned_claim(claim, step.provisioner)
-            if asked is not None:
-                claim = await self._write_claim(asked)
+            annotated = bound_objects.provisioned_claim(claim, step.provisioner)
+            if annotated is not None:
+                claim = await self._write_claim(annotated)
         changes = bound_objects.claim_in_phase(claim, step.phase) if step.phase else None
         if changes is not None:
             claim = await self._write_claim(changes, "status")
         if step.note is None:
             return None
         if step.phase != "Lost" or changes is not None:
-            self._tell(claim, step.note)
-        return Requeue(LOOK_AGAIN) if step.phase == "Pending" else None
+            self._record_event(claim, step.note)
+        return Requeue(RECHECK_INTERVAL) if step.phase == "Pending" else None
 
-    def _tell(self, claim: Object, note: Note) -> None:
+    def _record_event(self, claim: Object, note: Note) -> None:
         uid, now = claim["metadata"]["uid"], time.monotonic()
-        before, at = self._told.get(uid, (None, 0.0))
-        if note != before or now - at >= TELL_AGAIN:
-            self._told[uid] = (note, now)
+        before, at = self._last_events.get(uid, (None, 0.0))
+        if note != before or now - at >= EVENT_REPEAT_INTERVAL:
+            self._last_events[uid] = (note, now)
             self._events.record(claim, note.type, note.reason, note.message)
 
     async def _bind(self, claim: Object, volume: Object) -> Requeue | None:
-        """All that is not written yet, in the order that can be taken up again anywhere."""
+        """Perform the remaining writes of a binding, in an order that can be resumed after any step."""
         name = volume["metadata"]["name"]
-        if name in _Taken(self._binding, self._written):
+        if name in _BusyVolumes(self._binding, self._written):
             return Requeue(CATCH_UP)
         self._binding.add(name)
         try:
@@ -201,11 +205,11 @@ class VolumeBinder:
                 volume = await self._write_volume(in_phase, "status", claim=claim)
             if (bound := bound_objects.bound_claim(claim, volume)) is not None:
                 claim = await self._write_claim(bound)
-            if (told := bound_objects.claim_in_phase(claim, "Bound", volume)) is not None:
-                await self._write_claim(told, "status")
+            if (updated := bound_objects.claim_in_phase(claim, "Bound", volume)) is not None:
+                await self._write_claim(updated, "status")
         finally:
             self._binding.discard(name)
-        self._told.pop(claim["metadata"]["uid"], None)
+        self._last_events.pop(claim["metadata"]["uid"], None)
         return None
 
     async def _write_claim(self, changed: Object, subresource: str = "") -> Object:
@@ -214,7 +218,7 @@ class VolumeBinder:
         return written
 
     async def _write_volume(self, changed: Object, subresource: str = "", *, claim: Object | None = None) -> Object:
-        """Neither the volume nor the claim that it is written for is judged again before the cache shows this."""
+        """Update a volume. The volume and its claim are not reconciled again until the cache shows the write."""
         written = await self._client.update(VOLUMES, changed, subresource=subresource)
         self._written.wrote(written["metadata"]["name"], self._volumes, written)
         if claim is not None:
@@ -227,19 +231,19 @@ class VolumeBinder:
         volume = self._volumes.get(key)
         if volume is None:
             return None
-        if key.name in _Taken(self._binding, self._written):
+        if key.name in _BusyVolumes(self._binding, self._written):
             return Requeue(CATCH_UP)
         claim = await self._holder(volume)
         step = plan_volume(volume, claim)
-        if step.look_at_claim and claim is not None:
+        if step.requeue_claim and claim is not None:
             self.claims.enqueue(claim)
         if step.misfit and claim is not None:
-            self._tell_misfit(volume, claim)
+            self._report_mode_mismatch(volume, claim)
         await self._change_volume(volume, step)
         return None
 
     async def _holder(self, volume: Object) -> Object | None:
-        """The claim that a volume is bound to. That one is gone is believed of the server alone."""
+        """Return the claim that a volume is bound to. A missing claim is confirmed with the API server."""
         holder = volume["spec"].get("claimRef") or {}
         if not holder.get("uid"):
             return None
@@ -255,19 +259,19 @@ class VolumeBinder:
             return None
         return claim if claim["metadata"]["uid"] == holder["uid"] else None
 
-    def _tell_misfit(self, volume: Object, claim: Object) -> None:
+    def _report_mode_mismatch(self, volume: Object, claim: Object) -> None:
         wanted = f'requested PersistentVolumeClaim "{claim["metadata"]["name"]}"'
         why = f"Cannot bind PersistentVolume to {wanted} due to incompatible volumeMode."
-        self._tell(volume, Note("Warning", "VolumeMismatch", why))
+        self._record_event(volume, Note("Warning", "VolumeMismatch", why))
         offered = f'PersistentVolume "{volume["metadata"]["name"]}"'
         why = f"Cannot bind {offered} to requested PersistentVolumeClaim due to incompatible volumeMode."
-        self._tell(claim, Note("Warning", "VolumeMismatch", why))
+        self._record_event(claim, Note("Warning", "VolumeMismatch", why))
 
     async def _change_volume(self, volume: Object, step: VolumeStep) -> None:
         phase, message = step.phase, step.note.message if step.note else ""
         if step.moved_to:
-            await self._write_volume(bound_objects.moved_volume(volume, step.moved_to))
-            return  # its event brings the volume back
+            await self._write_volume(bound_objects.migrated_volume(volume, step.moved_to))
+            return  # the update requeues the volume
         if step.unbind:
             volume = await self._write_volume(bound_objects.unclaimed_volume(volume))
             phase = "Available"
@@ -278,8 +282,8 @@ class VolumeBinder:
                 self._events.record(volume, step.note.type, step.note.reason, step.note.message)
 
 
-class _Taken:
-    """Names of volumes that are being written, or whose last write the cache does not show yet."""
+class _BusyVolumes:
+    """The names of volumes that are being written, or whose last write is not yet in the cache."""
 
     def __init__(self, binding: set[str], written: WrittenVersions) -> None:
         self._binding, self._written = binding, written

@@ -1,8 +1,8 @@
 """
-The writes of a binding: what a volume and a claim look like after each. Pure; None where nothing is left to write.
+Build the updates that bind a volume and a claim. Pure; each function returns None if no update is needed.
 
-Their order is a contract: volume, volume's phase, claim, claim's phase. Stopped after any of them, whoever comes next
-finds the same pair and writes the rest.
+The order is fixed: volume, volume phase, claim, claim phase. After an interruption at any step, the next sync finds the
+same pair and completes the binding.
 """
 
 from cluster.api.storage import annotations
@@ -12,15 +12,15 @@ from cluster.machinery.objects import Object, copy_object, key_of
 from cluster.machinery.quantity import Quantity
 
 PRE_RESIZE_CAPACITY = "volume.alpha.kubernetes.io/pre-resize-capacity"
-"""On a volume that has grown before its file system has."""
+"""Annotation on a volume that was expanded before its file system."""
 
 
 def claimed_volume(volume: Object, claim: Object) -> Object | None:
     holder = volume["spec"].get("claimRef") or {}
     namespace, name = key_of(claim)
     uid = claim["metadata"]["uid"]
-    ours = is_claimed_by(volume, claim)
-    if ours and holder.get("uid") == uid:
+    prebound = is_claimed_by(volume, claim)
+    if prebound and holder.get("uid") == uid:
         return None
     changed = copy_object(volume)
     changed["spec"]["claimRef"] = {
@@ -31,13 +31,13 @@ def claimed_volume(volume: Object, claim: Object) -> Object | None:
         "uid": uid,
         "resourceVersion": claim["metadata"].get("resourceVersion", ""),
     }
-    if not ours:
+    if not prebound:
         changed["metadata"].setdefault("annotations", {})[annotations.BOUND_BY_CONTROLLER] = "yes"
     return changed
 
 
 def unclaimed_volume(volume: Object) -> Object:
-    """Free again; one that its author keeps for a claim of that name stays so."""
+    """Return the volume unbound. A claimRef set by the user keeps its name and loses only its UID."""
     changed = copy_object(volume)
     if annotation(volume, annotations.BOUND_BY_CONTROLLER) is None:
         changed["spec"]["claimRef"].pop("uid", None)
@@ -47,8 +47,8 @@ def unclaimed_volume(volume: Object) -> Object:
     return changed
 
 
-def moved_volume(volume: Object, driver: str) -> Object:
-    """With the name of the driver that looks after it in place of who made it."""
+def migrated_volume(volume: Object, driver: str) -> Object:
+    """Return the volume annotated with the CSI driver that it is migrated to."""
     changed = copy_object(volume)
     changed["metadata"].setdefault("annotations", {})[annotations.MIGRATED_TO] = driver
     return changed
@@ -79,7 +79,7 @@ def bound_claim(claim: Object, volume: Object) -> Object | None:
 
 
 def claim_in_phase(claim: Object, phase: str, volume: Object | None = None) -> Object | None:
-    """`volume` for the phase Bound: what the claim got is told with it."""
+    """Return the claim in a new phase. For Bound, `volume` provides the capacity and access modes."""
     before = claim.get("status") or {}
     status = dict(before)
     status["phase"] = phase
@@ -88,7 +88,7 @@ def claim_in_phase(claim: Object, phase: str, volume: Object | None = None) -> O
             status.pop(name, None)
     else:
         status["accessModes"] = list(volume["spec"].get("accessModes") or ())
-        if before.get("phase") != phase:  # later the file system may be smaller than the volume
+        if before.get("phase") != phase:  # later, the file system may be smaller than the volume
             status["capacity"] = _capacity(volume)
             chosen = volume["spec"].get("volumeAttributesClassName")
             if chosen is not None:
@@ -103,7 +103,7 @@ def _capacity(volume: Object) -> Object:
 
 
 def provisioned_claim(claim: Object, provisioner: str) -> Object | None:
-    """The claim with the word that `provisioner` is to make its volume."""
+    """Return the claim annotated with the provisioner that should create its volume."""
     names = (annotations.STORAGE_PROVISIONER, annotations.BETA_STORAGE_PROVISIONER)
     if all(annotation(claim, name) == provisioner for name in names):
         return None

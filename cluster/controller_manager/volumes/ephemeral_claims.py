@@ -1,5 +1,5 @@
 """
-Claims that a Pod's own volumes ask for: made for the Pod, owned by it, gone with it.
+Create the claims for Pods' generic ephemeral volumes. Each claim is owned by its Pod and deleted with it.
 
 Source: kube-controller-manager, pkg/controller/volume/ephemeral.
 """
@@ -40,7 +40,7 @@ class EphemeralClaimController:
         self._pods.add_index(PODS_BY_CLAIM, claim_index)
         self.controller = Controller("ephemeral-volume", self.reconcile, workers=5)
         self._pods.add_handler(self._pod_changed, lambda _, new: self._pod_changed(new))
-        self._claims.add_handler(on_delete=self._claim_gone)
+        self._claims.add_handler(on_delete=self._claim_deleted)
 
     async def run(self) -> None:
         await self.controller.run()
@@ -49,7 +49,7 @@ class EphemeralClaimController:
         if not is_being_deleted(pod) and any(v.get("ephemeral") for v in pod["spec"].get("volumes") or ()):
             self.controller.enqueue(pod)
 
-    def _claim_gone(self, claim: Object) -> None:
+    def _claim_deleted(self, claim: Object) -> None:
         for pod in self._pods.by_index(PODS_BY_CLAIM, str(key_of(claim))):
             self._pod_changed(pod)
 
@@ -63,20 +63,20 @@ class EphemeralClaimController:
 
     async def _provide(self, pod: Object, volume: Object) -> None:
         claim = claim_for(pod, volume)
-        there = self._claims.get(key_of(claim))
-        if there is None:
+        existing = self._claims.get(key_of(claim))
+        if existing is None:
             try:
                 await self._client.create(CLAIMS, claim)
             except AlreadyExists:
-                raise  # the cache is late, or it is somebody else's: the next pass sees which
+                raise  # stale cache or a name conflict: the next sync determines which
             except ApiError as error:
                 if not is_being_emptied(error):
-                    self._tell(pod, volume, f"create PVC {claim['metadata']['name']}: {error}")
+                    self._report_failure(pod, volume, f"create PVC {claim['metadata']['name']}: {error}")
                 raise
-        elif (controller_of(there) or {}).get("uid") != pod["metadata"]["uid"]:
-            # Its end brings us back: it may be a former Pod's of the same name.
+        elif (controller_of(existing) or {}).get("uid") != pod["metadata"]["uid"]:
+            # The claim may belong to a former Pod with the same name. Its deletion requeues this Pod.
             why = f"PVC {key_of(claim)} was not created for pod {key_of(pod)} (pod is not owner)"
-            self._tell(pod, volume, why)
+            self._report_failure(pod, volume, why)
 
-    def _tell(self, pod: Object, volume: Object, why: str) -> None:
+    def _report_failure(self, pod: Object, volume: Object, why: str) -> None:
         self._events.record(pod, "Warning", "FailedBinding", f"ephemeral volume {volume['name']}: {why}")

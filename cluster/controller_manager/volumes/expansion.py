@@ -1,8 +1,8 @@
 """
-Tells claims that are to grow what they wait for.
+Record an Event on claims that are waiting for expansion.
 
-The external-resizer of their driver makes the volume larger, then the kubelet its filesystem. Volumes of the class
-`local` grow where they are made. Source: kube-controller-manager, pkg/controller/volume/expand.
+The driver's external-resizer expands the volume, then the kubelet expands the file system. The local provisioner
+expands volumes of the class `local`. Source: kube-controller-manager, pkg/controller/volume/expand.
 """
 
 from cluster.api.storage.annotations import PROVISIONED_BY, RESIZER
@@ -16,8 +16,8 @@ from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.quantity import Quantity
 
 
-def wants_to_grow(claim: Object) -> bool:
-    """Whether a bound claim asks for more than it has."""
+def needs_expansion(claim: Object) -> bool:
+    """Return whether a bound claim requests more than its current capacity."""
     status = claim.get("status") or {}
     has = Quantity.parse((status.get("capacity") or {}).get("storage") or 0).value
     return status.get("phase") == "Bound" and requested_bytes(claim) > has
@@ -34,16 +34,16 @@ class ExpansionController:
         await self._controller.run()
 
     def _added(self, claim: Object) -> None:
-        if wants_to_grow(claim):
+        if needs_expansion(claim):
             self._controller.enqueue(claim)
 
     def _updated(self, old: Object, new: Object) -> None:
-        if wants_to_grow(new) and requested_bytes(new) > requested_bytes(old):
+        if needs_expansion(new) and requested_bytes(new) > requested_bytes(old):
             self._controller.enqueue(new)
 
     async def reconcile(self, key: Key) -> None:
         claim = self._claims.get(key)
-        if claim is None or not wants_to_grow(claim):
+        if claim is None or not needs_expansion(claim):
             return
         volume = self._volumes.get(Key("", claim["spec"].get("volumeName") or ""))
         if volume is None or annotation(volume, PROVISIONED_BY) == LOCAL_PROVISIONER:
@@ -55,7 +55,7 @@ class ExpansionController:
         self._events.record(claim, "Normal", "ExternalExpanding", text)
 
     async def _name_resizer(self, claim: Object, driver: str) -> None:
-        """An external-resizer passes over volumes that look like another's, unless their claim names its driver."""
+        """Annotate the claim with its driver. Otherwise the external-resizer ignores a migrated volume."""
         if annotation(claim, RESIZER) != driver:
             namespace, name = key_of(claim)
             patch = {"metadata": {"annotations": {RESIZER: driver}}}

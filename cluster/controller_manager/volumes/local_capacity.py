@@ -1,7 +1,7 @@
 """
-How much room each Node has for volumes of our own classes: told to the scheduler in CSIStorageCapacity objects.
+Publish each Node's free capacity for local volumes as CSIStorageCapacity objects, for the scheduler.
 
-The truth is the kubelet's: it refuses what does not fit, whatever these objects say.
+The kubelet is authoritative: it rejects a volume that does not fit, regardless of these objects.
 """
 
 import hashlib
@@ -14,11 +14,11 @@ from cluster.client.controller import Controller, Requeue
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.volumes.local_volumes import (
     HOSTNAME,
+    DiskCapacity,
     NodeDisks,
-    Room,
     has_kubelet,
-    hollow_room,
-    home_of,
+    hollow_capacity,
+    host_of_volume,
     hostname_of,
     is_local,
     is_ready,
@@ -35,25 +35,25 @@ NAMESPACE = "kube-system"
 MIB = 2**20
 PREFIX = "hanse-local-"
 SETTLE = 2.0
-"""Seconds from a volume that came or went to the next look: many mostly come together."""
-LOOK_AGAIN = 300.0
-"""Seconds between looks at a Node where nothing happens: other files grow as well."""
+"""Seconds between a volume change and the capacity check, so that changes are batched."""
+RESYNC_INTERVAL = 300.0
+"""Seconds between checks of an idle Node, because other files also use the disk."""
 STEPS = 100
-"""A disk's room is told in hundredths: not every log file is worth a write."""
+"""Capacity is published in hundredths of the disk, so that small changes cause no writes."""
 
 _BY_HOME, _BY_HOST = "by-home", "by-hostname"
 
 
-def told_room(room: Room) -> int:
-    """Available bytes, rounded down so that they change seldom. A disk may have less than none left to promise."""
-    step = max(room.capacity // STEPS // MIB, 1) * MIB
-    return max(room.available, 0) // step * step
+def published_capacity(disk: DiskCapacity) -> int:
+    """Return the available bytes, rounded down to a step. An overcommitted disk reports zero."""
+    step = max(disk.capacity // STEPS // MIB, 1) * MIB
+    return max(disk.available, 0) // step * step
 
 
 def capacity_of(storage_class: str, node: Object, available: int) -> Object:
-    """The object that says how much room `node` has for volumes of a class."""
+    """Build the CSIStorageCapacity for a node and a StorageClass."""
     name = node["metadata"]["name"]
-    host = hostname_of(node)  # in the digest: what an object says of its Node's labels cannot change
+    host = hostname_of(node)  # part of the name, because nodeTopology is immutable
     digest = hashlib.sha256(f"{storage_class}/{name}/{host}".encode()).hexdigest()[:16]
     owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node["metadata"]["uid"]}
     return {
@@ -66,11 +66,11 @@ def capacity_of(storage_class: str, node: Object, available: int) -> Object:
     }
 
 
-def _node_of(told: Object) -> str:
-    """Name of the Node that one of our objects is about; empty for others'."""
-    if not told["metadata"]["name"].startswith(PREFIX):
+def _node_of(published: Object) -> str:
+    """Return the Node of a CSIStorageCapacity that this controller manages, or "" for any other."""
+    if not published["metadata"]["name"].startswith(PREFIX):
         return ""
-    return next((str(o["name"]) for o in told["metadata"].get("ownerReferences") or () if o["kind"] == "Node"), "")
+    return next((str(o["name"]) for o in published["metadata"].get("ownerReferences") or () if o["kind"] == "Node"), "")
 
 
 class LocalCapacity:
@@ -80,14 +80,14 @@ class LocalCapacity:
         self._nodes = context.informers.of(resources.NODES)
         self._nodes.add_index(_BY_HOST, lambda node: [hostname_of(node)])
         self._volumes = context.informers.of(VOLUMES)
-        self._volumes.add_index(_BY_HOME, lambda volume: [home_of(volume)] if is_local(volume) else [])
+        self._volumes.add_index(_BY_HOME, lambda volume: [host_of_volume(volume)] if is_local(volume) else [])
         self._classes = context.informers.of(STORAGE_CLASSES)
         self._capacities = context.informers.of(CAPACITIES, namespace=NAMESPACE)
         self.controller = Controller("local-volumes-capacity", self.reconcile, workers=5)
         self._nodes.add_handler(self.controller.enqueue, self._node_changed)
         self._volumes.add_handler(self._volume_changed, None, self._volume_changed)
         self._classes.add_handler(self._class_changed, None, self._class_changed)
-        self._capacities.add_handler(on_delete=lambda told: self.controller.queue.add(Key("", _node_of(told))))
+        self._capacities.add_handler(on_delete=lambda obj: self.controller.queue.add(Key("", _node_of(obj))))
 
     async def run(self) -> None:
         await self.controller.run()
@@ -97,7 +97,7 @@ class LocalCapacity:
             self.controller.enqueue(new)
 
     def _volume_changed(self, volume: Object) -> None:
-        for node in self._nodes.by_index(_BY_HOST, home_of(volume)) if is_local(volume) else ():
+        for node in self._nodes.by_index(_BY_HOST, host_of_volume(volume)) if is_local(volume) else ():
             self.controller.queue.add_after(Key("", node["metadata"]["name"]), SETTLE)
 
     def _class_changed(self, storage_class: Object) -> None:
@@ -108,56 +108,60 @@ class LocalCapacity:
     async def reconcile(self, key: Key) -> Requeue | None:
         node = self._nodes.get(key)
         if node is None:
-            return None  # the garbage collector takes what it owned
+            return None  # the garbage collector deletes its objects
         try:
-            room = await self._room(node)
+            disk = await self._disk_capacity(node)
         except ApiError as error:
-            log.info("node %s does not say how much room it has for volumes: %s", key.name, error)
-            return Requeue(LOOK_AGAIN)
+            log.info("cannot get the volume capacity of node %s: %s", key.name, error)
+            return Requeue(RESYNC_INTERVAL)
         classes = {c["metadata"]["name"] for c in self._classes.list() if c["provisioner"] == LOCAL_PROVISIONER}
-        wanted = {c["metadata"]["name"]: c for c in (capacity_of(n, node, told_room(room)) for n in sorted(classes))}
+        wanted = {
+            c["metadata"]["name"]: c for c in (capacity_of(n, node, published_capacity(disk)) for n in sorted(classes))
+        }
         for capacity in wanted.values():
             await self._write(capacity)
-        for told in self._capacities.list():
-            if _node_of(told) == key.name and told["metadata"]["name"] not in wanted:
-                await self._remove(told)
-        return Requeue(LOOK_AGAIN)
+        for published in self._capacities.list():
+            if _node_of(published) == key.name and published["metadata"]["name"] not in wanted:
+                await self._remove(published)
+        return Requeue(RESYNC_INTERVAL)
 
-    async def _room(self, node: Object) -> Room:
+    async def _disk_capacity(self, node: Object) -> DiskCapacity:
         here = self._volumes.by_index(_BY_HOME, hostname_of(node))
         if not has_kubelet(node):
-            return hollow_room(node, {v["metadata"]["name"]: capacity_bytes(v) for v in here})
+            return hollow_capacity(node, {v["metadata"]["name"]: capacity_bytes(v) for v in here})
         name = node["metadata"]["name"]
-        room = await self._disks.room(name)
-        strays = [volume for volume in room.volumes if self._is_elsewhere(volume, node)]
+        disk = await self._disks.disk_capacity(name)
+        strays = [volume for volume in disk.volumes if self._is_leftover(volume, node)]
         for volume in strays:
             await self._disks.remove(name, volume)
-        return await self._disks.room(name) if strays else room
+        return await self._disks.disk_capacity(name) if strays else disk
 
-    def _is_elsewhere(self, name: str, node: Object) -> bool:
+    def _is_leftover(self, name: str, node: Object) -> bool:
         """
-        Whether a directory was made here for a volume that came to be on another Node, because this one fell silent
-        before it had answered. No Pod has ever seen it. What has no volume at all may be somebody's data, and stays.
+        Return whether a directory on this node is a leftover of a volume that was provisioned on another Node.
+
+        That happens when this node stops responding during provisioning; no Pod has used the directory. A directory
+        without any PersistentVolume may hold user data and is kept.
         """
         volume = self._volumes.get(Key("", name))
-        return volume is not None and is_local(volume) and home_of(volume) not in ("", hostname_of(node))
+        return volume is not None and is_local(volume) and host_of_volume(volume) not in ("", hostname_of(node))
 
     async def _write(self, wanted: Object) -> None:
-        there = self._capacities.get(Key(NAMESPACE, wanted["metadata"]["name"]))
-        if there is None:
+        existing = self._capacities.get(Key(NAMESPACE, wanted["metadata"]["name"]))
+        if existing is None:
             try:
                 await self._client.create(CAPACITIES, wanted)
             except AlreadyExists:
                 log.debug("the cache does not show %s yet", wanted["metadata"]["name"])
             return
         owners = wanted["metadata"]["ownerReferences"]
-        if there["metadata"].get("ownerReferences") != owners or there.get("capacity") != wanted["capacity"]:
-            changed = {**copy_object(there), "capacity": wanted["capacity"]}
+        if existing["metadata"].get("ownerReferences") != owners or existing.get("capacity") != wanted["capacity"]:
+            changed = {**copy_object(existing), "capacity": wanted["capacity"]}
             changed["metadata"]["ownerReferences"] = owners
             await self._client.update(CAPACITIES, changed)
 
-    async def _remove(self, told: Object) -> None:
+    async def _remove(self, published: Object) -> None:
         try:
-            await self._client.delete(CAPACITIES, told["metadata"]["name"], namespace=NAMESPACE)
+            await self._client.delete(CAPACITIES, published["metadata"]["name"], namespace=NAMESPACE)
         except NotFound:
             return

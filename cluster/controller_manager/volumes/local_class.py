@@ -1,7 +1,7 @@
 """
-The StorageClass `local` that every cluster starts with, and what the scheduler needs to know of its driver.
+Create the default StorageClass `local` and its CSIDriver object.
 
-Made once in the life of a cluster: whoever deletes or changes them has decided.
+They are created only once per cluster, so that a user's changes or deletions persist.
 """
 
 from collections.abc import Iterable
@@ -16,14 +16,14 @@ from cluster.machinery.status_errors import AlreadyExists, NotFound
 
 DRIVERS = resources.named("csidrivers.storage.k8s.io")
 MARK = "hanse-local-volumes"
-"""ConfigMap in kube-system that says: they have been made."""
+"""The ConfigMap in kube-system that records that the objects were created."""
 NAMESPACE = "kube-system"
 BOOTSTRAPPED = {"kubernetes.io/bootstrapping": "storage-defaults"}
-"""Labels of what every cluster has by itself: nobody copies it to another one."""
+"""Labels of built-in objects, which are not copied to other clusters."""
 
 
 def _wanted(*, default: bool) -> Iterable[tuple[Resource, Object]]:
-    """The driver last: from then on the scheduler asks how much room there is, which nobody says without the class."""
+    """Yield the objects to create. The CSIDriver is last, because it enables capacity checks that need the class."""
     yield (
         STORAGE_CLASSES,
         {
@@ -52,7 +52,7 @@ def _wanted(*, default: bool) -> Iterable[tuple[Resource, Object]]:
 
 
 async def ensure_local_class(client: ApiClient) -> None:
-    """Raises ApiError. A cluster that has a default class already keeps it."""
+    """Create the objects once, keeping any existing default class. Raises ApiError."""
     try:
         await client.get(resources.CONFIG_MAPS, MARK, namespace=NAMESPACE)
     except NotFound:
@@ -61,9 +61,9 @@ async def ensure_local_class(client: ApiClient) -> None:
         return
     default = not any(is_default_class(c) and c["metadata"]["name"] != "local" for c in present)
     mark = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": MARK, "namespace": NAMESPACE}}
-    said = {"made": "The StorageClass local and the CSIDriver local.hanse.io. Delete this to have them made again."}
+    said = {"made": "The StorageClass local and the CSIDriver local.hanse.io. Delete this ConfigMap to recreate them."}
     for resource, obj in (*_wanted(default=default), (resources.CONFIG_MAPS, {**mark, "data": said})):
         try:
             await client.create(resource, obj)
         except AlreadyExists:
-            continue  # made before we were stopped
+            continue  # created before a restart

@@ -1,6 +1,4 @@
-"""
-Everything behind the StorageClass `local`, as one controller: its objects, its volumes, and how much room there is.
-"""
+"""The controller for the StorageClass `local`: creates the class, provisions volumes and publishes capacity."""
 
 import asyncio
 

@@ -1,6 +1,4 @@
-"""
-What a claim of the class `local` begins with when it names a dataSource: a snapshot of such a volume, or another claim.
-"""
+"""Resolve the dataSource of a `local` claim: a snapshot of a local volume, or another claim."""
 
 from dataclasses import dataclass
 
@@ -11,9 +9,9 @@ from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from cluster.controller_manager.volumes.local_volumes import (
     NodeDisks,
-    Place,
+    VolumeLocation,
     has_kubelet,
-    home_of,
+    host_of_volume,
     is_image,
     is_local,
     wants_image,
@@ -24,7 +22,7 @@ from cluster.machinery.status_errors import NotFound
 
 
 class NoSource(Exception):
-    """There is nothing to copy yet, or it does not fit. Remedy: what the message says; it is looked at again."""
+    """The data source is missing, not ready or incompatible. The message says why; the controller retries."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,22 +30,24 @@ class LocalSource:
     host: str
     """The node's label kubernetes.io/hostname."""
     name: str
-    """Of the volume or snapshot on that node's disk."""
+    """The name of the volume or snapshot on that node's disk."""
     size: int
-    """The least that a copy needs."""
+    """The minimum size of a copy, in bytes."""
     mode: str
-    """volumeMode; empty where nobody knows."""
+    """The volumeMode, or "" if unknown."""
     is_image: bool
 
     @property
     def handle(self) -> str:
-        """As a VolumeSnapshotContent has it."""
+        """The snapshotHandle for a VolumeSnapshotContent."""
         return "/".join((self.host, self.name, *([LOCAL_IMAGE] if self.is_image else [])))
 
-    async def copied(self, disks: NodeDisks, node: Object, name: str, size: int, *, live: bool = False) -> Place | None:
-        """The copy; None while it is made. Raises ApiError."""
+    async def copied(
+        self, disks: NodeDisks, node: Object, name: str, size: int, *, live: bool = False
+    ) -> VolumeLocation | None:
+        """Start or poll a copy. Return its location, or None while it is running. Raises ApiError."""
         if not has_kubelet(node):
-            return Place(f"/{name}")
+            return VolumeLocation(f"/{name}")
         host = node["metadata"]["name"]
         return await disks.copy(host, name, size, self.name, as_image=self.is_image, live=live)
 
@@ -55,17 +55,17 @@ class LocalSource:
 def of_volume(volume: Object) -> LocalSource:
     path = volume["spec"]["local"]["path"]
     return LocalSource(
-        home_of(volume), volume["metadata"]["name"], capacity_bytes(volume), volume_mode(volume), is_image(path)
+        host_of_volume(volume), volume["metadata"]["name"], capacity_bytes(volume), volume_mode(volume), is_image(path)
     )
 
 
 def of_content(content: Object) -> LocalSource:
-    """Raises NoSource."""
+    """Return the source that a VolumeSnapshotContent refers to. Raises NoSource."""
     handle = str((content.get("status") or {}).get("snapshotHandle") or "")
     host, _, rest = handle.partition("/")
     name, _, image = rest.partition("/")
     if content["spec"]["driver"] != LOCAL_PROVISIONER or not name:
-        raise NoSource(f"VolumeSnapshotContent {content['metadata']['name']} is no snapshot of a local volume")
+        raise NoSource(f"VolumeSnapshotContent {content['metadata']['name']} is not a snapshot of a local volume")
     size, mode = int(content["status"].get("restoreSize") or 0), content["spec"].get("sourceVolumeMode") or ""
     return LocalSource(host, name, size, mode, image == LOCAL_IMAGE)
 
@@ -75,7 +75,7 @@ class LocalSources:
         self._client, self._claims, self._volumes = client, claims, volumes
 
     async def of_claim(self, claim: Object, storage_class: Object) -> LocalSource:
-        """Raises NoSource, ApiError."""
+        """Return the claim's validated data source. Raises NoSource or ApiError."""
         wanted, (namespace, _) = claim["spec"]["dataSource"], key_of(claim)
         match wanted.get("apiGroup") or "", wanted["kind"]:
             case "", "PersistentVolumeClaim":
@@ -83,12 +83,14 @@ class LocalSources:
             case kinds.GROUP, "VolumeSnapshot":
                 found = await self._of_snapshot(namespace, wanted["name"])
             case _:
-                raise NoSource(f"local volumes begin with a VolumeSnapshot or a claim, and not with a {wanted['kind']}")
+                raise NoSource(
+                    f"a local volume's dataSource must be a VolumeSnapshot or a claim, not a {wanted['kind']}"
+                )
         if requested_bytes(claim) < found.size:
             least = Quantity(found.size * 10**9, BINARY_SI)
-            raise NoSource(f"{wanted['kind']} {wanted['name']} needs {least}, which is more than the claim asks for")
+            raise NoSource(f"{wanted['kind']} {wanted['name']} needs {least}, which is more than the claim requests")
         if found.mode not in ("", volume_mode(claim)):
-            raise NoSource(f"{wanted['kind']} {wanted['name']} has volumeMode {found.mode}, and the claim has not")
+            raise NoSource(f"{wanted['kind']} {wanted['name']} has volumeMode {found.mode}, unlike the claim")
         if found.is_image != wants_image(storage_class):
             backing = "image" if found.is_image else "directory"
             raise NoSource(f"{wanted['kind']} {wanted['name']} needs a class whose volumes have `backing: {backing}`")
@@ -97,10 +99,10 @@ class LocalSources:
     def _of_other_claim(self, key: Key) -> LocalSource:
         other = self._claims.get(key)
         if other is None or not is_fully_bound(other):
-            raise NoSource(f"claim {key.name} is not there, or not bound yet")
+            raise NoSource(f"claim {key.name} does not exist or is not bound yet")
         volume = self._volumes.get(Key("", other["spec"]["volumeName"]))
         if volume is None or not is_local(volume):
-            raise NoSource(f"claim {key.name} is not of a local volume")
+            raise NoSource(f"claim {key.name} is not bound to a local volume")
         return of_volume(volume)
 
     async def _of_snapshot(self, namespace: str, name: str) -> LocalSource:
@@ -113,5 +115,5 @@ class LocalSources:
         except NotFound as error:
             raise NoSource(str(error)) from error
         if content["spec"]["volumeSnapshotRef"].get("uid") != snapshot["metadata"]["uid"]:
-            raise NoSource(f"VolumeSnapshot {name} and its content do not mean each other")
+            raise NoSource(f"VolumeSnapshot {name} is not bound to its VolumeSnapshotContent")
         return of_content(content)

@@ -1,7 +1,7 @@
 """
-Volumes of the class `local`: directories on the Nodes, made and removed by the kubelet there.
+Volumes of the class `local`: directories on Nodes, created and deleted by the kubelet.
 
-Objects and rules are pure; `NodeDisks` asks the kubelets, through the apiserver.
+The functions are pure. `NodeDisks` calls the kubelets through the API server.
 """
 
 import asyncio
@@ -19,17 +19,17 @@ from cluster.machinery.status_errors import ServiceUnavailable
 from cluster.settings import LOCAL_VOLUMES_DIR
 
 FINALIZER = "hanse.io/local"
-"""On a volume until its directory is gone, or nobody can remove it any more."""
+"""Kept on a volume until its directory is deleted or can no longer be deleted."""
 DIRECTORY = str(LOCAL_VOLUMES_DIR)
 BACKING = "backing"
-"""Parameter of a StorageClass: `directory`, or `image` for disks in files."""
+"""StorageClass parameter: `directory`, or `image` for a file-backed disk."""
 HOSTNAME = "kubernetes.io/hostname"
-PATIENCE = 15.0
-"""Seconds for one answer of a kubelet."""
+KUBELET_TIMEOUT = 15.0
+"""Timeout in seconds for one kubelet request."""
 SIZE_LIMIT = "hanse.io/size-limit"
-"""Annotation of a volume: `enforced`, or `none` where only the scheduler counts what it was promised."""
+"""Volume annotation: `enforced`, or `none` if the size is used only for scheduling."""
 SHARE_KEPT_FREE = 10
-"""Of a hundred: what is left to the Node itself where no kubelet says how much there is."""
+"""The percentage of the disk reserved for the Node itself, on Nodes without a kubelet."""
 
 
 def volume_name(claim: Object) -> str:
@@ -40,12 +40,12 @@ def is_local(volume: Object) -> bool:
     return annotation(volume, annotations.PROVISIONED_BY) == LOCAL_PROVISIONER
 
 
-def refusal(claim: Object, storage_class: Object) -> str:
-    """Why no directory can be what the claim asks for; empty when one can."""
+def unsupported_reason(claim: Object, storage_class: Object) -> str:
+    """Return why a local volume cannot satisfy the claim, or "" if it can."""
     spec, name = claim["spec"], class_of_claim(claim)
     shared = sorted(set(spec.get("accessModes") or ()) - {"ReadWriteOnce", "ReadWriteOncePod"})
     if shared:
-        return f"{', '.join(shared)}: volumes of class {name} are on one Node each, which ReadWriteOnce asks for"
+        return f"{', '.join(shared)} is not supported: volumes of class {name} are on one Node; use ReadWriteOnce"
     backing = (storage_class.get("parameters") or {}).get(BACKING) or "directory"
     if backing not in ("directory", "image"):
         return f"class {name} has the parameter {BACKING}: {backing}, which is neither directory nor image"
@@ -54,14 +54,14 @@ def refusal(claim: Object, storage_class: Object) -> str:
     if spec.get("selector"):
         return "claim Selector is not supported"
     if spec.get("dataSourceRef") and not spec.get("dataSource"):
-        return f"volumes of class {name} begin empty, or with a VolumeSnapshot or claim of their own namespace"
+        return f"volumes of class {name} can only be populated from a VolumeSnapshot or claim in the same namespace"
     if not binds_late(storage_class):
-        return f"class {name} needs volumeBindingMode WaitForFirstConsumer: the Pod's Node has the volume"
+        return f"class {name} needs volumeBindingMode WaitForFirstConsumer: volumes are created on the Pod's Node"
     return ""
 
 
 def wants_image(storage_class: Object) -> bool:
-    """Whether its volumes are disks in files, which are full when they are full."""
+    """Return whether the class's volumes are fixed-size disk images."""
     return (storage_class.get("parameters") or {}).get(BACKING) == "image"
 
 
@@ -70,18 +70,18 @@ def is_image(path: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
-    """What a kubelet has made."""
+class VolumeLocation:
+    """The location of a volume that a kubelet created."""
 
     path: str
     is_limited: bool = False
-    """It can have no more than was asked for."""
+    """Whether the volume's size limit is enforced."""
 
 
-def volume_for(claim: Object, storage_class: Object, node: Object, place: Place) -> Object:
+def volume_for(claim: Object, storage_class: Object, node: Object, place: VolumeLocation) -> Object:
     """The PersistentVolume of a directory or an image."""
     namespace, name = key_of(claim)
-    # The label may differ from the Node's name, and labels are what affinities are about.
+    # Node affinity matches the hostname label, which may differ from the Node's name.
     here = {"key": HOSTNAME, "operator": "In", "values": [hostname_of(node)]}
     return {
         "apiVersion": "v1",
@@ -114,20 +114,20 @@ def volume_for(claim: Object, storage_class: Object, node: Object, place: Place)
 
 
 def provisioned(volume: Object) -> str:
-    """What the claim's Event says."""
+    """Return the message of the claim's ProvisioningSucceeded Event."""
     text = f"Successfully provisioned volume {volume['metadata']['name']}"
     if annotation(volume, SIZE_LIMIT) == "enforced":
         return text
-    size, home = volume["spec"]["capacity"]["storage"], home_of(volume)
-    return f"{text}: a directory on {home}, which may grow beyond {size} as its disk keeps no project quotas"
+    size, home = volume["spec"]["capacity"]["storage"], host_of_volume(volume)
+    return f"{text}: a directory on {home}, which may grow beyond {size} because the disk has no project quotas"
 
 
 def hostname_of(node: Object) -> str:
     return str((node["metadata"].get("labels") or {}).get(HOSTNAME) or node["metadata"]["name"])
 
 
-def home_of(volume: Object) -> str:
-    """The host name that a local volume's affinity asks for; empty when somebody has changed it beyond that."""
+def host_of_volume(volume: Object) -> str:
+    """Return the hostname in a local volume's node affinity, or "" if the affinity was modified."""
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     for term in required.get("nodeSelectorTerms") or ():
         for expression in term.get("matchExpressions") or ():
@@ -137,7 +137,7 @@ def home_of(volume: Object) -> str:
 
 
 def has_kubelet(node: Object) -> bool:
-    """Hollow Nodes have none: what is promised there is on no disk."""
+    """Return whether the Node has a kubelet. Hollow Nodes do not, so their volumes have no storage."""
     endpoints = (node.get("status") or {}).get("daemonEndpoints") or {}
     return bool((endpoints.get("kubeletEndpoint") or {}).get("Port"))
 
@@ -148,78 +148,80 @@ def is_ready(node: Object) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
-    """Bytes of the disk that a Node's volumes are on."""
+class DiskCapacity:
+    """The capacity, in bytes, of the disk that stores a Node's volumes."""
 
     capacity: int
     available: int
-    """For volumes to come: neither used nor promised nor kept free."""
+    """Bytes available for new volumes: not used, allocated or reserved."""
     volumes: Mapping[str, int]
-    """Promised bytes by volume."""
+    """Allocated bytes by volume."""
 
 
-def hollow_room(node: Object, volumes: Mapping[str, int]) -> Room:
-    """Of a Node without a kubelet: what it says that it has."""
+def hollow_capacity(node: Object, volumes: Mapping[str, int]) -> DiskCapacity:
+    """Return the capacity of a Node without a kubelet, based on its allocatable ephemeral storage."""
     amount = ((node.get("status") or {}).get("allocatable") or {}).get("ephemeral-storage") or 0
     capacity = Quantity.parse(amount).value
     usable = capacity * (100 - SHARE_KEPT_FREE) // 100
-    return Room(capacity, max(usable - sum(volumes.values()), 0), volumes)
+    return DiskCapacity(capacity, max(usable - sum(volumes.values()), 0), volumes)
 
 
 class NodeDisks:
-    """What the kubelets do for volumes. Every call raises ApiError, and may be repeated."""
+    """Client for the kubelets' volume API. Every call is idempotent and can raise ApiError."""
 
     def __init__(self, client: ApiClient) -> None:
         self._client = client
 
-    async def make(self, node: str, volume: str, size: int, *, as_image: bool = False) -> Place:
-        """What is made; a volume that is there is promised `size` bytes if it had fewer. 507: no room."""
+    async def make(self, node: str, volume: str, size: int, *, as_image: bool = False) -> VolumeLocation:
+        """Create a volume, or expand an existing one to `size` bytes. Fails with 507 if the disk is full."""
         params = {"bytes": str(size), **({BACKING: "image"} if as_image else {})}
-        place = _place(await self._ask("PUT", node, volume, params))
+        place = _location(await self._request("PUT", node, volume, params))
         if as_image and not is_image(place.path):
-            raise ServiceUnavailable(f"the kubelet of {node} is of an older release, which makes directories only")
+            raise ServiceUnavailable(f"the kubelet of {node} is too old to create disk images")
         return place
 
     async def copy(
         self, node: str, volume: str, size: int, source: str, *, as_image: bool = False, live: bool = False
-    ) -> Place | None:
+    ) -> VolumeLocation | None:
         """
-        A volume or snapshot that begins with what `source` has; None while it is copied: ask again.
+        Start or poll a copy of `source` into a volume or snapshot. Return None while it is running.
 
-        409: a Pod uses it, which is borne by `live`. 404: it is not there. 507: no room.
+        Fails with 409 if a Pod uses the source (unless `live`), 404 if it is missing, and 507 if the disk is full.
         """
         params = {"bytes": str(size), "from": source, **({BACKING: "image"} if as_image else {})}
-        answer = await self._ask("PUT", node, volume, params | ({"live": "yes"} if live else {}))
-        if answer.get("from") != source:  # made, and empty
+        answer = await self._request("PUT", node, volume, params | ({"live": "yes"} if live else {}))
+        if answer.get("from") != source:  # an older kubelet created an empty volume
             await self.remove(node, volume)
-            raise ServiceUnavailable(f"the kubelet of {node} is of an older release, which copies no volumes")
-        return _place(answer) if answer["path"] else None
+            raise ServiceUnavailable(f"the kubelet of {node} is too old to copy volumes")
+        return _location(answer) if answer["path"] else None
 
     async def remove(self, node: str, volume: str) -> None:
-        await self._ask("DELETE", node, volume)
+        await self._request("DELETE", node, volume)
 
-    async def room(self, node: str) -> Room:
-        answer = await self._ask("GET", node)
+    async def disk_capacity(self, node: str) -> DiskCapacity:
+        answer = await self._request("GET", node)
         try:
-            return Room(int(answer["capacity"]), int(answer["available"]), answer.get("volumes") or {})
+            return DiskCapacity(int(answer["capacity"]), int(answer["available"]), answer.get("volumes") or {})
         except (KeyError, TypeError) as error:
-            raise ServiceUnavailable(f"the kubelet of {node} does not say how much room it has: {error!r}") from error
+            raise ServiceUnavailable(f"the kubelet of {node} returned an invalid capacity report: {error!r}") from error
 
-    async def _ask(self, method: str, node: str, volume: str = "", params: Mapping[str, str] | None = None) -> Object:
+    async def _request(
+        self, method: str, node: str, volume: str = "", params: Mapping[str, str] | None = None
+    ) -> Object:
         path = f"/api/v1/nodes/{node}/proxy/hanse/volumes" + (f"/{volume}" if volume else "")
         try:
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(KUBELET_TIMEOUT):
                 answer = await self._client.request(method, path, params=params)
         except TimeoutError:
-            raise ServiceUnavailable(f"no answer to {method} {path} within {PATIENCE:g} s") from None
+            raise ServiceUnavailable(f"no response to {method} {path} within {KUBELET_TIMEOUT:g} s") from None
         try:
             found: Object = json.loads(answer) if answer else {}
-        except ValueError as error:  # somebody else listens there
-            raise ServiceUnavailable(f"the answer to {method} {path} is no JSON: {error}") from error
+        except ValueError as error:  # another program is listening on the port
+            raise ServiceUnavailable(f"the response to {method} {path} is not valid JSON: {error}") from error
         return found
 
 
-def _place(answer: Object) -> Place:
-    """Kubelets of older releases limit images alone, and do not say so."""
+def _location(answer: Object) -> VolumeLocation:
+    """Parse a kubelet's response. Older kubelets omit `limited` and limit only images."""
     path = str(answer["path"])
-    return Place(path, bool(answer.get("limited", is_image(path))))
+    return VolumeLocation(path, bool(answer.get("limited", is_image(path))))

@@ -1,7 +1,7 @@
 """
-What is in use is not deleted under its user: claims of running Pods, volumes of claims, classes of both.
+Block the deletion of claims, volumes and VolumeAttributesClasses that are in use.
 
-Each carries a finalizer from its creation on, which comes off here once it is to go and nobody uses it any more.
+Each has a finalizer from its creation, which is removed once it is being deleted and is no longer in use.
 Source: kube-controller-manager, pkg/controller/volume/{pvcprotection,pvprotection,vacprotection}.
 """
 
@@ -24,7 +24,7 @@ CLASSES = resources.named("volumeattributesclasses.storage.k8s.io")
 
 
 def claims_of_pod(pod: Object) -> list[str]:
-    """Names of the claims that its volumes are, those that were made for it included."""
+    """Return the names of the Pod's claims, including those of ephemeral volumes."""
     found = []
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("persistentVolumeClaim"):
@@ -38,12 +38,12 @@ PODS_BY_CLAIM = "by-claim"
 
 
 def claim_index(pod: Object) -> list[str]:
-    """Index function: `NAMESPACE/NAME` of its claims."""
+    """Index function: the `NAMESPACE/NAME` of each of the Pod's claims."""
     return [str(Key(key_of(pod).namespace, name)) for name in claims_of_pod(pod)]
 
 
 def uses_claim(pod: Object, claim: Object) -> bool:
-    """Whether a kubelet may have the claim mounted for the Pod: one without a Node is refused by it anyway."""
+    """Return whether a kubelet may have the claim mounted for the Pod. Unscheduled Pods do not count."""
     if not pod["spec"].get("nodeName"):
         return False
     name, metadata = claim["metadata"]["name"], pod["metadata"]
@@ -71,8 +71,8 @@ def classes_of_volume(volume: Object) -> set[str]:
     return {name} if name else set()
 
 
-class _Guard:
-    """The finalizer of one kind: there from the start, gone with the last use."""
+class _ProtectionController:
+    """Adds one kind's protection finalizer, and removes it from deleted objects that are no longer in use."""
 
     def __init__(self, context: Context, resource: Resource, finalizer: str, name: str) -> None:
         self._client: ApiClient = context.client
@@ -92,12 +92,12 @@ class _Guard:
         if obj is None:
             return
         finalizers = list(obj["metadata"].get("finalizers") or ())
-        going = is_being_deleted(obj)
-        if going != (self._finalizer in finalizers) or (going and await self.in_use(obj)):
+        deleting = is_being_deleted(obj)
+        if deleting != (self._finalizer in finalizers) or (deleting and await self.in_use(obj)):
             return
         changed = copy_object(obj)
         changed["metadata"]["finalizers"] = (
-            [f for f in finalizers if f != self._finalizer] if going else [*finalizers, self._finalizer]
+            [f for f in finalizers if f != self._finalizer] if deleting else [*finalizers, self._finalizer]
         )
         try:
             await self._client.update(self._resource, changed)
@@ -105,30 +105,30 @@ class _Guard:
             return
 
 
-class ClaimProtectionController(_Guard):
+class ClaimProtectionController(_ProtectionController):
     def __init__(self, context: Context) -> None:
         super().__init__(context, CLAIMS, "kubernetes.io/pvc-protection", "pvc-protection")
         self._pods = context.informers.of(resources.PODS)
         self._pods.add_index(PODS_BY_CLAIM, claim_index)
-        self._pods.add_handler(self._pod_changed, lambda _, pod: self._pod_changed(pod), self._pod_gone)
+        self._pods.add_handler(self._pod_changed, lambda _, pod: self._pod_changed(pod), self._enqueue_claims)
 
     def _pod_changed(self, pod: Object) -> None:
         if is_terminal(pod) or is_being_deleted(pod) or not pod["spec"].get("nodeName"):
-            self._pod_gone(pod)
+            self._enqueue_claims(pod)
 
-    def _pod_gone(self, pod: Object) -> None:
+    def _enqueue_claims(self, pod: Object) -> None:
         for name in claims_of_pod(pod):
             self.controller.queue.add(Key(key_of(pod).namespace, name))
 
     async def in_use(self, obj: Object) -> bool:
-        """The cache may not have the newest Pod: before a claim goes the server is asked."""
+        """Return whether a Pod uses the claim. A negative result is confirmed live, as the cache may be stale."""
         if any(uses_claim(pod, obj) for pod in self._pods.by_index(PODS_BY_CLAIM, str(key_of(obj)))):
             return True
         live = await self._client.list(resources.PODS, namespace=key_of(obj).namespace)
         return any(uses_claim(pod, obj) for pod in live.get("items") or ())
 
 
-class VolumeProtectionController(_Guard):
+class VolumeProtectionController(_ProtectionController):
     def __init__(self, context: Context) -> None:
         super().__init__(context, VOLUMES, "kubernetes.io/pv-protection", "pv-protection")
 
@@ -136,21 +136,21 @@ class VolumeProtectionController(_Guard):
         return (obj.get("status") or {}).get("phase") == "Bound"
 
 
-class AttributesClassProtectionController(_Guard):
+class AttributesClassProtectionController(_ProtectionController):
     def __init__(self, context: Context) -> None:
         super().__init__(context, CLASSES, "kubernetes.io/vac-protection", "vac-protection")
         self._claims, self._volumes = context.informers.of(CLAIMS), context.informers.of(VOLUMES)
         self._claims.add_handler(
-            None, lambda old, new: self._freed(classes_of_claim(old) - classes_of_claim(new)), self._claim_gone
+            None, lambda old, new: self._freed(classes_of_claim(old) - classes_of_claim(new)), self._claim_deleted
         )
         self._volumes.add_handler(
-            None, lambda old, new: self._freed(classes_of_volume(old) - classes_of_volume(new)), self._volume_gone
+            None, lambda old, new: self._freed(classes_of_volume(old) - classes_of_volume(new)), self._volume_deleted
         )
 
-    def _claim_gone(self, claim: Object) -> None:
+    def _claim_deleted(self, claim: Object) -> None:
         self._freed(classes_of_claim(claim))
 
-    def _volume_gone(self, volume: Object) -> None:
+    def _volume_deleted(self, volume: Object) -> None:
         self._freed(classes_of_volume(volume))
 
     def _freed(self, names: Iterable[str]) -> None:

@@ -1,8 +1,8 @@
 """
-Whether a StatefulSet's PersistentVolumeClaims outlive their Pod and their set: said by owner references. Pure.
+Implement a StatefulSet's PersistentVolumeClaim retention policy with owner references. Pure.
 
-What goes with the set is owned by it; what goes when the set shrinks is owned by the Pod that is too many. The garbage
-collector does the rest. Source: kube-controller-manager, pkg/controller/statefulset/stateful_set_utils.go.
+Claims to delete with the set are owned by the set; claims to delete on scale-down are owned by the excess Pod. The
+garbage collector deletes them. Source: kube-controller-manager, pkg/controller/statefulset/stateful_set_utils.go.
 """
 
 from collections.abc import Sequence
@@ -16,23 +16,23 @@ _KINDS = {(r.api_version, r.kind): r for r in (STATEFUL_SETS, resources.PODS)}
 
 
 def _policy(stateful_set: Object) -> tuple[bool, bool]:
-    """Whether claims are deleted with the set, and when it shrinks."""
+    """Return whether claims are deleted with the set, and whether they are deleted on scale-down."""
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
     return policy.get("whenDeleted") == "Delete", policy.get("whenScaled") == "Delete"
 
 
-def _names(reference: Object, owner: Object) -> bool:
-    """Whether a reference is to an object of that kind and name, whatever its uid."""
+def _refers_to(reference: Object, owner: Object) -> bool:
+    """Return whether a reference matches the owner's kind and name, ignoring the UID."""
     resource = _KINDS.get((reference["apiVersion"], reference["kind"]))
     return resource is not None and resource.kind == owner["kind"] and reference["name"] == owner["metadata"]["name"]
 
 
-def _is_ours(reference: Object, stateful_set: Object, pod: Object) -> bool:
-    return _names(reference, stateful_set) or _names(reference, pod)
+def _refers_to_set_or_pod(reference: Object, stateful_set: Object, pod: Object) -> bool:
+    return _refers_to(reference, stateful_set) or _refers_to(reference, pod)
 
 
 def is_of_former_pod(claim: Object, pod_name: str) -> bool:
-    """Whether it is about to be collected with a Pod of that name which is gone: a new Pod must not have it."""
+    """Return whether a deleted Pod with this name owns the claim. A new Pod must not use such a claim."""
     references = claim["metadata"].get("ownerReferences") or ()
     return any(r["kind"] == "Pod" and r["apiVersion"] == "v1" and r["name"] == pod_name for r in references)
 
@@ -42,32 +42,33 @@ def blocks_pod(stateful_set: Object, claim: Object, pod_name: str) -> bool:
 
 
 def has_other_controller(claim: Object, stateful_set: Object, pod: Object) -> bool:
-    """Somebody else manages the claim, or a former set or Pod of the name does: the policy leaves it alone."""
+    """Return whether another controller, or a former set or Pod, owns the claim. The policy then does not apply."""
     if not any(_policy(stateful_set)):
         return False
     uids = {stateful_set["metadata"]["uid"], pod["metadata"]["uid"]}
     return any(
-        reference["uid"] not in uids and (_is_ours(reference, stateful_set, pod) or reference.get("controller"))
+        reference["uid"] not in uids
+        and (_refers_to_set_or_pod(reference, stateful_set, pod) or reference.get("controller"))
         for reference in claim["metadata"].get("ownerReferences") or ()
     )
 
 
 def wanted_owners(claim: Object, stateful_set: Object, pod: Object, *, surplus: bool) -> Sequence[Object] | None:
     """
-    The owner references that the policy asks for; None when they are as they should be.
+    Return the owner references that the policy requires, or None if no change is needed.
 
     Args:
-        surplus: The Pod is one that the set no longer wants.
+        surplus: Whether the Pod is being removed by a scale-down.
     """
     before = list(claim["metadata"].get("ownerReferences") or ())
     stale = any(
-        _names(reference, owner) and reference["uid"] != owner["metadata"]["uid"]
+        _refers_to(reference, owner) and reference["uid"] != owner["metadata"]["uid"]
         for reference in before
         for owner in (stateful_set, pod)
     )
     if stale:
-        return None  # of a former set or Pod; the garbage collector knows what becomes of it
-    others = [reference for reference in before if not _is_ours(reference, stateful_set, pod)]
+        return None  # owned by a former set or Pod; left to the garbage collector
+    others = [reference for reference in before if not _refers_to_set_or_pod(reference, stateful_set, pod)]
     when_deleted, when_scaled = _policy(stateful_set)
     wanted = others
     if not has_other_controller(claim, stateful_set, pod):

@@ -1,5 +1,5 @@
 """
-The templates a DaemonSet or StatefulSet has had, as ControllerRevisions, so that a rollout can be undone.
+Store the template history of DaemonSets and StatefulSets as ControllerRevisions, for rollbacks.
 
 `kubectl rollout undo` applies a revision's data to the owner as a strategic merge patch, hence `$patch: replace`.
 Source: kube-controller-manager, pkg/controller/history.
@@ -24,11 +24,11 @@ from cluster.machinery.status_errors import AlreadyExists, NotFound
 REVISIONS = resources.named("controllerrevisions.apps")
 HASH_LABEL = "controller-revision-hash"
 _MAX_PREFIX = 223
-"""Letters of the owner's name, so that a name stays within 253."""
+"""Maximum length of the owner's name in a revision name, which is limited to 253 characters."""
 
 
 def revision_data(owner: Object) -> Object:
-    """What of the owner a revision keeps. Clients compare it byte by byte with their own, which has its keys sorted."""
+    """Return a revision's data. Keys are sorted, because clients compare it byte for byte with their own."""
     data = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
     found: Object = orjson.loads(orjson.dumps(data, option=orjson.OPT_SORT_KEYS))
     return found
@@ -51,7 +51,7 @@ def hash_of(revision: Object) -> str:
 
 
 def surplus(revisions: Sequence[Object], live: Collection[str], limit: int) -> list[Object]:
-    """The oldest revisions beyond the limit that no Pod and no status names. `live` are names and hashes in use."""
+    """Return the oldest unused revisions over the limit. `live` contains the names and hashes in use."""
     unused = [r for r in revisions if r["metadata"]["name"] not in live and hash_of(r) not in live]
     unused.sort(key=lambda r: int(r.get("revision") or 0))
     return unused[: max(len(unused) - limit, 0)]
@@ -59,7 +59,7 @@ def surplus(revisions: Sequence[Object], live: Collection[str], limit: int) -> l
 
 @dataclass(slots=True)
 class History:
-    """All revisions of an owner; `update` is that of its present template."""
+    """All revisions of an owner. `update` is the revision of the current template."""
 
     update: Object
     every: list[Object]
@@ -72,12 +72,12 @@ class History:
 
 class RevisionKeeper:
     def __init__(self, client: ApiClient, owners: Resource, informer: Informer, written: WrittenVersions) -> None:
-        """Its writes are noted in `written` under the owner's uid."""
+        """Writes are recorded in `written` under the owner's UID."""
         self._client, self._owners, self._informer, self._written = client, owners, informer, written
         self._claimer = Claimer(client, owners, REVISIONS)
 
     async def sync(self, owner: Object) -> History:
-        """Find the revision of the present template, make it if there is none, and number it highest."""
+        """Find or create the revision of the current template, and give it the highest revision number."""
         candidates = self._informer.by_index(BY_CONTROLLER, owner["metadata"]["uid"]) + self._informer.by_index(
             BY_CONTROLLER, f"orphan/{key_of(owner).namespace}"
         )

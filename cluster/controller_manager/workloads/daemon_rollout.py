@@ -1,5 +1,5 @@
 """
-Which Nodes get a daemon, which daemons go, and how a new template reaches them all. Pure.
+Plan which DaemonSet Pods to create and delete, including rolling updates. Pure.
 
 Source: kube-controller-manager, pkg/controller/daemon/{daemon_controller,update}.go.
 """
@@ -28,11 +28,11 @@ GENERATION_LABEL = "pod-template-generation"
 _GENERATION_ANNOTATION = "deprecated.daemonset.template.generation"
 
 ByNode = Mapping[str, Sequence[Object]]
-"""Daemons by the Node that they are on or meant for; those that are over and being deleted are left out."""
+"""Daemon Pods by target Node, excluding terminal Pods that are being deleted."""
 
 
 def tolerations_for(spec: Object) -> list[Object]:
-    """The template's own and those every daemon has, so that it stays where others go."""
+    """Return the template's tolerations plus those that every daemon Pod gets."""
     found = list(spec.get("tolerations") or ())
     wanted = _ALWAYS_TOLERATED + ((_ON_HOST_NETWORK,) if spec.get("hostNetwork") else ())
     for key, effect in wanted:
@@ -43,7 +43,7 @@ def tolerations_for(spec: Object) -> list[Object]:
 
 
 def node_of(pod: Object) -> str:
-    """The Node a daemon is on or is meant for."""
+    """Return the Node that a daemon Pod is bound to or targets."""
     if pod["spec"].get("nodeName"):
         return str(pod["spec"]["nodeName"])
     affinity = (pod["spec"].get("affinity") or {}).get("nodeAffinity") or {}
@@ -56,7 +56,7 @@ def node_of(pod: Object) -> str:
 
 
 def bound_to(spec: Object, node: str) -> Object:
-    """The spec with an affinity to one Node in place of its own, which that Node has met."""
+    """Return the spec with its required node affinity, which the Node satisfies, replaced by one for that Node."""
     changed = copy_object(spec)
     only = {"key": "metadata.name", "operator": "In", "values": [node]}
     affinity = changed.setdefault("affinity", {}).setdefault("nodeAffinity", {})
@@ -66,7 +66,7 @@ def bound_to(spec: Object, node: str) -> Object:
 
 
 def should_run(template: Object, node: Object) -> tuple[bool, bool]:
-    """Whether a daemon shall start on the Node, and whether one that is there may stay."""
+    """Return whether a daemon Pod should start on the Node, and whether an existing one may keep running."""
     spec = template.get("spec") or {}
     if not fits_labels(spec, node):
         return False, False
@@ -79,7 +79,7 @@ def template_generation(daemon_set: Object) -> str:
 
 
 def is_updated(daemon_set: Object, pod: Object, digest: str) -> bool:
-    """Whether the Pod is of the present template: by its hash, or by the older count of templates."""
+    """Return whether the Pod uses the current template, by revision hash or legacy template generation."""
     labels, generation = pod["metadata"].get("labels") or {}, template_generation(daemon_set)
     return labels.get(HASH_LABEL) == digest or (generation != "" and labels.get(GENERATION_LABEL) == generation)
 
@@ -97,7 +97,7 @@ def surge_of(daemon_set: Object, desired: int) -> int:
 
 
 def _oldest_first(pods: Iterable[Object]) -> list[Object]:
-    """Those on a Node before those that only wait for it."""
+    """Sort Pods: scheduled before unscheduled, then oldest first."""
     return sorted(
         pods,
         key=lambda p: (not p["spec"].get("nodeName"), p["metadata"].get("creationTimestamp"), p["metadata"]["name"]),
@@ -128,65 +128,65 @@ class _Planner:
     def plan(self) -> DaemonPlan:
         return DaemonPlan(tuple(self.create), tuple(self.delete))
 
-    # --- every Node its daemon -----------------------------------------------------------------------------
+    # --- one Pod per Node ---
 
-    def look_at(self, node: Object, pods: Sequence[Object], *, resting: bool) -> None:
+    def plan_node(self, node: Object, pods: Sequence[Object], *, in_backoff: bool) -> None:
         name = node["metadata"]["name"]
         start, stay = should_run(self.daemon_set["spec"]["template"], node)
-        there = [p for p in pods if not is_being_deleted(p)]
+        live = [p for p in pods if not is_being_deleted(p)]
         if start and not pods:
             self.create.append(name)
             return
         if not stay:
-            self.delete += there
+            self.delete += live
             return
-        self.delete += [p for p in there if is_terminal(p) and not (resting and phase(p) == "Failed")]
-        running = _oldest_first(p for p in there if not is_terminal(p))
+        self.delete += [p for p in live if is_terminal(p) and not (in_backoff and phase(p) == "Failed")]
+        running = _oldest_first(p for p in live if not is_terminal(p))
         if not surge_of(self.daemon_set, 1):
             self.delete += running[1:]
-        elif not running and start and not (resting and there):
-            self.create.append(name)  # the one that goes has no need to be gone before
+        elif not running and start and not (in_backoff and live):
+            self.create.append(name)  # no need to wait for the old Pod's deletion
         elif len(running) > 1:
-            self._thin_out(running)
+            self._delete_excess(running)
 
-    def _thin_out(self, running: Sequence[Object]) -> None:
-        """While surging, one old and one new daemon may run together, until the new one is available."""
+    def _delete_excess(self, running: Sequence[Object]) -> None:
+        """Delete excess Pods. During a surge, one old and one new Pod may run until the new one is available."""
         new = [p for p in running if self.updated(p)]
         old = [p for p in running if not self.updated(p)]
         self.delete += [*new[1:], *old[1:]]
         if new and old and (not is_ready(old[0]) or self.available(new[0])):
             self.delete.append(old[0])
 
-    # --- a new template ------------------------------------------------------------------------------------
+    # --- rolling updates ---
 
     def _one_of_each(self, pods: Sequence[Object]) -> tuple[Object | None, Object | None] | None:
-        """The updated and the old daemon of a Node; None while there are too many of either."""
-        there = [p for p in pods if not is_being_deleted(p)]
-        new = [p for p in there if self.updated(p)]
-        old = [p for p in there if not self.updated(p)]
+        """Return a Node's updated Pod and old Pod, or None if it has more than one of either."""
+        live = [p for p in pods if not is_being_deleted(p)]
+        new = [p for p in live if self.updated(p)]
+        old = [p for p in live if not self.updated(p)]
         if len(new) > 1 or len(old) > 1:
             return None
         return (new[0] if new else None), (old[0] if old else None)
 
     def replace(self, by_node: ByNode, unavailable_allowed: int) -> None:
-        """Delete old daemons, so that new ones take their place."""
+        """Delete old Pods within maxUnavailable, so that new ones replace them."""
         unavailable, candidates = 0, []
         for pods in by_node.values():
             pair = self._one_of_each(pods)
             new, old = pair or (None, None)
             if (new is None) == (old is None):
-                unavailable += 1  # to be made or thinned out first
+                unavailable += 1  # a Pod must be created or deleted first
             elif new is not None:
                 unavailable += not self.available(new)
             elif old is not None and not self.available(old):
-                self.delete.append(old)  # it serves nobody
+                self.delete.append(old)  # already unavailable
                 unavailable += 1
             elif old is not None:
                 candidates.append(old)
         self.delete += candidates[: max(unavailable_allowed - unavailable, 0)]
 
     def surge(self, by_node: ByNode, nodes: Mapping[str, Object], desired: int, allowed: int) -> None:
-        """Start new daemons beside old ones, which go once the new ones are available."""
+        """Start new Pods next to old ones, and delete the old ones once the new ones are available."""
         surging, available = 0, 0
         candidates: list[str] = []
         unwanted: list[Object] = []
@@ -216,7 +216,7 @@ class _Planner:
                 candidates.append(name)
             else:
                 unwanted.append(old)
-        # Where daemons are no longer wanted they stay until enough others are available.
+        # Keep Pods on Nodes that no longer match until enough other Pods are available.
         self.delete += unwanted[: max(available - desired, 0)]
         self.create += candidates[: max(allowed - surging, 0)]
 
@@ -227,22 +227,22 @@ def plan_nodes(
     by_node: ByNode,
     digest: str,
     now: datetime.datetime,
-    resting: Collection[str] = (),
+    in_backoff: Collection[str] = (),
 ) -> DaemonPlan:
     """
-    Which Nodes lack their daemon and which daemons are too many, over or stranded.
+    Plan the Pods to create on Nodes that lack one, and the excess, terminal or orphaned Pods to delete.
 
     Args:
-        digest: Hash of the present template's revision.
-        resting: Nodes where a failed daemon is not yet to be replaced again.
+        digest: Hash of the current template's revision.
+        in_backoff: Nodes on which a failed Pod must not be replaced yet.
     """
     planner = _Planner(daemon_set, digest, now)
     known = {node["metadata"]["name"] for node in nodes}
     for node in nodes:
         name = node["metadata"]["name"]
-        planner.look_at(node, by_node.get(name, ()), resting=name in resting)
+        planner.plan_node(node, by_node.get(name, ()), in_backoff=name in in_backoff)
     for name, stranded in by_node.items():
-        if name not in known:  # nobody else deletes what was never bound
+        if name not in known:  # no other controller deletes unscheduled Pods
             planner.delete += [p for p in stranded if not is_being_deleted(p) and not p["spec"].get("nodeName")]
     return planner.plan
 
@@ -250,7 +250,7 @@ def plan_nodes(
 def plan_update(
     daemon_set: Object, nodes: Sequence[Object], by_node: ByNode, digest: str, now: datetime.datetime
 ) -> DaemonPlan:
-    """The next step of a rolling update: old daemons that may go, and Nodes where a new one starts beside the old."""
+    """Plan the next step of a rolling update: old Pods to delete, and Nodes on which to surge."""
     planner = _Planner(daemon_set, digest, now)
     known = {node["metadata"]["name"]: node for node in nodes}
     wanted = [name for name, node in known.items() if should_run(daemon_set["spec"]["template"], node)[0]]
@@ -267,7 +267,7 @@ def plan_update(
 def status_of(
     daemon_set: Object, nodes: Sequence[Object], by_node: ByNode, digest: str, now: datetime.datetime
 ) -> Object:
-    """The counts; of several daemons on a Node the oldest speaks for it."""
+    """Return the DaemonSet's status. On a Node with several Pods, only the oldest counts."""
     minimum = int(daemon_set["spec"].get("minReadySeconds") or 0)
     desired = scheduled = misplaced = ready = updated = available = 0
     for node in nodes:

@@ -1,7 +1,7 @@
 """
-One Pod on every Node that fits.
+The DaemonSet controller: runs one Pod on every eligible Node.
 
-The Pods are bound by the scheduler, by a node affinity to one Node each. daemon_rollout.py decides.
+The scheduler binds each Pod through a node affinity for its Node. daemon_rollout.py has the logic.
 Source: kube-controller-manager, pkg/controller/daemon.
 """
 
@@ -38,7 +38,7 @@ from cluster.machinery.objects import Key, Object, copy_object, key_of
 from cluster.machinery.status_errors import ApiError
 
 FIRST_BACKOFF, LAST_BACKOFF = 1.0, 900.0
-"""Seconds until a daemon that failed on a Node is replaced there again: whoever refuses it will refuse it again."""
+"""Initial and maximum delay in seconds before a failed Pod is replaced, as it will probably fail again."""
 
 
 class DaemonSetController:
@@ -59,12 +59,12 @@ class DaemonSetController:
         self.controller = Controller("daemonset-controller", self.reconcile, workers=2)
         enqueue_all(self.controller, self._sets)
         OwnedPods(self._sets, self.controller.queue).follow(self._pods)
-        self._nodes.add_handler(self._any_node, self._node_updated, self._any_node)
+        self._nodes.add_handler(self._enqueue_all, self._node_updated, self._enqueue_all)
 
     async def run(self) -> None:
         await self.controller.run()
 
-    def _any_node(self, _: Object) -> None:
+    def _enqueue_all(self, _: Object) -> None:
         for daemon_set in self._sets.list():
             self.controller.enqueue(daemon_set)
 
@@ -73,7 +73,7 @@ class DaemonSetController:
             return node["metadata"].get("labels"), (node.get("spec") or {}).get("taints")
 
         if placement(old) != placement(new):
-            self._any_node(new)
+            self._enqueue_all(new)
 
     async def reconcile(self, key: Key) -> Requeue | None:
         daemon_set = self._sets.get(key)
@@ -91,12 +91,12 @@ class DaemonSetController:
         pods = await self._pods_of(daemon_set)
         by_node = _by_node(pods)
         now = datetime.datetime.now(datetime.UTC)
-        rests = {node: left for node in by_node if (left := self._backoff.left(self._place(daemon_set, node)))}
-        plan = plan_nodes(daemon_set, nodes, by_node, digest, now, rests)
+        backoffs = {node: left for node in by_node if (left := self._backoff.left(self._backoff_key(daemon_set, node)))}
+        plan = plan_nodes(daemon_set, nodes, by_node, digest, now, backoffs)
         strategy = (daemon_set["spec"].get("updateStrategy") or {}).get("type") or "RollingUpdate"
         if plan == DaemonPlan() and strategy == "RollingUpdate":
             plan = plan_update(daemon_set, nodes, by_node, digest, now)
-        failure = await self._carry_out(daemon_set, plan, digest)
+        failure = await self._apply(daemon_set, plan, digest)
         if failure is None:
             hashes = {str((pod["metadata"].get("labels") or {}).get(HASH_LABEL) or "") for pod in pods}
             await self._keeper.clean_up(daemon_set, history, hashes)
@@ -109,11 +109,11 @@ class DaemonSetController:
             raise failure
         minimum = int(daemon_set["spec"].get("minReadySeconds") or 0)
         waits = [wait for pod in pods if (wait := seconds_until_available(pod, minimum, now))]
-        held = [rests[name] for name in rests if any(phase(pod) == "Failed" for pod in by_node[name])]
+        held = [backoffs[name] for name in backoffs if any(phase(pod) == "Failed" for pod in by_node[name])]
         return Requeue(min([*waits, *held])) if waits or held else None
 
-    def _place(self, daemon_set: Object, node: str) -> tuple[str, int, str]:
-        """Where a failure counts: a new generation starts with a clean slate."""
+    def _backoff_key(self, daemon_set: Object, node: str) -> tuple[str, int, str]:
+        """Return the backoff key for a Node. A new generation resets the backoff."""
         metadata = daemon_set["metadata"]
         return metadata["uid"], (daemon_set.get("status") or {}).get("observedGeneration", 0), node
 
@@ -123,15 +123,15 @@ class DaemonSetController:
         )
         return await self._claimer.claim(daemon_set, set_selector(daemon_set), candidates)
 
-    async def _carry_out(self, daemon_set: Object, plan: DaemonPlan, digest: str) -> ApiError | None:
-        doomed, nodes = plan.delete[:BURST], plan.create_on[:BURST]
-        for pod in doomed:
+    async def _apply(self, daemon_set: Object, plan: DaemonPlan, digest: str) -> ApiError | None:
+        to_delete, nodes = plan.delete[:BURST], plan.create_on[:BURST]
+        for pod in to_delete:
             if is_terminal(pod):
-                self._tell_ended(daemon_set, pod)
+                self._report_terminated(daemon_set, pod)
             if phase(pod) == "Failed":
-                self._backoff.failed(self._place(daemon_set, node_of(pod)))
+                self._backoff.failed(self._backoff_key(daemon_set, node_of(pod)))
         self._backoff.forget_old()
-        failure = await delete_all(self._writer, daemon_set, doomed)
+        failure = await delete_all(self._writer, daemon_set, to_delete)
 
         async def create(number: int) -> Object:
             return await self._writer.create(daemon_set, pod_for(daemon_set, nodes[number], digest))
@@ -139,7 +139,7 @@ class DaemonSetController:
         _, create_failure = await slow_start(len(nodes), create)
         return failure or create_failure
 
-    def _tell_ended(self, daemon_set: Object, pod: Object) -> None:
+    def _report_terminated(self, daemon_set: Object, pod: Object) -> None:
         where = f"daemon pod {key_of(pod)} on node {node_of(pod)}"
         if phase(pod) == "Failed":
             why = f"Found failed {where}, will try to kill it"
@@ -150,7 +150,7 @@ class DaemonSetController:
 
 
 def _by_node(pods: list[Object]) -> dict[str, list[Object]]:
-    """Without those that are over and being deleted: a finalizer may keep them, and nothing is left to do."""
+    """Group Pods by Node, omitting terminal Pods that are being deleted (a finalizer may keep them)."""
     found: dict[str, list[Object]] = {}
     for pod in pods:
         if (name := node_of(pod)) and not (is_terminal(pod) and is_being_deleted(pod)):

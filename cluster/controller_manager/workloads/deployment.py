@@ -1,7 +1,7 @@
 """
-Deployments: a new ReplicaSet for each template, old ones scaled down within surge and unavailability.
+The Deployment controller: creates a ReplicaSet per template and scales down the old ones.
 
-Reads, asks deployment_rollout.py and deployment_status.py what to do, does one step, writes the status.
+Each sync performs one step planned by deployment_rollout.py and writes the status from deployment_status.py.
 Source: kube-controller-manager, pkg/controller/deployment.
 """
 
@@ -30,14 +30,14 @@ from cluster.controller_manager.workloads.deployment_revisions import (
     NOT_INHERITED,
     REVISION,
     REVISION_HISTORY,
+    append_history,
     find_revision,
-    longer_history,
     revision_of,
     rolled_back,
     wanted_rollback,
     without_rollback,
 )
-from cluster.controller_manager.workloads.deployment_rollout import Share
+from cluster.controller_manager.workloads.deployment_rollout import ReplicaSetScale
 from cluster.controller_manager.workloads.deployment_status import desired_replicas
 from cluster.controller_manager.workloads.template_hash import HASH_LABEL, same_template, template_hash
 from cluster.machinery.labels import selector_of
@@ -46,10 +46,10 @@ from cluster.machinery.status_errors import AlreadyExists, ApiError, NotFound
 from cluster.machinery.timestamps import format_time
 
 
-def share_of(replica_set: Object) -> Share:
+def scale_of(replica_set: Object) -> ReplicaSetScale:
     status = replica_set.get("status") or {}
     maximum = (replica_set["metadata"].get("annotations") or {}).get(MAXIMUM, "")
-    return Share(
+    return ReplicaSetScale(
         name=replica_set["metadata"]["name"],
         replicas=desired_replicas(replica_set),
         available=int(status.get("availableReplicas") or 0),
@@ -60,7 +60,7 @@ def share_of(replica_set: Object) -> Share:
 
 
 def find_new(deployment: Object, replica_sets: Sequence[Object]) -> Object | None:
-    """The oldest ReplicaSet with the Deployment's template."""
+    """Return the oldest ReplicaSet with the Deployment's template."""
     template = deployment["spec"]["template"]
     ordered = sorted(replica_sets, key=lambda s: (s["metadata"].get("creationTimestamp") or "", s["metadata"]["name"]))
     return next((s for s in ordered if same_template(s["spec"]["template"], template)), None)
@@ -68,7 +68,7 @@ def find_new(deployment: Object, replica_sets: Sequence[Object]) -> Object | Non
 
 @dataclass(slots=True)
 class Rollout:
-    """One Deployment with its ReplicaSets, as one pass sees them."""
+    """A Deployment and its ReplicaSets during one sync."""
 
     deployment: Object
     new: Object | None
@@ -100,7 +100,7 @@ class DeploymentController:
         await self.controller.run()
 
     def _pod_deleted(self, pod: Object) -> None:
-        """Recreate waits for the last old Pod."""
+        """Requeue the Pod's Deployment, because the Recreate strategy waits for the last old Pod."""
         reference = controller_of(pod)
         if reference is None or reference["kind"] != "ReplicaSet":
             return
@@ -109,7 +109,7 @@ class DeploymentController:
         if deployment is not None and deployment["kind"] == "Deployment":
             self.controller.queue.add(Key(key_of(pod).namespace, deployment["name"]))
 
-    # --- one pass ------------------------------------------------------------------------------------------
+    # --- reconciliation ---
 
     async def reconcile(self, key: Key) -> Requeue | None:
         deployment = self._deployments.get(key)
@@ -147,7 +147,7 @@ class DeploymentController:
         return await self._roll(state)
 
     def _is_scaling(self, state: Rollout) -> bool:
-        """Whether `replicas` was changed since the active ReplicaSets were last scaled."""
+        """Return whether `replicas` changed since the active ReplicaSets were last scaled."""
         desired = str(desired_replicas(state.deployment))
         return any(
             (s["metadata"].get("annotations") or {}).get(DESIRED, desired) != desired
@@ -161,8 +161,8 @@ class DeploymentController:
         desired = desired_replicas(state.deployment)
         scaling = deployment_rollout.plan_proportional(
             desired,
-            share_of(state.new) if state.new is not None else None,
-            [share_of(s) for s in state.old],
+            scale_of(state.new) if state.new is not None else None,
+            [scale_of(s) for s in state.old],
             deployment_rollout.limits_of(state.deployment["spec"], desired),
             rolling=(state.deployment["spec"].get("strategy") or {}).get("type") != "Recreate",
         )
@@ -174,7 +174,7 @@ class DeploymentController:
         return await self._write_status(state, advance=False)
 
     async def _roll_back(self, state: Rollout, revision: int) -> None:
-        """The next pass sees another template, and no wish any more."""
+        """Restore a revision's template and remove the rollback annotation. The next sync rolls it out."""
         state.new = await self._sync_new(state, create=True)
         deployment, found = state.deployment, find_revision(state.every, revision)
         kind, reason, changed = "Warning", "DeploymentRollbackRevisionNotFound", without_rollback(deployment)
@@ -195,13 +195,13 @@ class DeploymentController:
         state.new = await self._sync_new(state, create=True)
         desired = desired_replicas(state.deployment)
         limits = deployment_rollout.limits_of(state.deployment["spec"], desired)
-        old = [share_of(s) for s in state.old]
-        scaling = deployment_rollout.plan_rolling(desired, share_of(state.new), old, limits)
+        old = [scale_of(s) for s in state.old]
+        scaling = deployment_rollout.plan_rolling(desired, scale_of(state.new), old, limits)
         await self._scale(state, scaling)
         return await self._finish(state)
 
     async def _recreate(self, state: Rollout) -> Requeue | None:
-        old = [share_of(s) for s in state.old]
+        old = [scale_of(s) for s in state.old]
         shrinking = deployment_rollout.plan_recreate(desired_replicas(state.deployment), None, old)
         running = any(
             (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed")
@@ -213,7 +213,7 @@ class DeploymentController:
             return await self._finish(state)
         state.new = await self._sync_new(state, create=True)
         await self._scale(
-            state, deployment_rollout.plan_recreate(desired_replicas(state.deployment), share_of(state.new), old)
+            state, deployment_rollout.plan_recreate(desired_replicas(state.deployment), scale_of(state.new), old)
         )
         return await self._finish(state)
 
@@ -227,9 +227,9 @@ class DeploymentController:
 
     async def _sync_new(self, state: Rollout, *, create: bool = False) -> Object:
         """
-        The ReplicaSet of the current template, made if need be, with its revision noted on both.
+        Return the current template's ReplicaSet, creating it if `create`, and record the revision on both objects.
 
-        Raises Conflict when somebody changed one of them: the next pass sees the change.
+        Raises Conflict if either was modified concurrently; the next sync retries.
         """
         deployment = state.deployment
         revision = max((revision_of(s) for s in state.old), default=0) + 1
@@ -264,8 +264,8 @@ class DeploymentController:
         rolling = (deployment["spec"].get("strategy") or {}).get("type") != "Recreate"
         name = replica_set["metadata"]["name"]
         if rolling:
-            old = [share_of(s) for s in state.old]
-            replicas = deployment_rollout.plan_new(desired, Share(name, 0), old, limits).get(name, 0)
+            old = [scale_of(s) for s in state.old]
+            replicas = deployment_rollout.plan_new(desired, ReplicaSetScale(name, 0), old, limits).get(name, 0)
         else:
             replicas = desired
         replica_set["spec"]["replicas"] = replicas
@@ -274,39 +274,39 @@ class DeploymentController:
             created = await self._client.create(resources.REPLICA_SETS, replica_set)
             self._written.wrote(deployment["metadata"]["uid"], self._replica_sets, created)
         except AlreadyExists:
-            return await self._settle_clash(state, name)
+            return await self._handle_collision(state, name)
         except ApiError as error:
             if not is_being_emptied(error):
-                await self._tell_not_created(deployment, f'Failed to create new replica set "{name}": {error}')
+                await self._report_create_failure(deployment, f'Failed to create new replica set "{name}": {error}')
             raise
         if replicas:
-            self._tell_scaled(deployment, name, 0, replicas)
+            self._report_scaled(deployment, name, 0, replicas)
         message = f'Created new replica set "{name}"'
         await self._progressing(state, progress.NEW_CREATED, message)
         return created
 
-    async def _tell_not_created(self, deployment: Object, why: str) -> None:
+    async def _report_create_failure(self, deployment: Object, why: str) -> None:
         self._events.record(deployment, "Warning", progress.NOT_CREATED, why)
         if progress.progress_deadline(deployment) is None:
             return
         before, now = condition(deployment, "Progressing"), datetime.datetime.now(datetime.UTC)
-        told = progress.make_condition(before, "Progressing", "False", progress.NOT_CREATED, why, now)
-        if told is not before:
-            await self._update_status(_with_condition(deployment, told))
+        entry = progress.make_condition(before, "Progressing", "False", progress.NOT_CREATED, why, now)
+        if entry is not before:
+            await self._update_status(_with_condition(deployment, entry))
 
-    async def _settle_clash(self, state: Rollout, name: str) -> Object:
-        """The name is taken: by us, a moment ago, or by another template with the same hash."""
+    async def _handle_collision(self, state: Rollout, name: str) -> Object:
+        """Handle a name conflict: either this controller just created the ReplicaSet, or the hash collided."""
         deployment = state.deployment
         existing = await self._client.get(resources.REPLICA_SETS, name, namespace=key_of(deployment).namespace)
         reference = controller_of(existing)
-        ours = reference is not None and reference["uid"] == deployment["metadata"]["uid"]
-        if ours and same_template(existing["spec"]["template"], deployment["spec"]["template"]):
+        owned = reference is not None and reference["uid"] == deployment["metadata"]["uid"]
+        if owned and same_template(existing["spec"]["template"], deployment["spec"]["template"]):
             return existing
         changed = copy_object(deployment)
         status = changed.setdefault("status", {})
         status["collisionCount"] = int(status.get("collisionCount") or 0) + 1
         await self._update_status(changed)
-        raise AlreadyExists(f"a ReplicaSet {name} of another template exists; the next pass takes another name")
+        raise AlreadyExists(f"ReplicaSet {name} exists with a different template; retrying with another name")
 
     async def _progressing(self, state: Rollout, reason: str, message: str) -> None:
         if progress.progress_deadline(state.deployment) is None:
@@ -325,13 +325,13 @@ class DeploymentController:
         changed = copy_object(state.deployment)
         changed["metadata"].setdefault("annotations", {})[REVISION] = str(revision)
         status = changed.get("status")
-        # By way of the status: an annotation written to the object itself would count as a new generation.
+        # Write through the status subresource: updating the object's annotations would increase its generation.
         state.deployment = await self._update_status(changed)
-        if status is not None:  # the conditions of this pass may have changed since
+        if status is not None:  # keep the conditions set during this sync
             state.deployment = {**state.deployment, "status": status}
 
     async def _note_pause(self, deployment: Object) -> Object:
-        """Pausing and resuming stop and restart the clock of the progress deadline."""
+        """Update the Progressing condition on pause and resume, which stops and restarts the progress deadline."""
         if progress.progress_deadline(deployment) is None:
             return deployment
         before = condition(deployment, "Progressing")
@@ -349,10 +349,10 @@ class DeploymentController:
         changed = _with_condition(deployment, entry)
         return await self._update_status(changed)
 
-    # --- scaling and cleaning ------------------------------------------------------------------------------
+    # --- scaling and cleanup ---
 
     async def _scale(self, state: Rollout, scaling: deployment_rollout.Scaling) -> None:
-        """Write the new replicas; what is scaled is replaced in `state` by what the server answered."""
+        """Scale the ReplicaSets and replace them in `state` with the updated objects."""
         for replica_set in state.every:
             name = replica_set["metadata"]["name"]
             if name not in scaling:
@@ -363,7 +363,7 @@ class DeploymentController:
             _annotate_scale(changed, state.deployment)
             written = await self._update_set(state, changed)
             self._replace(state, replica_set, written)
-            self._tell_scaled(state.deployment, name, before, scaling[name])
+            self._report_scaled(state.deployment, name, before, scaling[name])
 
     async def _note_desired(self, state: Rollout) -> None:
         for replica_set in state.every:
@@ -388,7 +388,7 @@ class DeploymentController:
         else:
             state.old = [after if s is before else s for s in state.old]
 
-    def _tell_scaled(self, deployment: Object, name: str, before: int, after: int) -> None:
+    def _report_scaled(self, deployment: Object, name: str, before: int, after: int) -> None:
         way = "up" if after > before else "down"
         self._events.record(
             deployment,
@@ -403,7 +403,7 @@ class DeploymentController:
             return
         old = [s for s in state.old if not is_being_deleted(s)]
         revisions = {s["metadata"]["name"]: revision_of(s) for s in old}
-        surplus = deployment_rollout.plan_history([share_of(s) for s in old], int(limit), revisions)
+        surplus = deployment_rollout.plan_history([scale_of(s) for s in old], int(limit), revisions)
         for name in surplus:
             namespace = key_of(state.deployment).namespace
             try:
@@ -462,14 +462,14 @@ def _annotate_scale(replica_set: Object, deployment: Object) -> None:
 
 
 def _annotate_new(replica_set: Object, deployment: Object, revision: int) -> None:
-    """The Deployment's annotations, the revision, and the revisions this template had before."""
+    """Copy the Deployment's annotations to the ReplicaSet, and set its revision and revision history."""
     annotations = replica_set["metadata"].setdefault("annotations", {})
     for name, value in (deployment["metadata"].get("annotations") or {}).items():
         if name not in NOT_INHERITED:
             annotations[name] = value
     before = annotations.get(REVISION, "")
     if before and before != str(revision):
-        annotations[REVISION_HISTORY] = longer_history(annotations.get(REVISION_HISTORY, ""), before)
+        annotations[REVISION_HISTORY] = append_history(annotations.get(REVISION_HISTORY, ""), before)
     annotations[REVISION] = str(revision)
     if DESIRED not in annotations:
         _annotate_scale(replica_set, deployment)

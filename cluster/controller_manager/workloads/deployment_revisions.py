@@ -1,7 +1,7 @@
 """
-The revisions of a Deployment, kept in annotations of its ReplicaSets, and the way back to one of them. Pure.
+Deployment revisions, stored in ReplicaSet annotations, and rollbacks to them. Pure.
 
-`kubectl rollout undo` writes the old template itself; programs from before apps/v1 ask for it by an annotation.
+`kubectl rollout undo` writes the old template itself; clients that predate apps/v1 request it with an annotation.
 Source: kube-controller-manager, pkg/controller/deployment/rollback.go and util.
 """
 
@@ -18,9 +18,9 @@ ROLLBACK_TO = "deprecated.deployment.rollback.to"
 NOT_INHERITED = frozenset(
     {"kubectl.kubernetes.io/last-applied-configuration", REVISION, REVISION_HISTORY, DESIRED, MAXIMUM, ROLLBACK_TO}
 )
-"""Annotations that a Deployment and its ReplicaSets have each for themselves."""
+"""Annotations that are not copied between a Deployment and its ReplicaSets."""
 HISTORY_LENGTH = 2000
-"""Characters of a history."""
+"""Maximum length of the revision history annotation."""
 
 
 def revision_of(obj: Object) -> int:
@@ -28,8 +28,8 @@ def revision_of(obj: Object) -> int:
     return int(text) if text.isdigit() else 0
 
 
-def longer_history(history: str, revision: str) -> str:
-    """The oldest revisions make room."""
+def append_history(history: str, revision: str) -> str:
+    """Append a revision to the history, dropping the oldest entries to stay within the limit."""
     revisions = [*filter(None, history.split(",")), revision]
     while len(",".join(revisions)) > HISTORY_LENGTH:
         del revisions[0]
@@ -37,7 +37,7 @@ def longer_history(history: str, revision: str) -> str:
 
 
 def wanted_rollback(deployment: Object) -> int | None:
-    """The revision asked for, 0 for the one before; None when there is no such wish."""
+    """Return the requested rollback revision (0 for the previous one), or None if there is no request."""
     text = (deployment["metadata"].get("annotations") or {}).get(ROLLBACK_TO, "")
     try:
         return int(text)
@@ -46,7 +46,7 @@ def wanted_rollback(deployment: Object) -> int | None:
 
 
 def find_revision(replica_sets: Iterable[Object], wanted: int) -> Object | None:
-    """The ReplicaSet of that revision, or for 0 of the last but one."""
+    """Return the ReplicaSet of a revision. 0 means the previous revision."""
     by_revision = {revision_of(replica_set): replica_set for replica_set in replica_sets}
     if not wanted:
         wanted = next(iter(sorted(by_revision, reverse=True)[1:]), 0)
@@ -60,7 +60,7 @@ def without_rollback(deployment: Object) -> Object:
 
 
 def rolled_back(deployment: Object, replica_set: Object) -> Object:
-    """With the template and the annotations of then, such as the cause of the change."""
+    """Return the Deployment with the ReplicaSet's template and annotations, such as the change cause."""
     changed = without_rollback(deployment)
     changed["spec"]["template"] = template = copy_object(replica_set["spec"]["template"])
     template["metadata"]["labels"].pop(HASH_LABEL, None)

@@ -1,7 +1,7 @@
 """
-How a Deployment moves from old ReplicaSets to the new one, one step at a time.
+Plan the steps that move a Deployment from its old ReplicaSets to the new one.
 
-Pure: numbers in, numbers out. The controller carries a step out and is called again when the world has followed.
+Pure. The controller applies one step and plans again when the ReplicaSets have changed.
 Source: kube-controller-manager, pkg/controller/deployment/{rolling,recreate,sync}.go and util/deployment_util.go.
 """
 
@@ -15,15 +15,15 @@ from cluster.machinery.objects import Object
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """How many Pods more than desired, and how many fewer than available, a rollout may have."""
+    """A rollout's maxSurge and maxUnavailable, as Pod counts."""
 
     surge: int
     unavailable: int
 
 
 @dataclass(frozen=True, slots=True)
-class Share:
-    """One ReplicaSet of a Deployment."""
+class ReplicaSetScale:
+    """The replica counts of one ReplicaSet of a Deployment."""
 
     name: str
     replicas: int
@@ -33,15 +33,15 @@ class Share:
     """status.replicas"""
     created: str = ""
     max_replicas: int = 0
-    """What the annotation says the Deployment's maximum was when this was scaled; 0 when it says nothing."""
+    """The max-replicas annotation: the Deployment's maximum when this was last scaled, or 0 if unset."""
 
 
 Scaling = dict[str, int]
-"""Names of ReplicaSets and the replicas they shall have. Empty: nothing to do."""
+"""The new replica count by ReplicaSet name. Empty if nothing changes."""
 
 
 def scaled_value(value: Any, total: int, *, round_up: bool) -> int:
-    """An int or a percentage of `total`."""
+    """Resolve an integer or a percentage of `total`."""
     if isinstance(value, str) and value.endswith("%"):
         share = int(value[:-1]) * total / 100
         return math.ceil(share) if round_up else math.floor(share)
@@ -56,23 +56,23 @@ def limits_of(spec: Object, desired: int) -> Limits:
     surge = scaled_value(rolling.get("maxSurge", "25%"), desired, round_up=True)
     unavailable = scaled_value(rolling.get("maxUnavailable", "25%"), desired, round_up=False)
     if not surge and not unavailable:
-        unavailable = 1  # a rollout that may do neither would never move
+        unavailable = 1  # with both at zero the rollout could never progress
     return Limits(surge, min(unavailable, desired))
 
 
-def plan_new(desired: int, new: Share, old: Sequence[Share], limits: Limits) -> Scaling:
-    """Grow the new ReplicaSet as far as the surge allows."""
+def plan_new(desired: int, new: ReplicaSetScale, old: Sequence[ReplicaSetScale], limits: Limits) -> Scaling:
+    """Scale up the new ReplicaSet as far as maxSurge allows."""
     if new.replicas == desired:
         return {}
     if new.replicas > desired:
         return {new.name: desired}
-    room = desired + limits.surge - new.replicas - sum(share.replicas for share in old)
-    grow = min(room, desired - new.replicas)
+    headroom = desired + limits.surge - new.replicas - sum(share.replicas for share in old)
+    grow = min(headroom, desired - new.replicas)
     return {new.name: new.replicas + grow} if grow > 0 else {}
 
 
-def plan_old(desired: int, new: Share, old: Sequence[Share], limits: Limits) -> Scaling:
-    """Shrink the old ones as far as availability allows: what is unhealthy anyway first, then the oldest."""
+def plan_old(desired: int, new: ReplicaSetScale, old: Sequence[ReplicaSetScale], limits: Limits) -> Scaling:
+    """Scale down old ReplicaSets as far as maxUnavailable allows: unhealthy replicas first, then the oldest."""
     minimum = desired - limits.unavailable
     total = new.replicas + sum(share.replicas for share in old)
     spare = total - minimum - (new.replicas - new.available)
@@ -96,17 +96,17 @@ def plan_old(desired: int, new: Share, old: Sequence[Share], limits: Limits) -> 
     return {share.name: left[share.name] for share in old if left[share.name] != share.replicas}
 
 
-def plan_rolling(desired: int, new: Share, old: Sequence[Share], limits: Limits) -> Scaling:
+def plan_rolling(desired: int, new: ReplicaSetScale, old: Sequence[ReplicaSetScale], limits: Limits) -> Scaling:
     return plan_new(desired, new, old, limits) or plan_old(desired, new, old, limits)
 
 
 def plan_proportional(
-    desired: int, new: Share | None, old: Sequence[Share], limits: Limits, *, rolling: bool
+    desired: int, new: ReplicaSetScale | None, old: Sequence[ReplicaSetScale], limits: Limits, *, rolling: bool
 ) -> Scaling:
     """
-    What follows from a changed `replicas` in the middle of a rollout: everyone grows or shrinks by its share.
+    Scale all ReplicaSets proportionally when `replicas` changes during a rollout.
 
-    Largest first and newest first among equals, so that rounding does not start a ReplicaSet anew.
+    The largest go first, and the newest among equals, so that rounding does not revive an old ReplicaSet.
     """
     shares = [share for share in (*old, *([new] if new else [])) if share.replicas]
     if len(shares) <= 1:
@@ -134,13 +134,13 @@ def plan_proportional(
         part = max(min(part, rest), 0) if growing else min(max(part, rest), 0)
         target[share.name] = share.replicas + part
         added += part
-    first = shares[0].name  # what rounding left over
+    first = shares[0].name  # receives the rounding remainder
     target[first] = max(target[first] + to_add - added, 0)
     return {share.name: target[share.name] for share in shares if target[share.name] != share.replicas}
 
 
-def plan_recreate(desired: int, new: Share | None, old: Sequence[Share]) -> Scaling:
-    """First everything old goes, then the new one comes at once."""
+def plan_recreate(desired: int, new: ReplicaSetScale | None, old: Sequence[ReplicaSetScale]) -> Scaling:
+    """Scale all old ReplicaSets to zero, and then the new one to its full size."""
     shrink = {share.name: 0 for share in old if share.replicas}
     if shrink or any(share.pods for share in old):
         return shrink
@@ -148,7 +148,7 @@ def plan_recreate(desired: int, new: Share | None, old: Sequence[Share]) -> Scal
 
 
 def is_complete(desired: int, status: Mapping[str, Any], generation: int) -> bool:
-    """Everything is new and available, and nothing else is left."""
+    """Return whether all replicas are updated and available, and no old Pods remain."""
     return bool(
         status.get("updatedReplicas", 0) == desired
         and status.get("replicas", 0) == desired
@@ -157,7 +157,7 @@ def is_complete(desired: int, status: Mapping[str, Any], generation: int) -> boo
     )
 
 
-def plan_history(old: Sequence[Share], limit: int, revisions: Mapping[str, int]) -> list[str]:
-    """Names of the oldest revisions beyond the history limit; one that still has Pods stays, and counts."""
+def plan_history(old: Sequence[ReplicaSetScale], limit: int, revisions: Mapping[str, int]) -> list[str]:
+    """Return the oldest ReplicaSets over the history limit. One that still has Pods is counted but kept."""
     ordered = sorted(old, key=lambda share: (revisions.get(share.name, 0), share.created))
     return [share.name for share in ordered[: max(len(old) - limit, 0)] if not share.replicas and not share.pods]

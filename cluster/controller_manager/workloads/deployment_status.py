@@ -1,7 +1,7 @@
 """
-What a Deployment says about its rollout: counts and the conditions Available, Progressing, ReplicaFailure.
+Compute a Deployment's status: replica counts and the Available, Progressing and ReplicaFailure conditions.
 
-Pure. `kubectl rollout status` reads the reasons, so they are upstream's.
+Pure. The reasons match upstream, because `kubectl rollout status` reads them.
 Source: kube-controller-manager, pkg/controller/deployment/progress.go, sync.go.
 """
 
@@ -26,7 +26,7 @@ def desired_replicas(obj: Object) -> int:
 
 
 def terminating_replicas(every: Sequence[Object]) -> int | None:
-    """None while a ReplicaSet that was looked at does not say how many of its Pods are on their way out."""
+    """Return the number of terminating Pods, or None if a synced ReplicaSet does not report it."""
     total = 0
     for replica_set in every:
         status = replica_set.get("status") or {}
@@ -37,7 +37,7 @@ def terminating_replicas(every: Sequence[Object]) -> int | None:
 
 
 def counts(deployment: Object, new: Object | None, every: Sequence[Object]) -> Object:
-    """The numbers of the status; zeros are left out."""
+    """Return the status counters, omitting zeros."""
 
     def total(field: str, sets: Sequence[Object]) -> int:
         return sum(int((s.get("status") or {}).get(field) or 0) for s in sets)
@@ -65,7 +65,7 @@ def counts(deployment: Object, new: Object | None, every: Sequence[Object]) -> O
 def make_condition(
     before: Object | None, kind: str, status: str, reason: str, message: str, now: datetime.datetime
 ) -> Object:
-    """A condition that keeps its transition time while its status stays, and its update time while nothing changes."""
+    """Build a condition, keeping the transition time if the status is unchanged and `before` if the reason is too."""
     if before is not None and (before.get("status"), before.get("reason")) == (status, reason):
         return before
     stamp = format_time(now)
@@ -100,7 +100,7 @@ def available_condition(deployment: Object, status: Mapping[str, Any], now: date
 
 
 def progress_deadline(deployment: Object) -> int | None:
-    """Seconds; None when the Deployment has no deadline."""
+    """Return the progress deadline in seconds, or None if there is none."""
     seconds = deployment["spec"].get("progressDeadlineSeconds")
     return None if seconds is None or int(seconds) >= 2**31 - 1 else int(seconds)
 
@@ -108,7 +108,7 @@ def progress_deadline(deployment: Object) -> int | None:
 def progressing_condition(
     deployment: Object, new: Object | None, status: Mapping[str, Any], now: datetime.datetime
 ) -> Object | None:
-    """Where the rollout is. None removes the condition."""
+    """Return the Progressing condition, or None to remove it."""
     before = condition(deployment, "Progressing")
     if progress_deadline(deployment) is None:
         return None
@@ -116,7 +116,7 @@ def progressing_condition(
         return before
     name = new["metadata"]["name"] if new is not None else ""
     subject = f'ReplicaSet "{name}"' if name else f'Deployment "{deployment["metadata"]["name"]}"'
-    # With only the new one left nothing is rolled out, whatever becomes of its Pods later or of their number.
+    # Once only the new ReplicaSet remains, later Pod failures or scaling do not count as a rollout.
     settled = before is not None and before.get("reason") == NEW_AVAILABLE
     if settled and status.get("replicas", 0) == status.get("updatedReplicas", 0):
         return before
@@ -135,7 +135,7 @@ def progressing_condition(
 
 
 def _progressed(deployment: Object, status: Mapping[str, Any]) -> bool:
-    """Whether the counts got better since the status was written."""
+    """Return whether the counters improved since the status was last written."""
     before = deployment.get("status") or {}
     old_before = before.get("replicas", 0) - before.get("updatedReplicas", 0)
     old_now = status.get("replicas", 0) - status.get("updatedReplicas", 0)
@@ -158,7 +158,7 @@ def has_timed_out(deployment: Object, now: datetime.datetime) -> bool:
 
 
 def seconds_to_deadline(status: Mapping[str, Any], deployment: Object, now: datetime.datetime) -> float | None:
-    """When to look again for a rollout that may time out; None when there is nothing to wait for."""
+    """Return the seconds until the progress deadline should be checked, or None if it does not apply."""
     entry = next((c for c in status.get("conditions") or () if c.get("type") == "Progressing"), None)
     deadline = progress_deadline(deployment)
     if entry is None or deadline is None or entry.get("reason") in (NEW_AVAILABLE, PAUSED, TIMED_OUT):
@@ -170,10 +170,10 @@ def full_status(
     deployment: Object, new: Object | None, every: Sequence[Object], now: datetime.datetime, *, progress: bool
 ) -> Object:
     """
-    The whole status to write.
+    Return the complete status.
 
     Args:
-        progress: False while paused or being deleted: the Progressing condition stays as it is.
+        progress: False while paused or being deleted, which leaves the Progressing condition unchanged.
     """
     status = counts(deployment, new, every)
     progressing = (

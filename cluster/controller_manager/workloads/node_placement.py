@@ -1,6 +1,4 @@
-"""
-Does a Pod's template fit a Node: selector, required affinity, taints. Pure. DaemonSets ask it.
-"""
+"""Check a DaemonSet's Pod template against a Node's labels and taints. Pure."""
 
 from collections.abc import Iterable, Mapping
 
@@ -24,7 +22,7 @@ def _term_fits(term: Object, name: str, labels: Mapping[str, str]) -> bool:
 
 
 def fits_labels(spec: Object, node: Object) -> bool:
-    """nodeName, nodeSelector and required node affinity of a Pod spec."""
+    """Return whether the Node matches a Pod spec's nodeName, nodeSelector and required node affinity."""
     name, labels = node["metadata"]["name"], node["metadata"].get("labels") or {}
     if spec.get("nodeName") and spec["nodeName"] != name:
         return False

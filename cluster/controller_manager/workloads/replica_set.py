@@ -1,5 +1,5 @@
 """
-So many Pods of a template: ReplicaSets, and ReplicationControllers by an adapter.
+The ReplicaSet and ReplicationController controllers: maintain a number of Pods from a template.
 
 `plan_replicas` and `observed_status` are pure. Source: kube-controller-manager, pkg/controller/replicaset.
 """
@@ -50,7 +50,7 @@ class ReplicaPlan:
 
 
 def plan_replicas(desired: int, pods: Sequence[Object], neighbours: Sequence[Object] | None = None) -> ReplicaPlan:
-    """Compare the wish with the active Pods; at most BURST a pass. `neighbours` are Pods of the same Deployment."""
+    """Plan at most BURST creations or deletions to reach `desired`. `neighbours` are the Deployment's Pods."""
     surplus = len(pods) - desired
     if surplus < 0:
         return ReplicaPlan(create=min(-surplus, BURST))
@@ -61,7 +61,7 @@ def plan_replicas(desired: int, pods: Sequence[Object], neighbours: Sequence[Obj
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """What the Pods are, for the status; `later` is when the next one becomes available, in seconds."""
+    """Pod counts for the status. `later` is the number of seconds until the next Pod becomes available."""
 
     replicas: int
     fully_labeled: int
@@ -69,7 +69,7 @@ class Observed:
     available: int
     later: float | None
     terminating: int | None = None
-    """None where the kind does not say."""
+    """None for kinds that do not report terminating replicas."""
 
 
 def observe(pods: Sequence[Object], template: Object, min_ready_seconds: int, now: datetime.datetime) -> Observed:
@@ -85,7 +85,7 @@ def observe(pods: Sequence[Object], template: Object, min_ready_seconds: int, no
 
 
 def observed_status(owner: Object, seen: Observed, failure: ApiError | None, plan: ReplicaPlan) -> Object:
-    """The status to write; zero counts are left out, as upstream's JSON leaves them out."""
+    """Return the status to write, omitting zero counts as upstream's JSON does."""
     before = owner.get("status") or {}
     counts: Mapping[str, int] = {
         "fullyLabeledReplicas": seen.fully_labeled,
@@ -106,7 +106,7 @@ def observed_status(owner: Object, seen: Observed, failure: ApiError | None, pla
             "message": str(failure),
             "lastTransitionTime": format_time(datetime.datetime.now(datetime.UTC)),
         }
-        conditions.append(was or fresh)  # the first cause stays until it is mended
+        conditions.append(was or fresh)  # keep the first failure until it is resolved
     if conditions:
         status["conditions"] = conditions
     return status
@@ -120,12 +120,12 @@ def _map_selector(owner: Object) -> Selector:
 
 class ReplicaController:
     def __init__(
-        self, context: Context, resource: Resource, component: str, selector: SelectorOf, *, tells_terminating: bool
+        self, context: Context, resource: Resource, component: str, selector: SelectorOf, *, reports_terminating: bool
     ) -> None:
         self._client = context.client
         self._resource = resource
         self._selector = selector
-        self._tells_terminating = tells_terminating
+        self._reports_terminating = reports_terminating
         self._written = WrittenVersions()
         self._owners = context.informers.of(resource)
         self._owners.add_index(BY_CONTROLLER, controller_index)
@@ -157,14 +157,14 @@ class ReplicaController:
         if not is_being_deleted(owner):
             desired = self._desired(owner)
             plan = plan_replicas(desired, pods, self._neighbours(owner) if len(pods) > desired else None)
-            failure = await self._carry_out(owner, plan)
+            failure = await self._apply(owner, plan)
         template = owner["spec"].get("template") or {}
         now = datetime.datetime.now(datetime.UTC)
         seen = observe(pods, template, int(owner["spec"].get("minReadySeconds") or 0), now)
-        if self._tells_terminating:
-            ours = (p for p in candidates if is_terminating(p) and controller_of(p) is not None)
+        if self._reports_terminating:
+            terminating_pods = (p for p in candidates if is_terminating(p) and controller_of(p) is not None)
             seen = dataclasses.replace(
-                seen, terminating=sum(selector.matches(p["metadata"].get("labels")) for p in ours)
+                seen, terminating=sum(selector.matches(p["metadata"].get("labels")) for p in terminating_pods)
             )
         await self._write_status(owner, observed_status(owner, seen, failure, plan))
         if failure is not None:
@@ -176,12 +176,12 @@ class ReplicaController:
         return 1 if replicas is None else int(replicas)
 
     def _neighbours(self, owner: Object) -> list[Object]:
-        """Active Pods of all that the same Deployment owns: they count where a Node is crowded."""
+        """Return the active Pods of all ReplicaSets of the same Deployment, for ranking Pods by Node."""
         deployment = controller_of(owner)
         siblings = [owner] if deployment is None else self._owners.by_index(BY_CONTROLLER, deployment["uid"])
         return [p for s in siblings for p in self._pods.by_index(BY_CONTROLLER, s["metadata"]["uid"]) if is_active(p)]
 
-    async def _carry_out(self, owner: Object, plan: ReplicaPlan) -> ApiError | None:
+    async def _apply(self, owner: Object, plan: ReplicaPlan) -> ApiError | None:
         if plan.create:
             pod = pod_from_template(owner["spec"].get("template") or {}, owner, owner_reference(owner, self._resource))
 
@@ -203,11 +203,11 @@ class ReplicaController:
 
 def replica_set_controller(context: Context) -> ReplicaController:
     return ReplicaController(
-        context, resources.REPLICA_SETS, "replicaset-controller", set_selector, tells_terminating=True
+        context, resources.REPLICA_SETS, "replicaset-controller", set_selector, reports_terminating=True
     )
 
 
 def replication_controller(context: Context) -> ReplicaController:
     return ReplicaController(
-        context, REPLICATION_CONTROLLERS, "replication-controller", _map_selector, tells_terminating=False
+        context, REPLICATION_CONTROLLERS, "replication-controller", _map_selector, reports_terminating=False
     )

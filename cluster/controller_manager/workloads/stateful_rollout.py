@@ -1,5 +1,5 @@
 """
-The next step towards a StatefulSet's Pods: what to create, repair, delete or wait for. Pure.
+Plan the next step for a StatefulSet: the Pods to create, repair or delete. Pure.
 
 Source: kube-controller-manager, pkg/controller/statefulset/stateful_set_control.go.
 """
@@ -45,12 +45,12 @@ def _rolling(stateful_set: Object) -> Object | None:
 
 
 def first_updated(stateful_set: Object) -> int:
-    """The partition as an ordinal: Pods below it keep their template."""
+    """Return the partition as an ordinal. Pods below it keep their template."""
     return ordinals(stateful_set).start + int((_rolling(stateful_set) or {}).get("partition") or 0)
 
 
 def max_unavailable(stateful_set: Object) -> int | None:
-    """None where the set does not say: then Pods are replaced one by one."""
+    """Return maxUnavailable as a Pod count, or None if unset (Pods are then replaced one at a time)."""
     value = (_rolling(stateful_set) or {}).get("maxUnavailable")
     return None if value is None else max(scaled_value(value, len(ordinals(stateful_set)), round_up=False), 1)
 
@@ -71,14 +71,14 @@ class Create:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """What one pass does. Empty: everything is as wished, or something must be waited for."""
+    """The actions of one sync. Empty if the set is up to date or must wait."""
 
     create: tuple[Create, ...] = ()
     delete: tuple[Object, ...] = ()
     repair: tuple[Object, ...] = ()
-    """Pods that lost the labels they are known by."""
+    """Pods that lost their identity labels."""
     pending: tuple[int, ...] = ()
-    """Ordinals whose Pod may wait for a claim that is missing."""
+    """Ordinals of pending Pods, which may be waiting for a missing claim."""
 
 
 @dataclass(slots=True)
@@ -94,7 +94,7 @@ class _Planner:
     pending: list[int] = field(default_factory=list)
 
     def available(self, pod: Object | None) -> bool:
-        """A Pod on its way out is not, however ready it is."""
+        """Return whether the Pod is available. A terminating Pod is not, even if it is ready."""
         minimum = int(self.stateful_set["spec"].get("minReadySeconds") or 0)
         return pod is not None and not is_being_deleted(pod) and is_available(pod, minimum, self.now)
 
@@ -102,7 +102,7 @@ class _Planner:
         return phase(pod) == "Running" and is_ready(pod) and self.available(pod)
 
     def replicas(self) -> bool:
-        """Look at those that shall be there. Returns whether the rest may be looked at as well."""
+        """Plan for the desired ordinals. Return whether planning may continue."""
         parallel = is_parallel(self.stateful_set)
         for ordinal in ordinals(self.stateful_set):
             pod = self.pods.get(ordinal)
@@ -123,46 +123,46 @@ class _Planner:
         return True
 
     def surplus(self) -> bool:
-        """Look at those beyond the replicas, the highest first. Of the ill ones only the first may go, or all halts."""
+        """Delete excess Pods, highest ordinal first. An unhealthy Pod is deleted only if it is the first one."""
         wanted = ordinals(self.stateful_set)
         condemned = sorted((o for o in self.pods if o not in wanted), reverse=True)
-        ill = [o for o in (*wanted, *reversed(condemned)) if not self.available(self.pods.get(o))]
+        unhealthy = [o for o in (*wanted, *reversed(condemned)) if not self.available(self.pods.get(o))]
         for ordinal in condemned:
             pod = self.pods[ordinal]
-            going = is_being_deleted(pod)
+            terminating = is_being_deleted(pod)
             if is_parallel(self.stateful_set):
-                if not going:
+                if not terminating:
                     self.delete.append(pod)
                 continue
-            if not going and (self.steady(pod) or ordinal == ill[0]):
+            if not terminating and (self.steady(pod) or ordinal == unhealthy[0]):
                 self.delete.append(pod)
             return False
         return True
 
     def outdated(self) -> None:
-        """Delete Pods of the old template, the highest first, so that they are made anew."""
+        """Delete Pods with an old template, highest ordinal first, so that they are recreated."""
         targets = [o for o in reversed(ordinals(self.stateful_set)) if o >= first_updated(self.stateful_set)]
-        doomed = {pod["metadata"]["uid"] for pod in self.delete}
+        deleting = {pod["metadata"]["uid"] for pod in self.delete}
         allowed = max_unavailable(self.stateful_set)
         if allowed is not None:
             down = sum(not self.available(self.pods.get(o)) for o in ordinals(self.stateful_set))
             old = [p for o in targets if (p := self.pods.get(o)) is not None and self._is_old(p)]
-            self.delete += [p for p in old if p["metadata"]["uid"] not in doomed][: max(allowed - down, 0)]
+            self.delete += [p for p in old if p["metadata"]["uid"] not in deleting][: max(allowed - down, 0)]
             return
         for ordinal in targets:
             pod = self.pods.get(ordinal)
             if pod is not None and self._is_old(pod):
-                if pod["metadata"]["uid"] not in doomed:
+                if pod["metadata"]["uid"] not in deleting:
                     self.delete.append(pod)
                 return
             if not self.available(pod):
-                return  # the new one must come up before the next old one goes
+                return  # wait for the new Pod before deleting the next old one
 
     def _is_old(self, pod: Object) -> bool:
         return revision_label(pod) != self.update and not is_being_deleted(pod)
 
     def revision_for(self, ordinal: int) -> str:
-        """New Pods below the partition are made as the old ones were."""
+        """Return the revision for a new Pod. Pods below the partition use the current revision."""
         if _rolling(self.stateful_set) is not None:
             return self.current if ordinal < first_updated(self.stateful_set) else self.update
         if _strategy(self.stateful_set) != "RollingUpdate":
@@ -175,11 +175,11 @@ def plan_step(
     stateful_set: Object, pods: Mapping[int, Object], current: str, update: str, now: datetime.datetime
 ) -> Step:
     """
-    The next step.
+    Plan the next step.
 
     Args:
-        pods: By ordinal; the ones beyond the replicas included.
-        current, update: Names of the revisions that is being left and that is being rolled out.
+        pods: All Pods by ordinal, including excess ones.
+        current, update: Names of the previous revision and of the revision being rolled out.
     """
     planner = _Planner(stateful_set, pods, current, update, now)
     if planner.replicas() and planner.surplus() and _strategy(stateful_set) == "RollingUpdate":
@@ -197,7 +197,7 @@ def status_of(
     steady = [p for p in pods if phase(p) == "Running" and is_ready(p)]
     wanted = len(ordinals(stateful_set))
     if _strategy(stateful_set) == "RollingUpdate" and at_update == len(steady) == len(pods) == wanted:
-        current, at_current = update, at_update  # the rollout is over
+        current, at_current = update, at_update  # the rollout is complete
     counts = {"readyReplicas": len(steady), "currentReplicas": at_current, "updatedReplicas": at_update}
     status: Object = {
         "observedGeneration": stateful_set["metadata"].get("generation", 0),

@@ -1,7 +1,7 @@
 """
-Pods with names and volumes that stay, in order.
+The StatefulSet controller: manages ordered Pods with stable names and volumes.
 
-stateful_rollout.py says what comes next, claim_retention.py whose the volumes' claims are.
+stateful_rollout.py plans the steps, and claim_retention.py the owners of the claims.
 Source: kube-controller-manager, pkg/controller/statefulset.
 """
 
@@ -112,7 +112,7 @@ class StatefulSetController:
         await self.controller.run()
 
     def _claim_deleted(self, claim: Object) -> None:
-        """A Pod may wait for it to be made anew."""
+        """Requeue the claim's StatefulSet, because a Pod may be waiting for the claim to be recreated."""
         namespace, name = key_of(claim)
         for stateful_set in self._sets.list(namespace):
             templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
@@ -120,7 +120,7 @@ class StatefulSetController:
             if any(name.startswith(f"{template['metadata']['name']}-{own_name}-") for template in templates):
                 self.controller.enqueue(stateful_set)
 
-    # --- one pass ------------------------------------------------------------------------------------------
+    # --- reconciliation ---
 
     async def reconcile(self, key: Key) -> Requeue | None:
         stateful_set = self._sets.get(key)
@@ -146,9 +146,9 @@ class StatefulSetController:
             by_ordinal = {o: p for p in pods if (o := ordinal_of(p, stateful_set)) is not None}
             try:
                 await self._own_claims(stateful_set, by_ordinal)
-                await self._carry_out(stateful_set, plan_step(stateful_set, by_ordinal, current, update, now), known)
+                await self._apply(stateful_set, plan_step(stateful_set, by_ordinal, current, update, now), known)
             except ApiError as error:
-                failure = error  # the status is told all the same
+                failure = error  # still update the status
         status = status_of(stateful_set, pods, current, update, history.collisions, now)
         if status != (stateful_set.get("status") or {}):
             changed = {**copy_object(stateful_set), "status": status}
@@ -162,43 +162,43 @@ class StatefulSetController:
         waits = [wait for pod in pods if (wait := seconds_until_available(pod, minimum, now))]
         return Requeue(min(waits)) if waits else None
 
-    async def _carry_out(self, stateful_set: Object, step: Step, revisions: Mapping[str, Object]) -> None:
+    async def _apply(self, stateful_set: Object, step: Step, revisions: Mapping[str, Object]) -> None:
         for ordinal in step.pending:
             await self._create_claims(stateful_set, ordinal)
         for pod in step.repair:
             await self._repair(stateful_set, pod)
-        for wish in step.create:
-            await self._create(stateful_set, wish, revisions[wish.revision])
+        for planned in step.create:
+            await self._create(stateful_set, planned, revisions[planned.revision])
         for pod in step.delete:
             await self._delete(stateful_set, pod)
 
-    async def _create(self, stateful_set: Object, wish: Create, revision: Object) -> None:
-        pod = pod_for(stateful_set, wish.ordinal, revision)
+    async def _create(self, stateful_set: Object, planned: Create, revision: Object) -> None:
+        pod = pod_for(stateful_set, planned.ordinal, revision)
         name, namespace = pod["metadata"]["name"], key_of(stateful_set).namespace
-        for claim in claims_of(stateful_set, wish.ordinal):
-            there = self._claims.get(Key(namespace, claim["metadata"]["name"]))
-            if there is not None and claim_retention.blocks_pod(stateful_set, there, name):
-                return  # it goes with the former Pod; its end brings us back
+        for claim in claims_of(stateful_set, planned.ordinal):
+            existing = self._claims.get(Key(namespace, claim["metadata"]["name"]))
+            if existing is not None and claim_retention.blocks_pod(stateful_set, existing, name):
+                return  # the claim is deleted with the former Pod, which requeues the set
         try:
-            await self._create_claims(stateful_set, wish.ordinal)
+            await self._create_claims(stateful_set, planned.ordinal)
             created = await self._client.create(resources.PODS, pod)
         except AlreadyExists:
-            raise  # the cache is late, or somebody else has the name: the next pass sees which
+            raise  # stale cache or a name conflict: the next sync determines which
         except ApiError as error:
             if not is_being_emptied(error):
-                self._tell(stateful_set, "Create", name, error)
+                self._record_pod_event(stateful_set, "Create", name, error)
             raise
         self._written.wrote(stateful_set["metadata"]["uid"], self._pods, created)
-        self._tell(stateful_set, "Create", name)
+        self._record_pod_event(stateful_set, "Create", name)
 
     async def _repair(self, stateful_set: Object, pod: Object) -> None:
-        """Give a Pod back the labels that Services and people know it by."""
+        """Restore a Pod's identity labels."""
         namespace, name = key_of(pod)
         labels = identity_labels(name, ordinal_of(pod, stateful_set) or 0)
         patch = {"metadata": {"uid": pod["metadata"]["uid"], "labels": labels}}
         written = await self._client.patch(resources.PODS, name, patch, namespace=namespace)
         self._written.wrote(stateful_set["metadata"]["uid"], self._pods, written)
-        self._tell(stateful_set, "Update", name)
+        self._record_pod_event(stateful_set, "Update", name)
 
     async def _delete(self, stateful_set: Object, pod: Object) -> None:
         namespace, name = key_of(pod)
@@ -208,12 +208,12 @@ class StatefulSetController:
         except (NotFound, Conflict):
             return
         except ApiError as error:
-            self._tell(stateful_set, "Delete", name, error)
+            self._record_pod_event(stateful_set, "Delete", name, error)
             raise
         self._written.wrote(stateful_set["metadata"]["uid"], self._pods, last)
-        self._tell(stateful_set, "Delete", name)
+        self._record_pod_event(stateful_set, "Delete", name)
 
-    def _tell(self, stateful_set: Object, verb: str, subject: str, error: ApiError | None = None) -> None:
+    def _record_pod_event(self, stateful_set: Object, verb: str, subject: str, error: ApiError | None = None) -> None:
         what = f"{verb} Pod {subject} in StatefulSet {stateful_set['metadata']['name']}"
         if error is None:
             self._events.record(stateful_set, "Normal", f"Successful{verb}", f"{what} successful")
@@ -223,28 +223,28 @@ class StatefulSetController:
     # --- claims --------------------------------------------------------------------------------------------
 
     async def _create_claims(self, stateful_set: Object, ordinal: int) -> None:
-        """Those that are missing. Raises Conflict while one is being deleted: a Pod on it would never start."""
+        """Create a Pod's missing claims. Raises Conflict if one is being deleted, as the Pod could never start."""
         name = f"{stateful_set['metadata']['name']}-{ordinal}"
         for claim in claims_of(stateful_set, ordinal):
-            there = self._claims.get(key_of(claim))
-            if there is not None and is_being_deleted(there):
+            existing = self._claims.get(key_of(claim))
+            if existing is not None and is_being_deleted(existing):
                 raise Conflict(f"pvc {claim['metadata']['name']} is being deleted")
-            if there is not None:
+            if existing is not None:
                 continue
             try:
                 created = await self._client.create(CLAIMS, claim)
             except AlreadyExists:
-                continue  # it stays when its Pod goes; that is what it is for
+                continue  # claims outlive their Pods by design
             self._written.wrote(stateful_set["metadata"]["uid"], self._claims, created)
             what = f"Create Claim {claim['metadata']['name']} Pod {name} in StatefulSet"
             why = f"{what} {stateful_set['metadata']['name']} success"
             self._events.record(stateful_set, "Normal", "SuccessfulCreate", why)
 
     async def _own_claims(self, stateful_set: Object, pods: Mapping[int, Object]) -> None:
-        """Bring the owners of the Pods' claims in line with the retention policy, before any Pod is deleted."""
+        """Set the claims' owner references according to the retention policy, before any Pod is deleted."""
         wanted = ordinals(stateful_set)
         for ordinal, pod in pods.items():
-            for claim in self._claims_there(stateful_set, ordinal):
+            for claim in self._existing_claims(stateful_set, ordinal):
                 owners = claim_retention.wanted_owners(claim, stateful_set, pod, surplus=ordinal not in wanted)
                 if owners is None:
                     continue
@@ -259,7 +259,7 @@ class StatefulSetController:
                 written = await self._client.update(CLAIMS, changed)
                 self._written.wrote(stateful_set["metadata"]["uid"], self._claims, written)
 
-    def _claims_there(self, stateful_set: Object, ordinal: int) -> Sequence[Object]:
+    def _existing_claims(self, stateful_set: Object, ordinal: int) -> Sequence[Object]:
         namespace = key_of(stateful_set).namespace
         names = (claim_name(stateful_set, t, ordinal) for t in stateful_set["spec"].get("volumeClaimTemplates") or ())
         return [claim for name in names if (claim := self._claims.get(Key(namespace, name))) is not None]

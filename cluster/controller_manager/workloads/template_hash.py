@@ -1,8 +1,8 @@
 """
-Short names for Pod templates, and when two templates are the same. Pure.
+Hash and compare Pod templates. Pure.
 
-The alphabet is upstream's (no vowels, so no words); the hash is over our own canonical form, since nobody but the
-controller that made a hash reads it.
+The alphabet is upstream's (no vowels, so no words). The hash input is Hanse's own canonical form, because only the
+controller that computes a hash reads it.
 """
 
 from typing import Any
@@ -16,7 +16,7 @@ HASH_LABEL = "pod-template-hash"
 
 
 def without_empty(value: Any) -> Any:
-    """The same value without nulls, empty lists and maps: they mean the same as being absent."""
+    """Return the value without nulls, empty lists and empty maps, which are equivalent to absent fields."""
     if isinstance(value, dict):
         cleaned = {key: without_empty(inner) for key, inner in value.items()}
         return {key: inner for key, inner in cleaned.items() if inner is not None and inner != {} and inner != []}
@@ -26,7 +26,7 @@ def without_empty(value: Any) -> Any:
 
 
 def canonical(template: Object, *ignored_labels: str) -> bytes:
-    """Equal bytes for templates that make equal Pods."""
+    """Serialize a template so that equivalent templates give equal bytes."""
     cleaned = without_empty(template)
     metadata = dict(cleaned.get("metadata") or {})
     metadata.pop("creationTimestamp", None)
@@ -47,7 +47,7 @@ def fnv32a(data: bytes) -> int:
 
 
 def template_hash(template: Object, collisions: int = 0) -> str:
-    """Up to ten letters and digits; `collisions` of a status makes a fresh one after a clash of names."""
+    """Return a hash of up to ten characters. `collisions` (the status's collisionCount) changes the hash."""
     data = canonical(template, HASH_LABEL) + (str(collisions).encode() if collisions else b"")
     return safe_encode(str(fnv32a(data)))
 

@@ -1,7 +1,7 @@
 """
-The devices that Pods claim: on which Nodes a Pod can have them, and the claims' side of its binding.
+Dynamic resource allocation: find the Nodes that can satisfy a Pod's claims, and update the claims on binding.
 
-What is decided and not yet to be seen in the cluster is remembered, so that no device is given out twice.
+Allocations are assumed until the watch shows them, so that no device is allocated twice.
 Source: kube-scheduler, framework/plugins/dynamicresources.
 """
 
@@ -14,7 +14,7 @@ from cluster.api.cel.device_selectors import selects
 from cluster.api.node_terms import node_term
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Key, Object, key_of
-from cluster.scheduler.devices.allocator import CannotAllocate, Wish, solve, wishes
+from cluster.scheduler.devices.allocator import Alternative, CannotAllocate, alternatives_of, solve
 from cluster.scheduler.devices.inventory import Device, DeviceId, Inventory
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.pod_info import PodInfo
@@ -27,15 +27,15 @@ Lookup = Callable[[Key], Object | None]
 
 @dataclass(frozen=True, slots=True)
 class Reservation:
-    """What a Pod's binding writes into one claim."""
+    """The update that a Pod's binding makes to one claim."""
 
     claim: Object
     allocation: Object | None
-    """None for one that is allocated already."""
+    """None if the claim is already allocated."""
 
 
 def claim_names(pod: Object) -> Iterator[str]:
-    """Those that it needs; all are there when it is queued."""
+    """Yield the names of the Pod's ResourceClaims, which all exist once the Pod is queued."""
     made = {s["name"]: s.get("resourceClaimName") for s in (pod.get("status") or {}).get("resourceClaimStatuses") or ()}
     for asked in pod["spec"].get("resourceClaims") or ():
         if name := asked.get("resourceClaimName") or made.get(asked["name"]):
@@ -43,20 +43,20 @@ def claim_names(pod: Object) -> Iterator[str]:
 
 
 def allocated_devices(claim: Object) -> list[DeviceId]:
-    """Those that nobody else can have."""
+    """Return the devices that the claim holds exclusively."""
     results = (((claim.get("status") or {}).get("allocation") or {}).get("devices") or {}).get("results") or ()
     return [DeviceId(r["driver"], r["pool"], r["device"]) for r in results if not r.get("adminAccess")]
 
 
 @dataclass(slots=True)
 class _Plan:
-    """Of one Pod, for all Nodes."""
+    """One Pod's device requirements, shared across Nodes."""
 
     waiting: Sequence[Object]
-    """Claims without devices."""
-    wanted: Sequence[Sequence[Sequence[Wish]]]
+    """Unallocated claims."""
+    wanted: Sequence[Sequence[Sequence[Alternative]]]
     terms: Sequence[Sequence[Object]]
-    """Where the others' devices can be reached from: of each a term has to fit."""
+    """The node selector terms of each allocated claim. One term of each must match."""
 
 
 class DynamicResources:
@@ -66,14 +66,14 @@ class DynamicResources:
         self._in_use: Counter[DeviceId] = Counter()
         self._of: dict[Key, list[DeviceId]] = {}
         self._assumed: dict[str, tuple[str, Object]] = {}
-        """By the uid of a claim: the Pod that it is for, and its allocation."""
-        self._judged: dict[tuple[str, DeviceId], bool] = {}
+        """The Pod UID and assumed allocation, by claim UID."""
+        self._selector_results: dict[tuple[str, DeviceId], bool] = {}
 
-    # --- what the watches tell -----------------------------------------------------------------------------
+    # --- event handlers ---
 
     def slices_changed(self) -> None:
         self._inventory = None
-        self._judged.clear()
+        self._selector_results.clear()
 
     def claim_changed(self, claim: Object) -> None:
         if (claim.get("status") or {}).get("allocation"):
@@ -97,14 +97,14 @@ class DynamicResources:
 
     def places(self, pod: PodInfo, nodes: Mapping[str, NodeInfo], takes: Callable[[str], bool], most: int) -> set[str]:
         """
-        Nodes on which the Pod can have all that it claims. Raises CannotAllocate when it never can.
+        Return Nodes that can satisfy all of the Pod's claims. Raises CannotAllocate if none ever can.
 
         Args:
-            takes: whether a Node has room for the Pod apart from that.
-            most: so many are enough.
+            takes: whether a Node passes the other filters.
+            most: stop after finding this many Nodes.
         """
         plan, found = self._plan(pod), set[str]()
-        near = self._stock().candidates() if plan.waiting else None
+        near = self._current_inventory().candidates() if plan.waiting else None
         for name in nodes if near is None else near:
             node = nodes.get(name)
             if node is not None and takes(name) and self._solve(plan, node) is not None:
@@ -114,7 +114,7 @@ class DynamicResources:
         return found
 
     def reserve(self, pod: PodInfo, node: NodeInfo) -> list[Reservation]:
-        """Give the Pod its devices on the Node that was chosen. Raises CannotAllocate."""
+        """Reserve the Pod's devices on the selected Node. Raises CannotAllocate."""
         plan = self._plan(pod)
         found = self._solve(plan, node)
         if found is None:
@@ -124,7 +124,7 @@ class DynamicResources:
         return [Reservation(claim, by_uid.get(claim["metadata"]["uid"])) for claim in self._claims_of(pod)]
 
     def forget(self, pod: PodInfo) -> None:
-        """It was not bound."""
+        """Drop the assumed allocations of a Pod that was not bound."""
         self._assumed = {uid: kept for uid, kept in self._assumed.items() if kept[0] != pod.uid}
 
     def _claims_of(self, pod: PodInfo) -> list[Object]:
@@ -139,7 +139,7 @@ class DynamicResources:
                 raise CannotAllocate(f"resourceclaim {claim['metadata']['name']} is being allocated for another pod")
             if allocation is None:
                 waiting.append(claim)
-                wanted.append(wishes(claim, lambda name: self._class(Key("", name))))
+                wanted.append(alternatives_of(claim, lambda name: self._class(Key("", name))))
             elif selector := allocation.get("nodeSelector"):
                 terms.append(selector.get("nodeSelectorTerms") or ())
         return _Plan(waiting, wanted, terms)
@@ -153,22 +153,22 @@ class DynamicResources:
         assumed = {device for _, one in self._assumed.values() for device in allocated_devices(_with(one))}
         in_use = self._in_use.keys() | assumed
         place = (node.name, node.labels)
-        return solve(plan.waiting, plan.wanted, self._stock(), in_use, self._selects, place)
+        return solve(plan.waiting, plan.wanted, self._current_inventory(), in_use, self._selects, place)
 
-    def _stock(self) -> Inventory:
+    def _current_inventory(self) -> Inventory:
         if self._inventory is None:
             self._inventory = Inventory(self._slices())
         return self._inventory
 
     def _selects(self, expression: str, device: Device) -> bool:
-        """Raises CannotAllocate."""
+        """Evaluate a CEL selector for a device, with caching. Raises CannotAllocate."""
         key = (expression, device.id)
-        if key not in self._judged:
+        if key not in self._selector_results:
             try:
-                self._judged[key] = selects(expression, device.id.driver, device.spec)
+                self._selector_results[key] = selects(expression, device.id.driver, device.spec)
             except ValueError as error:
                 raise CannotAllocate(f"selector {expression!r}: CEL runtime error: {error}") from error
-        return self._judged[key]
+        return self._selector_results[key]
 
 
 def _with(allocation: Object) -> Object:
@@ -177,9 +177,9 @@ def _with(allocation: Object) -> Object:
 
 async def write(client: ApiClient, pod: PodInfo, reservations: Iterable[Reservation]) -> None:
     """
-    Tell the claims whose they are, before the Pod is bound.
+    Write the allocations and reservations to the claims, before the Pod is bound.
 
-    Raises ApiError: Conflict when a claim has changed since it was looked at.
+    Raises ApiError, or Conflict if a claim changed since it was read.
     """
     user = {"resource": "pods", "name": pod.key.name, "uid": pod.uid}
     for reserved in reservations:

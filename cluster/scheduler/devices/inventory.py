@@ -1,5 +1,5 @@
 """
-Which devices there are for a Node, as drivers publish them in ResourceSlices. Pure.
+The devices available to each Node, as drivers publish them in ResourceSlices. Pure.
 
 Source: k8s.io/dynamic-resource-allocation, structured/internal/stable/pools_stable.go.
 """
@@ -21,21 +21,21 @@ class DeviceId(NamedTuple):
 
 
 CounterName = tuple[str, str]
-"""Of a set that the devices of a pool share, and of one counter in it."""
+"""The name of a pool's shared counter set, and of one counter in it."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Device:
-    """One device; `spec` is what its driver says of it."""
+    """One device. `spec` is its entry in the ResourceSlice."""
 
     id: DeviceId
     spec: Object
     place: Object
-    """What says for which Nodes it is: the slice's spec, or its own."""
+    """The object with the node selection fields: the slice's spec or the device."""
 
     @property
     def counters(self) -> Mapping[CounterName, int]:
-        """What it takes of counters that it shares with others, as the parts of one GPU do."""
+        """The amounts that the device consumes from shared counters, as the partitions of one GPU do."""
         return {
             (used["counterSet"], name): _amount(counter)
             for used in self.spec.get("consumesCounters") or ()
@@ -49,14 +49,14 @@ def _amount(counter: Object) -> int:
 
 @dataclass(slots=True)
 class Pool:
-    """The newest generation of what a driver offers under one name."""
+    """The latest generation of a driver's resource pool."""
 
     driver: str
     name: str
     devices: list[Device] = field(default_factory=list)
     counters: dict[CounterName, int] = field(default_factory=dict)
-    is_whole: bool = False
-    """All its slices are there, and no two devices have one name."""
+    is_complete: bool = False
+    """Whether all slices are present and device names are unique."""
 
     def counters_left(self, in_use: Set[DeviceId]) -> dict[CounterName, int]:
         left = Counter(self.counters)
@@ -68,7 +68,7 @@ class Pool:
 
 
 def is_for(place: Object, node_name: str, labels: Mapping[str, str]) -> bool:
-    """Whether devices of this place can be reached from the Node."""
+    """Return whether the Node matches a slice's or device's node selection."""
     if place.get("nodeName"):
         return bool(place["nodeName"] == node_name)
     selector = place.get("nodeSelector")
@@ -81,23 +81,23 @@ class Inventory:
     def __init__(self, slices: Iterable[Object]) -> None:
         self.pools = _pools(slices)
         self._local: dict[str, list[Pool]] = defaultdict(list)
-        self._elsewhere: list[Pool] = []
-        """Pools whose devices are not all of one Node."""
+        self._non_local: list[Pool] = []
+        """Pools that are not local to a single Node."""
         for pool in self.pools:
             nodes = {device.place.get("nodeName") or "" for device in pool.devices}
             if len(nodes) == 1 and "" not in nodes:
                 self._local[nodes.pop()].append(pool)
             elif pool.devices:
-                self._elsewhere.append(pool)
+                self._non_local.append(pool)
 
     def candidates(self) -> Set[str] | None:
-        """Nodes that have devices; None when others can reach some as well."""
-        return None if self._elsewhere else self._local.keys()
+        """Return the Nodes that have devices, or None if some devices are not node-local."""
+        return None if self._non_local else self._local.keys()
 
     def near(self, node_name: str, labels: Mapping[str, str]) -> list[tuple[Pool, Sequence[Device]]]:
-        """Pools with devices for the Node, and these."""
+        """Return the pools that the Node can reach, each with its reachable devices."""
         found: list[tuple[Pool, Sequence[Device]]] = [(pool, pool.devices) for pool in self._local.get(node_name, ())]
-        for pool in self._elsewhere:
+        for pool in self._non_local:
             devices = [device for device in pool.devices if is_for(device.place, node_name, labels)]
             if devices:
                 found.append((pool, devices))
@@ -122,7 +122,7 @@ def _pools(slices: Iterable[Object]) -> list[Pool]:
                     (counters["name"], n): _amount(c) for n, c in (counters.get("counters") or {}).items()
                 }
         names = {device.id for device in pool.devices}
-        pool.is_whole = len(current) == int(current[0]["pool"]["resourceSliceCount"]) and len(names) == len(
+        pool.is_complete = len(current) == int(current[0]["pool"]["resourceSliceCount"]) and len(names) == len(
             pool.devices
         )
         found.append(pool)

@@ -1,8 +1,8 @@
 """
-Rules that look at other Pods: affinity, anti-affinity, topology spread.
+Rules that depend on other Pods: affinity, anti-affinity and topology spread.
 
-Pure. A `Neighbours` serves all Pods of one kind. It keeps counts by topology domain, so that a Node is judged by
-looking up its labels, and so that "what if these Pods were not there" costs no new count.
+Pure. One `Neighbours` serves an equivalence class. It keeps counts by topology domain, so evaluating a Node is a label
+lookup and simulating the removal of Pods needs no recount.
 Source: kube-scheduler, framework/plugins/{interpodaffinity,podtopologyspread}.
 """
 
@@ -12,39 +12,39 @@ from dataclasses import dataclass, field
 
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.node_info import HOSTNAME_LABEL, NodeInfo
-from cluster.scheduler.plugins.filters import Refusal, fits_labels, tolerates_node
+from cluster.scheduler.plugins.filters import Rejection, fits_labels, tolerates_node
 from cluster.scheduler.plugins.topology_counts import TopologyCounts
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.pod_terms import PodTerm, Spread
 from cluster.scheduler.profile import Profile
 
-NOT_NEAR = Refusal("InterPodAffinity", ("node(s) didn't match pod affinity rules",), True)
-TOO_NEAR = Refusal("InterPodAffinity", ("node(s) didn't match pod anti-affinity rules",), False)
-UNWANTED = Refusal("InterPodAffinity", ("node(s) didn't satisfy existing pods anti-affinity rules",), False)
-SKEWED = Refusal("PodTopologySpread", ("node(s) didn't match pod topology spread constraints",), False)
-NO_TOPOLOGY = Refusal(
+NOT_NEAR = Rejection("InterPodAffinity", ("node(s) didn't match pod affinity rules",), True)
+TOO_NEAR = Rejection("InterPodAffinity", ("node(s) didn't match pod anti-affinity rules",), False)
+UNWANTED = Rejection("InterPodAffinity", ("node(s) didn't satisfy existing pods anti-affinity rules",), False)
+SKEWED = Rejection("PodTopologySpread", ("node(s) didn't match pod topology spread constraints",), False)
+NO_TOPOLOGY = Rejection(
     "PodTopologySpread", ("node(s) didn't match pod topology spread constraints (missing required label)",), True
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """What other Pods mean to one kind of Pod; equal for Pods that are told apart by nothing here."""
+    """The inter-Pod rules that apply to an equivalence class."""
 
     own: tuple[PodTerm, ...]
     spreads: tuple[Spread, ...]
     every_label: bool
-    """Whether a soft constraint leaves out Nodes that lack the label of another."""
+    """Whether a soft constraint ignores Nodes that lack another constraint's topology label."""
     held: tuple[PodTerm, ...]
-    """Rules of Pods that run which concern this kind."""
+    """The terms of existing Pods that match this class."""
     matches_itself: bool
-    """All of its required affinity: then it may be the first of its kind."""
+    """Whether the Pod matches all of its own required affinity terms, so that it may be the first of its group."""
     self_matches: tuple[bool, ...]
     """Whether each spread constraint counts the Pod itself."""
     namespaces_version: int
-    """Of the labels that rules choose namespaces by; 0 when none does."""
+    """The version of the namespace labels; 0 if no term has a namespace selector."""
     _hash: int = field(init=False, repr=False, compare=False)
-    """Asked for with every Pod."""
+    """Cached, because the hash is needed for every Pod."""
 
     def __post_init__(self) -> None:
         parts = (self.own, self.spreads, self.every_label, self.held, self.matches_itself, self.self_matches)
@@ -55,7 +55,7 @@ class Rules:
 
 
 Change = Sequence[tuple[PodInfo, int]]
-"""Pods that come to a Node (1) or leave it (-1), in a what-if."""
+"""Pods added to (1) or removed from (-1) a Node in a simulation."""
 
 
 class Neighbours:
@@ -101,7 +101,7 @@ class Neighbours:
     # --- set up --------------------------------------------------------------------------------------------
 
     def _counts_of(self, term: PodTerm, terms: Sequence[PodTerm]) -> TopologyCounts:
-        """Pods that match all of the terms, in the domains of the first."""
+        """Count the Pods that match all of `terms`, by the topology key of `term`."""
         namespaces = self._state.namespace_labels
 
         def selects(namespace: str, labels: Mapping[str, str]) -> bool:
@@ -127,10 +127,10 @@ class Neighbours:
         namespace, shape, selector = self._namespace, self._shape, spread.selector
         others = [other.topology_key for other in self._rules.spreads if other.hard is spread.hard]
         keys = others if spread.hard or self._rules.every_label else []
-        nobody = selector.empty  # which counts none, as upstream's
+        matches_nothing = selector.empty  # an empty selector counts no Pods, as upstream
 
         def selects(among: str, labels: Mapping[str, str]) -> bool:
-            return among == namespace and not nobody and selector.matches(labels)
+            return among == namespace and not matches_nothing and selector.matches(labels)
 
         def belongs(node: NodeInfo) -> bool:
             if any(key not in node.labels for key in keys):
@@ -144,19 +144,19 @@ class Neighbours:
         )
         return spread, int(counts_itself), counts
 
-    # --- asking --------------------------------------------------------------------------------------------
+    # --- filtering ---
 
     def refresh(self) -> None:
-        """Count what changed; before any of the questions below."""
+        """Update the counts. Call this before the methods below."""
         for counts in self._counts:
             counts.refresh()
 
     def place_of(self, node: NodeInfo) -> tuple[object, ...]:
         """
-        Equal for Nodes that other Pods mean the same to, as long as no Pod comes or goes.
+        Return a key that is equal for Nodes with the same relation to other Pods, until Pods change.
 
-        A large domain is told by its name, which stays; a small one by the numbers, so that thousands of hosts are
-        few places.
+        A large domain is identified by its name, and a small one by its Pod counts, so that thousands of hosts form few
+        groups.
         """
         found: list[object] = []
         for key, by_name, all_counts, held in self._by_key:
@@ -172,8 +172,8 @@ class Neighbours:
                 found.append(tuple(numbers))
         return tuple(found)
 
-    def refusal(self, node: NodeInfo, change: Change = ()) -> Refusal | None:
-        """Why not on this Node, if these Pods came to it or left it."""
+    def refusal(self, node: NodeInfo, change: Change = ()) -> Rejection | None:
+        """Return why the Node would reject the Pod after `change`, or None if it fits."""
         labels = node.labels
         for spread, itself, counts in self._hard:
             value = labels.get(spread.topology_key)
@@ -198,15 +198,15 @@ class Neighbours:
 
     def _is_near(self, node: NodeInfo, change: Change) -> bool:
         near = True
-        anybody = False
+        any_match = False
         for counts in self._near:
             value = node.labels.get(counts.topology_key)
             if value is None:
                 return False
             more = self._more(counts, change, node)
             near = near and counts.by_value.get(value, 0) + more > 0
-            anybody = anybody or counts.total + more > 0
-        return near or (not anybody and self._rules.matches_itself)
+            any_match = any_match or counts.total + more > 0
+        return near or (not any_match and self._rules.matches_itself)
 
     def _is_unwanted(self, node: NodeInfo, change: Change) -> bool:
         terms = self._state.terms
@@ -221,7 +221,7 @@ class Neighbours:
     # --- scoring -------------------------------------------------------------------------------------------
 
     def affinity_score(self, node: NodeInfo) -> int:
-        """Sum of the weights that the Node's topology has gathered; higher is better."""
+        """Return the sum of the affinity weights in the Node's domains. Higher is better."""
         labels, terms = node.labels, self._state.terms
         total = 0
         for weight, counts in self._preferred:
@@ -236,10 +236,10 @@ class Neighbours:
 
     def spread_scores(self, places: Sequence[tuple[NodeInfo, int]]) -> Sequence[int | None] | None:
         """
-        Matching Pods around each Node, weighted; lower is better. None where a label is missing that is needed.
+        Return each Node's weighted count of matching Pods (lower is better), or None if it lacks a required label.
 
         Args:
-            places: Nodes, each with the number of those that it stands for.
+            places: Nodes, each with the number of Nodes that it represents.
         """
         if not self._soft:
             return None

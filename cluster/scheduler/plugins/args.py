@@ -1,7 +1,7 @@
 """
-The arguments of plugins in a profile's `pluginConfig`.
+Parse the plugin arguments in a profile's `pluginConfig`.
 
-Pure. Names, limits and texts are upstream's: apis/config/validation/validation_pluginargs.go.
+Pure. Names, limits and messages are upstream's: apis/config/validation/validation_pluginargs.go.
 """
 
 from collections.abc import Callable, Mapping
@@ -23,7 +23,7 @@ Arguments = dict[str, Any]
 
 
 def read_arguments(reading: Reading, configs: Any, path: str, api_version: str) -> Arguments:
-    """What `pluginConfig` says, as fields of a Profile. Faults go into `reading`."""
+    """Return `pluginConfig` as Profile fields. Errors are added to `reading`."""
     found: Arguments = {}
     seen = set()
     for at, config in reading.objects(configs, path):
@@ -69,11 +69,11 @@ def _node_affinity(reading: Reading, args: Fields, path: str) -> Arguments:
     reading.known(added, f"{path}.addedAffinity", (required_, preferred))
     terms: tuple[NodeTerm, ...] | None = None
     try:
-        terms, rather = required_nodes(added), preferred_nodes(added)
+        terms, preferred_terms = required_nodes(added), preferred_nodes(added)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
-        reading.faults.append(invalid(f"{path}.addedAffinity", added, f"is no node affinity: {error!r}"))
-        rather = ()
-    return {"added_nodes": terms, "added_preferred_nodes": rather}
+        reading.faults.append(invalid(f"{path}.addedAffinity", added, f"is not a valid node affinity: {error!r}"))
+        preferred_terms = ()
+    return {"added_nodes": terms, "added_preferred_nodes": preferred_terms}
 
 
 def _fit(reading: Reading, args: Fields, path: str) -> Arguments:

@@ -1,21 +1,21 @@
 """
-Whether the devices that a Pod claims are there yet. Without them it waits.
+Check whether a Pod's ResourceClaims exist and are allocated.
 
-Pure. A claim without devices keeps its Pod away from every Node where nobody allocates them (devices/).
-Texts are upstream's: plugins/dynamicresources.
+Pure. An unallocated claim makes every Node infeasible unless the allocator (devices/) can satisfy it. Messages are
+upstream's: plugins/dynamicresources.
 """
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from cluster.machinery.objects import Key, Object
-from cluster.scheduler.plugins.filters import Refusal
+from cluster.scheduler.plugins.filters import Rejection
 from cluster.scheduler.pod_info import PodInfo
 
-NO_DEVICE = Refusal("DynamicResources", ("cannot allocate all claims",), True)
+NO_DEVICE = Rejection("DynamicResources", ("cannot allocate all claims",), True)
 
-MOST_USERS = 256
-"""Pods that may share one claim of devices."""
+MAX_CONSUMERS = 256
+"""Maximum number of Pods that may share one ResourceClaim."""
 
 Lookup = Callable[[Key], Object | None]
 
@@ -26,9 +26,9 @@ class Unmet:
 
     plugin: str
     reason: str = ""
-    """For the whole Pod."""
-    refusal: Refusal | None = None
-    """Or for each Node that would take it."""
+    """Why the Pod is rejected regardless of the Node."""
+    refusal: Rejection | None = None
+    """Alternatively, the rejection for each otherwise feasible Node."""
 
 
 WITHOUT_DEVICE = Unmet("DynamicResources", refusal=NO_DEVICE)
@@ -36,21 +36,21 @@ WITHOUT_DEVICE = Unmet("DynamicResources", refusal=NO_DEVICE)
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """Finds them in what the informers hold."""
+    """Looks up ResourceClaims and DeviceClasses in the informer caches."""
 
     resource_claim: Lookup
     device_class: Lookup
 
     def unmet(self, pod: PodInfo, filters: frozenset[str]) -> Unmet | None:
-        """What the Pod waits for, as far as the plugins that are on care; None when all is there."""
+        """Return the claim that the Pod is waiting for, considering only enabled plugins, or None."""
         if "DynamicResources" in filters and pod.pod["spec"].get("resourceClaims"):
             return self._devices(pod.pod)
         return None
 
     def missing_device_claim(self, pod: Object) -> str:
-        """Why the Pod is not even queued: a claim that it names is not there. Empty when all are."""
+        """Return why the Pod cannot be queued (a claim is missing or unusable), or ""."""
         namespace = pod["metadata"]["namespace"]
-        for name, made_for_it in _device_claims(pod):
+        for name, generated in _device_claims(pod):
             if name is None:
                 return f'pod "{namespace}/{pod["metadata"]["name"]}": ResourceClaim not created yet'
             claim = self.resource_claim(Key(namespace, name))
@@ -58,7 +58,7 @@ class Claims:
                 return f'resourceclaim.resource.k8s.io "{name}" not found'
             if claim["metadata"].get("deletionTimestamp"):
                 return f'resourceclaim "{name}" is being deleted'
-            if made_for_it and not belongs(claim, pod):
+            if generated and not belongs(claim, pod):
                 own = f"{namespace}/{pod['metadata']['name']}"
                 return f"ResourceClaim {namespace}/{name} was not created for Pod {own} (Pod is not owner)"
         return ""
@@ -71,7 +71,7 @@ class Claims:
             status = claim.get("status") or {}
             if status.get("allocation"):
                 users = status.get("reservedFor") or ()
-                if len(users) < MOST_USERS or any(user.get("uid") == pod["metadata"]["uid"] for user in users):
+                if len(users) < MAX_CONSUMERS or any(user.get("uid") == pod["metadata"]["uid"] for user in users):
                     continue
                 return Unmet("DynamicResources", "resourceclaim in use")
             for request, device_class in _requested_classes(claim):
@@ -83,13 +83,13 @@ class Claims:
 
 
 def belongs(claim: Object, pod: Object) -> bool:
-    """Whether the claim was made for the Pod."""
+    """Return whether the Pod owns the claim."""
     owners = claim["metadata"].get("ownerReferences") or ()
     return any(owner.get("controller") and owner.get("uid") == pod["metadata"]["uid"] for owner in owners)
 
 
 def _device_claims(pod: Object) -> Iterable[tuple[str | None, bool]]:
-    """Names of the Pod's ResourceClaims, None for one that is not made yet, and whether it was made for this Pod."""
+    """Yield each ResourceClaim name (None if not yet created) and whether it was generated for this Pod."""
     made = {
         status["name"]: status.get("resourceClaimName")
         for status in (pod.get("status") or {}).get("resourceClaimStatuses") or ()

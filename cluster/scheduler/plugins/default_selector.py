@@ -1,7 +1,7 @@
 """
-Which Pods belong together though they do not say so: those of one Service, and of one controller.
+Derive the selector for default topology spreading from a Pod's Services and controller. Pure.
 
-Pods without topology spread constraints of their own are spread from these. Pure.
+It applies to Pods without their own topology spread constraints.
 Source: kube-scheduler, framework/plugins/helper/spread.go.
 """
 
@@ -21,7 +21,7 @@ class DefaultSelectors:
         """Selectors by namespace and name."""
         self._owners: dict[tuple[str, Key], Selector] = {}
         self.version = 0
-        """Grows when an answer may have changed."""
+        """Incremented whenever a selector may have changed."""
 
     def set_service(self, service: Object) -> None:
         key, selector = key_of(service), (service.get("spec") or {}).get("selector") or {}
@@ -48,7 +48,7 @@ class DefaultSelectors:
             self.version += 1
 
     def selector_for(self, pod: PodInfo) -> Selector | None:
-        """What the Pod's siblings match; None when it has none."""
+        """Return the selector for the Pod's siblings, or None if it has none."""
         equal: dict[str, str] = {}
         for selector in self._services.get(pod.key.namespace, {}).values():
             if selector and selector.items() <= pod.labels.items():

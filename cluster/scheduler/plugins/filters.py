@@ -1,8 +1,8 @@
 """
-May this Pod run on this Node, and if not, why not.
+Filters that decide whether a Pod can run on a Node.
 
-Pure. Each filter gives upstream's reason, to the letter: people grep for them. A refusal is `final` when evicting
-Pods from the Node would not change it. Source: kube-scheduler, framework/plugins/*.
+Pure. Reasons match upstream exactly, because users search for them. A rejection is `final` if preemption cannot resolve
+it. Source: kube-scheduler, framework/plugins/*.
 """
 
 from collections.abc import Mapping
@@ -14,28 +14,28 @@ from cluster.scheduler.pod_info import PodShape
 from cluster.scheduler.profile import DEFAULT_PROFILE, Profile
 
 
-class Refusal(NamedTuple):
-    """Why a Node does not take a Pod. Several reasons come from one filter: too little cpu and memory."""
+class Rejection(NamedTuple):
+    """Why a Node rejects a Pod. One filter may give several reasons, such as insufficient CPU and memory."""
 
     plugin: str
     reasons: tuple[str, ...]
     final: bool
 
 
-UNSCHEDULABLE = Refusal("NodeUnschedulable", ("node(s) were unschedulable",), True)
-TAINTED = Refusal("TaintToleration", ("node(s) had untolerated taint(s)",), True)
-WRONG_LABELS = Refusal("NodeAffinity", ("node(s) didn't match Pod's node affinity/selector",), True)
-NOT_ALLOWED = Refusal("NodeAffinity", ("node(s) didn't match scheduler-enforced node affinity",), True)
-NOT_NAMED = Refusal("NodeAffinity", ("node(s) didn't satisfy plugin(s) [NodeAffinity]",), True)
-"""Of Nodes that are not asked because the Pod's affinity names others."""
-PORT_TAKEN = Refusal("NodePorts", ("node(s) didn't have free ports for the requested pod ports",), False)
+UNSCHEDULABLE = Rejection("NodeUnschedulable", ("node(s) were unschedulable",), True)
+TAINTED = Rejection("TaintToleration", ("node(s) had untolerated taint(s)",), True)
+WRONG_LABELS = Rejection("NodeAffinity", ("node(s) didn't match Pod's node affinity/selector",), True)
+NOT_ALLOWED = Rejection("NodeAffinity", ("node(s) didn't match scheduler-enforced node affinity",), True)
+NOT_NAMED = Rejection("NodeAffinity", ("node(s) didn't satisfy plugin(s) [NodeAffinity]",), True)
+"""The rejection for Nodes that are skipped because the Pod's affinity names other Nodes."""
+PORT_TAKEN = Rejection("NodePorts", ("node(s) didn't have free ports for the requested pod ports",), False)
 _TOO_MANY_PODS = "Too many pods"
 _NATIVE = frozenset({"cpu", "memory", "ephemeral-storage"})
 _DO_NOT_SCHEDULE = ("NoSchedule", "NoExecute")
 
 
 def fits_labels(shape: PodShape, name: str, labels: Mapping[str, str]) -> bool:
-    """nodeSelector and the required node affinity."""
+    """Return whether a Node matches the nodeSelector and the required node affinity."""
     if shape.node_selector and not shape.node_selector.items() <= labels.items():
         return False
     return shape.node_terms is None or any(term.matches(name, labels) for term in shape.node_terms)
@@ -45,8 +45,8 @@ def tolerates_node(shape: PodShape, node: NodeInfo) -> bool:
     return not node.taints or first_untolerated(shape.tolerations, node.taints, _DO_NOT_SCHEDULE) is None
 
 
-def refusal(shape: PodShape, node: NodeInfo, profile: Profile = DEFAULT_PROFILE) -> Refusal | None:
-    """Why this Node does not take the Pod, looking at nothing else; None when it does. First fault wins."""
+def refusal(shape: PodShape, node: NodeInfo, profile: Profile = DEFAULT_PROFILE) -> Rejection | None:
+    """Run the filters that depend only on this Node. Return the first rejection, or None if the Pod fits."""
     on = profile.filters
     if (
         node.unschedulable
@@ -67,7 +67,7 @@ def refusal(shape: PodShape, node: NodeInfo, profile: Profile = DEFAULT_PROFILE)
     return _fits_resources(shape, node, profile) if "NodeResourcesFit" in on else None
 
 
-def _fits_resources(shape: PodShape, node: NodeInfo, profile: Profile) -> Refusal | None:
+def _fits_resources(shape: PodShape, node: NodeInfo, profile: Profile) -> Rejection | None:
     allocatable, requested = node.allocatable, node.requested
     short = [name for name, wanted in shape.wanted if wanted > allocatable.get(name, 0) - requested.get(name, 0)]
     full = len(node.pods) >= allocatable.get("pods", 0)
@@ -79,11 +79,11 @@ def _fits_resources(shape: PodShape, node: NodeInfo, profile: Profile) -> Refusa
             return None
     reasons = ([_TOO_MANY_PODS] if full else []) + [f"Insufficient {name}" for name in short]
     final = any(shape.requests[name] > allocatable.get(name, 0) for name in short)
-    return Refusal("NodeResourcesFit", tuple(reasons), final)
+    return Rejection("NodeResourcesFit", tuple(reasons), final)
 
 
 def _ignored(resource: str, profile: Profile) -> bool:
-    """Extended resources alone can be left to somebody else."""
+    """Return whether the profile ignores a resource. Only extended resources can be ignored."""
     group, slash, _ = resource.partition("/")
     if resource in _NATIVE or not slash or group.endswith("kubernetes.io"):
         return False

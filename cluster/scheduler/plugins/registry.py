@@ -1,5 +1,5 @@
 """
-Upstream's plugins: at which points each works, and which of them a profile's `plugins` leave on.
+Upstream's plugins with their extension points, and which of them a profile's `plugins` enables.
 
 Pure. Source: apis/config/v1/default_plugins.go, framework/runtime/framework.go (expandMultiPointPlugins).
 """
@@ -35,21 +35,21 @@ POINTS: Mapping[str, frozenset[str]] = {
     "DefaultBinder": frozenset({"bind"}),
     "NodeDeclaredFeatures": _FILTERS,
 }
-"""In upstream's order."""
+"""The extension points of each plugin, in upstream's plugin order."""
 EXTENSION_POINTS = (
     "preEnqueue", "queueSort", "preFilter", "filter", "postFilter", "preScore", "score", "reserve", "permit",
     "preBind", "bind", "postBind",
 )  # fmt: skip
 _ALWAYS = {"SchedulingGates": "preEnqueue", "PrioritySort": "queueSort", "DefaultBinder": "bind"}
-"""Without these no Pod could be queued or bound."""
+"""Plugins that are required to queue and bind Pods."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Set:
-    """One point's `enabled` and `disabled`."""
+    """The `enabled` and `disabled` lists of one extension point."""
 
     enabled: dict[str, int]
-    """Weights by name; 0: none given."""
+    """Weights by plugin name; 0 if unspecified."""
     disabled: frozenset[str]
 
     def turns_off(self, name: str) -> bool:
@@ -58,7 +58,7 @@ class _Set:
 
 @dataclass(frozen=True, slots=True)
 class Plugins:
-    """What is on."""
+    """The enabled plugins."""
 
     filters: frozenset[str]
     weights: Mapping[str, int]
@@ -66,7 +66,7 @@ class Plugins:
 
 
 def read_plugins(reading: Reading, given: Fields, path: str) -> Plugins:
-    """Faults go into `reading`."""
+    """Return the plugins that a profile enables. Errors are added to `reading`."""
     reading.known(given, path, (*EXTENSION_POINTS, "multiPoint"))
     everywhere = _read_set(reading, given.get("multiPoint"), f"{path}.multiPoint", "")
     multi = {} if "*" in everywhere.disabled else dict.fromkeys(POINTS, 0)
@@ -80,12 +80,12 @@ def read_plugins(reading: Reading, given: Fields, path: str) -> Plugins:
     for name, point in _ALWAYS.items():
         if name not in on[point]:
             reading.faults.append(
-                invalid(f"{path}.{point}", name, "cannot be switched off: no other plugin does its work")
+                invalid(f"{path}.{point}", name, "cannot be disabled: no other plugin can replace it")
             )
     for first, then in (("preFilter", "filter"), ("preScore", "score")):
         for name in on[then]:
             if first in POINTS[name] and name not in on[first]:
-                text = f"is off here but on at {then}, for which it prepares"
+                text = f"must be enabled here because it is enabled at {then}"
                 reading.faults.append(invalid(f"{path}.{first}", name, text))
     return Plugins(
         filters=FILTERS & frozenset(on["filter"]),
@@ -104,7 +104,7 @@ def _read_set(reading: Reading, value: object, path: str, point: str) -> _Set:
         if name not in POINTS:
             reading.faults.append(not_supported(f"{at}.name", name, sorted(POINTS)))
         elif point and point not in POINTS[name]:
-            reading.faults.append(invalid(f"{at}.name", name, f"does nothing at {point}"))
+            reading.faults.append(invalid(f"{at}.name", name, f"does not implement {point}"))
         elif name in enabled:
             reading.faults.append(duplicate(f"{at}.name", name))
         elif weight < 0:

@@ -1,8 +1,8 @@
 """
-Which of the Nodes that can take a Pod is best: the points that plugins give.
+The scoring plugins, which rank feasible Nodes.
 
-Pure, in whole numbers as upstream's. `own_points` is what one Node says by itself and stays valid until that Node
-changes; the others are compared among all Nodes first. Source: kube-scheduler, framework/plugins/*.
+Pure, with integer arithmetic as upstream. `own_points` depends on one Node only and is valid until that Node changes;
+the other scores are normalized across Nodes. Source: kube-scheduler, framework/plugins/*.
 """
 
 import math
@@ -21,7 +21,7 @@ _MAX_IMAGE_PER_CONTAINER = 1000 * 1024 * 1024
 
 
 def own_points(shape: PodShape, node: NodeInfo, profile: Profile) -> int:
-    """Weighted points for the use of resources."""
+    """Return a Node's weighted resource score."""
     weights = profile.weights
     if profile.strategy == _USUAL and profile.balanced_resources == _CPU_AND_MEMORY:
         usual = _usual_points(shape, node)
@@ -37,7 +37,7 @@ def own_points(shape: PodShape, node: NodeInfo, profile: Profile) -> int:
 
 
 def _usual_points(shape: PodShape, node: NodeInfo) -> tuple[int, int] | None:
-    """`fit` and `balanced_allocation` for cpu and memory, in one step: asked more often than all else here."""
+    """Compute `fit` and `balanced_allocation` together for CPU and memory. This is the hot path."""
     cpu, memory = node.allocatable.get("cpu", 0), node.allocatable.get("memory", 0)
     if not cpu or not memory:
         return None
@@ -54,7 +54,7 @@ def _usual_points(shape: PodShape, node: NodeInfo) -> tuple[int, int] | None:
 
 
 def fit(shape: PodShape, node: NodeInfo, strategy: ScoringStrategy) -> int:
-    """How free the Node would be, or how full, or where on a curve: averaged over the resources by weight."""
+    """Return the NodeResourcesFit score under a scoring strategy, as a weighted average over resources."""
     score, weights = 0, 0
     rates = strategy.type == "RequestedToCapacityRatio"
     for name, weight in strategy.resources:
@@ -86,7 +86,7 @@ def fit(shape: PodShape, node: NodeInfo, strategy: ScoringStrategy) -> int:
 
 
 def _on_curve(shape: Sequence[tuple[int, int]], use: int) -> int:
-    """The points for so many percent of use, on straight lines between those that are given."""
+    """Return the score for a utilization percentage, interpolating linearly between the shape's points."""
     for at, (percent, points) in enumerate(shape):
         if use <= percent:
             if at == 0:
@@ -97,7 +97,7 @@ def _on_curve(shape: Sequence[tuple[int, int]], use: int) -> int:
 
 
 def balanced_allocation(shape: PodShape, node: NodeInfo, resources: Sequence[str]) -> int:
-    """Whether the shares of the resources would be more alike with the Pod than without; 75 when nothing changes."""
+    """Score how much the Pod balances the Node's resource usage. No change scores 75."""
     with_pod, without_pod = [], []
     for name in resources:
         total, wanted = node.allocatable.get(name, 0), shape.requests.get(name, 0)
@@ -121,21 +121,21 @@ def _evenness(fractions: Sequence[float]) -> int:
     return int((1 - deviation) * MAX)
 
 
-def disliked_taints(shape: PodShape, node: NodeInfo) -> int:
-    """PreferNoSchedule taints that are not tolerated."""
+def untolerated_soft_taints(shape: PodShape, node: NodeInfo) -> int:
+    """Count the PreferNoSchedule taints that the Pod does not tolerate."""
     return sum(
         1 for taint in node.taints if first_untolerated(shape.tolerations, (taint,), ("PreferNoSchedule",)) is not None
     )
 
 
 def preferred_nodes(shape: PodShape, node: NodeInfo, profile: Profile) -> int:
-    """Weights of the preferred node affinity that fit."""
+    """Sum the weights of the matching preferred node affinity terms."""
     terms = (*profile.added_preferred_nodes, *shape.preferred_nodes)
     return sum(weight for weight, term in terms if term.matches(node.name, node.labels))
 
 
 def image_locality(shape: PodShape, node: NodeInfo, image_nodes: Mapping[str, int], node_count: int) -> int:
-    """How much of the Pod's images is there already; images on few Nodes count less, so as not to gather there."""
+    """Score the Pod's images that the Node already has. Rare images count less, to avoid concentrating Pods."""
     total = sum(
         int(node.images[image] * (image_nodes.get(image, 0) / node_count))
         for image in shape.images
@@ -146,10 +146,10 @@ def image_locality(shape: PodShape, node: NodeInfo, image_nodes: Mapping[str, in
 
 
 def by_share(value: int, most: int) -> int:
-    """Points from 0 to 100 by the share of the highest value."""
+    """Normalize a value to 0-100 relative to the maximum."""
     return MAX * value // most if most else 0
 
 
 def between(value: int, low: int, high: int) -> int:
-    """Points from 0 to 100 between the lowest and the highest value."""
+    """Normalize a value to 0-100 between the minimum and the maximum."""
     return int(MAX * ((value - low) / (high - low))) if high > low else 0

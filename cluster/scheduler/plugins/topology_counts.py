@@ -1,7 +1,7 @@
 """
-How many Pods match a rule in each topology domain (zone, host …), kept current one Pod at a time.
+Count the Pods that match a rule in each topology domain, such as a zone or host.
 
-Pure. The first question looks at all Pods, by their labels; later ones only at those that came or went since.
+Pure. The first refresh scans all Pods by their labels; later ones process only added and removed Pods.
 """
 
 from collections import Counter
@@ -12,7 +12,7 @@ from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.pod_info import Mark, PodInfo
 
 Selects = Callable[[str, Mapping[str, str]], bool]
-"""Whether Pods of this namespace with these labels count."""
+"""Returns whether Pods with this namespace and these labels are counted."""
 
 
 def _everywhere(_: NodeInfo) -> bool:
@@ -31,10 +31,9 @@ class TopologyCounts:
         with_leaving: bool = True,
     ) -> None:
         """
-        `belongs`: which Nodes count; the others, and those without the label, are in no domain.
+        `belongs` selects the Nodes to count. Other Nodes, and those without the label, are in no domain.
 
-        `with_empty` keeps domains without any such Pod as well, for `least`; `with_leaving` counts Pods that are
-        being deleted.
+        `with_empty` also tracks domains without matching Pods, for `least`. `with_leaving` counts terminating Pods.
         """
         self.topology_key = topology_key
         self.by_value: dict[str, int] = {}
@@ -43,11 +42,11 @@ class TopologyCounts:
         self._state, self._selects, self._belongs = state, selects, belongs
         self._with_empty, self._with_leaving = with_empty, with_leaving
         self._members: Counter[str] = Counter()
-        """Nodes by value, of those in `_nodes`."""
+        """The number of Nodes in `_nodes` per label value."""
         self._levels: Counter[int] = Counter()
-        """How many domains have so many Pods."""
+        """The number of domains with each Pod count."""
         self._nodes: dict[str, tuple[str, int]] = {}
-        """Value and Pods; only of Nodes that have some, unless `with_empty`."""
+        """Each Node's label value and Pod count. Nodes without matching Pods are omitted unless `with_empty`."""
         self._generation = -1
 
     def matches(self, pod: PodInfo) -> bool:
@@ -57,7 +56,7 @@ class TopologyCounts:
         return self._selects(mark.namespace, mark.labels) and (self._with_leaving or not mark.leaving)
 
     def counts(self, node: NodeInfo) -> bool:
-        """Whether the Pods of this Node count."""
+        """Return whether this Node's Pods are counted."""
         return self.topology_key in node.labels and self._belongs(node)
 
     def refresh(self) -> None:
@@ -71,7 +70,7 @@ class TopologyCounts:
             return
         renewed = {name for name, mark, _ in changes if mark is None}
         for name in renewed:
-            self._count_anew(name)
+            self._recount(name)
         for name, mark, sign in changes:
             if mark is not None and name not in renewed and self._fits(mark):
                 self._add(name, sign)
@@ -92,8 +91,8 @@ class TopologyCounts:
                     if self._with_leaving or not pod.terminating:
                         self._add(name, 1)
 
-    def _count_anew(self, name: str) -> None:
-        """The Node itself changed, or is new, or gone."""
+    def _recount(self, name: str) -> None:
+        """Recount a Node that was added, changed or deleted."""
         node = self._state.ready.get(name)
         self._set(name, "", None)
         if node is not None and self.counts(node):
@@ -113,7 +112,7 @@ class TopologyCounts:
         self._set(name, value, count if count or self._with_empty else None)
 
     def _set(self, name: str, value: str, count: int | None) -> None:
-        """None: nothing counts there."""
+        """Set a Node's count. None removes the Node."""
         before = self._nodes.pop(name, None)
         if before is not None:
             self._members[before[0]] -= 1
@@ -137,7 +136,7 @@ class TopologyCounts:
         self._levels[count] += 1
 
     def least(self, value: str, more: int = 0) -> int:
-        """The fewest Pods in any domain, if `value` had so many more. Needs `with_empty`."""
+        """Return the lowest Pod count of any domain, assuming `more` Pods in `value`. Requires `with_empty`."""
         if not more or value not in self.by_value:
             return min(self._levels, default=0)
         count = self.by_value[value]

@@ -1,7 +1,7 @@
 """
-VolumeBinding: whether a Node reaches the Pod's volumes, and whether those that are missing can be had there.
+The VolumeBinding filter: a Node must reach the Pod's bound volumes and be able to provide the unbound ones.
 
-Pure. Texts are upstream's. Source: kube-scheduler, plugins/volumebinding (FindPodVolumes).
+Pure. Messages are upstream's. Source: kube-scheduler, plugins/volumebinding (FindPodVolumes).
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -14,20 +14,20 @@ from cluster.api.storage.matching import find_matching_volume
 from cluster.machinery.objects import Key, Object
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.plugins.claims import Lookup
-from cluster.scheduler.plugins.filters import Refusal
+from cluster.scheduler.plugins.filters import Rejection
 from cluster.scheduler.volumes.capacity import Capacities
 from cluster.scheduler.volumes.free_volumes import FreeVolumes
 from cluster.scheduler.volumes.pod_claims import PodClaims
 
 _WRONG_NODE = "node(s) didn't match PersistentVolume's node affinity"
 _NO_VOLUME = "node(s) didn't find available persistent volumes to bind"
-_NO_ROOM = "node(s) did not have enough free storage"
-_VOLUME_GONE = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)"
+_NO_CAPACITY = "node(s) did not have enough free storage"
+_VOLUME_MISSING = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)"
 
 
 @dataclass(frozen=True, slots=True)
 class Supply:
-    """What volumes there are and where more can be made."""
+    """The existing volumes, and the capacity for provisioning new ones."""
 
     volume: Lookup
     storage_class: Lookup
@@ -37,23 +37,23 @@ class Supply:
 
 
 @dataclass(frozen=True, slots=True)
-class Late:
-    """A claim to be bound on the Node that is chosen."""
+class DelayedClaim:
+    """A claim with delayed binding (WaitForFirstConsumer)."""
 
     claim: Object
     size: int
     candidates: Sequence[Object]
     selected_node: str | None
     provisioner: str
-    """Empty when nobody makes volumes for it."""
+    """Empty if the class has no provisioner."""
     topologies: Sequence[Sequence[tuple[str, frozenset[str]]]]
-    """Where that is done: terms of labels with their values, of which one has to fit; none: everywhere."""
-    counts_room: bool
-    """Whether its driver tells how much room is left."""
+    """The class's allowedTopologies, of which one term must match. Empty means all Nodes."""
+    tracks_capacity: bool
+    """Whether the driver publishes its storage capacity."""
 
 
 class Binding:
-    """Of one Pod, for all Nodes."""
+    """The VolumeBinding filter for one Pod."""
 
     def __init__(self, claims: PodClaims, supply: Supply) -> None:
         self._supply = supply
@@ -62,27 +62,27 @@ class Binding:
 
     @property
     def matters(self) -> bool:
-        """Whether any Node could refuse."""
+        """Whether the filter can reject any Node."""
         return bool(self._late) or any(terms is None or terms for terms in self._bound)
 
-    def refusal(self, node: NodeInfo, _: Collection[str] = ()) -> Refusal | None:
+    def refusal(self, node: NodeInfo, _: Collection[str] = ()) -> Rejection | None:
         reasons = self._bound_misfit(node)
         if self._late:
             chosen = self.choices(node)
             if isinstance(chosen, str):
                 reasons = (*reasons, chosen)
-        return Refusal("VolumeBinding", reasons, True) if reasons else None
+        return Rejection("VolumeBinding", reasons, True) if reasons else None
 
     def _bound_misfit(self, node: NodeInfo) -> tuple[str, ...]:
         for terms in self._bound:
             if terms is None:
-                return (_VOLUME_GONE,)
+                return (_VOLUME_MISSING,)
             if terms and not any(term.matches("", node.labels) for term in terms):
                 return (_WRONG_NODE,)
         return ()
 
     def choices(self, node: NodeInfo) -> list[tuple[Object, Object | None]] | str:
-        """Late claims with the volume that each gets on this Node, None where one is to be made; or why not."""
+        """Return each delayed claim with its volume on this Node (None to provision one), or a rejection reason."""
         if any(late.selected_node not in (None, node.name) for late in self._late):
             return _NO_VOLUME
         found: list[tuple[Object, Object | None]] = []
@@ -95,36 +95,38 @@ class Binding:
                 )
             if volume is not None:
                 taken.add(volume["metadata"]["name"])
-            elif fault := self._cannot_make(late, node.labels):
+            elif fault := self._provisioning_error(late, node.labels):
                 return fault
             found.append((late.claim, volume))
         return found
 
-    def _cannot_make(self, late: Late, labels: Mapping[str, str]) -> str:
+    def _provisioning_error(self, late: DelayedClaim, labels: Mapping[str, str]) -> str:
         if not late.provisioner:
             return _NO_VOLUME
         if late.topologies and not any(
             term and all(labels.get(label) in values for label, values in term) for term in late.topologies
         ):
             return _NO_VOLUME
-        if late.counts_room and not self._supply.capacities.has_room(class_of_claim(late.claim), late.size, labels):
-            return _NO_ROOM
+        if late.tracks_capacity and not self._supply.capacities.has_capacity(
+            class_of_claim(late.claim), late.size, labels
+        ):
+            return _NO_CAPACITY
         return ""
 
 
 def _reach(volume: Object | None) -> tuple[NodeTerm, ...] | None:
-    """Terms of which one has to fit a Node; none: every Node reaches it. None for a volume that is not there."""
+    """Return a volume's node affinity terms (empty for all Nodes), or None if the volume does not exist."""
     if volume is None:
         return None
     required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
     return tuple(map(node_term, required.get("nodeSelectorTerms") or ()))
 
 
-def _late(claim: Object, supply: Supply) -> Late:
+def _late(claim: Object, supply: Supply) -> DelayedClaim:
     storage_class = supply.storage_class(Key("", class_of_claim(claim))) or {}
     provisioner = str(storage_class.get("provisioner") or "")
     driver = supply.driver(Key("", provisioner))
-    return Late(
+    return DelayedClaim(
         claim,
         requested_bytes(claim),
         supply.free.candidates(claim),

@@ -1,5 +1,5 @@
 """
-Whether there is room for a volume that is yet to be made, as far as its driver tells.
+Check CSIStorageCapacity objects for enough space to provision a volume.
 
 Pure. Source: kube-scheduler, plugins/volumebinding (hasEnoughCapacity).
 """
@@ -12,23 +12,23 @@ from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.quantity import Quantity
 
 _Place = tuple[str, str, str]
-"""Name of a StorageClass, and a label with its value that all Nodes of a capacity have; both empty: unknown."""
+"""A StorageClass name, and a label and value shared by all Nodes of a capacity (both empty if there is none)."""
 
 
 def largest_volume(capacity: Object) -> int:
-    """Bytes. 0 when its author does not know."""
+    """Return the largest volume size in bytes, or 0 if unknown."""
     limit = capacity.get("maximumVolumeSize") or capacity.get("capacity")
     return Quantity.parse(limit).value if limit is not None else 0
 
 
 class Capacities:
-    """CSIStorageCapacities by class and by the label that tells where they are: with many Nodes there are many."""
+    """CSIStorageCapacities indexed by class and topology label, because large clusters have many."""
 
     def __init__(self) -> None:
         self._at: defaultdict[_Place, dict[Key, tuple[Selector, int]]] = defaultdict(dict)
         self._places: dict[Key, _Place] = {}
         self._labels: dict[str, int] = {}
-        """The labels in use, each with the number of its capacities."""
+        """The indexed labels, each with its number of capacities."""
 
     def set(self, capacity: Object) -> None:
         self.remove(capacity)
@@ -50,8 +50,8 @@ class Capacities:
         if not self._labels[place[1]]:
             del self._labels[place[1]]
 
-    def has_room(self, class_name: str, size: int, node_labels: Mapping[str, str]) -> bool:
-        """Whether such a Node reaches a place where a volume of so many bytes can be made."""
+    def has_capacity(self, class_name: str, size: int, node_labels: Mapping[str, str]) -> bool:
+        """Return whether a volume of `size` bytes can be provisioned for a Node with these labels."""
         for label in self._labels:
             value = node_labels.get(label) if label else ""
             if value is None:

@@ -1,5 +1,5 @@
 """
-PersistentVolumes that late claims may get, and what was promised to Pods and is not written yet.
+The PersistentVolumes available to delayed claims, and assumed bindings that are not yet written.
 
 Pure. Source: kube-scheduler, plugins/volumebinding/assume_cache.go.
 """
@@ -15,20 +15,20 @@ _Volumes = dict[str, Object]
 
 
 @dataclass(slots=True, eq=False)
-class Promise:
-    """How a claim is to be bound. All Pods that use the claim share it; the first writes it."""
+class AssumedBinding:
+    """An assumed binding of a claim. All Pods that use the claim share it, and the first one writes it."""
 
     claim: Object
     node_name: str
     volume: Object | None
-    """None: one is to be made on that Node."""
+    """None if a volume must be provisioned on the Node."""
     pods: set[str] = field(default_factory=set)
-    """Their uids."""
+    """The UIDs of the Pods that share the binding."""
     written: bool = False
     version: int = 0
-    """resourceVersion of the claim or the volume that says so."""
+    """The resourceVersion of the claim or volume after the write."""
     fault: str = ""
-    """Why it could not be written."""
+    """Why the write failed."""
 
 
 class FreeVolumes:
@@ -36,36 +36,36 @@ class FreeVolumes:
         self._free: defaultdict[str, _Volumes] = defaultdict(dict)
         """Volumes without a claim, by class."""
         self._held: defaultdict[Key, _Volumes] = defaultdict(dict)
-        """The others by their claim."""
-        self._promises: dict[str, Promise] = {}
-        """By the claim's uid."""
-        self._taken: dict[str, Promise] = {}
-        """The same by the volume's name."""
+        """Volumes with a claimRef, by claim."""
+        self._promises: dict[str, AssumedBinding] = {}
+        """Assumed bindings by claim UID."""
+        self._taken: dict[str, AssumedBinding] = {}
+        """Assumed bindings by volume name."""
 
-    # --- what the watches tell -----------------------------------------------------------------------------
+    # --- event handlers ---
 
     def set(self, volume: Object) -> None:
-        self._shelf(volume)[volume["metadata"]["name"]] = volume
+        self._bucket(volume)[volume["metadata"]["name"]] = volume
 
     def replace(self, old: Object, new: Object) -> None:
         self.remove(old)
         self.set(new)
 
     def remove(self, volume: Object) -> None:
-        self._shelf(volume).pop(volume["metadata"]["name"], None)
+        self._bucket(volume).pop(volume["metadata"]["name"], None)
         holder = volume["spec"].get("claimRef")
         key = _key_of(holder) if holder else None
         if key is not None and not self._held[key]:
             del self._held[key]
 
-    def _shelf(self, volume: Object) -> _Volumes:
+    def _bucket(self, volume: Object) -> _Volumes:
         holder = volume["spec"].get("claimRef")
         return self._held[_key_of(holder)] if holder else self._free[class_of_volume(volume)]
 
-    # --- what a claim can have -----------------------------------------------------------------------------
+    # --- lookups ---
 
     def candidates(self, claim: Object) -> list[Object]:
-        """Those that are the claim's, and those of its class that are nobody's."""
+        """Return the volumes reserved for the claim and the unclaimed volumes of its class."""
         name, key = class_of_claim(claim), key_of(claim)
         found = [volume for volume in self._held.get(key, {}).values() if class_of_volume(volume) == name]
         for volume in self._free.get(name, {}).values():
@@ -77,26 +77,26 @@ class FreeVolumes:
         return found
 
     def selected_node(self, claim: Object) -> str | None:
-        """Where a volume is to be made for it."""
+        """Return the Node selected for provisioning the claim's volume, if any."""
         promise = self._promises.get(claim["metadata"]["uid"])
         if promise is None:
             return annotation(claim, SELECTED_NODE)
         return promise.node_name if promise.volume is None else None
 
-    # --- promises ------------------------------------------------------------------------------------------
+    # --- assumed bindings ---
 
-    def promise(self, claim: Object, node_name: str, volume: Object | None, pod_uid: str) -> Promise:
+    def promise(self, claim: Object, node_name: str, volume: Object | None, pod_uid: str) -> AssumedBinding:
         uid = claim["metadata"]["uid"]
         found = self._promises.get(uid)
         if found is None:
-            found = self._promises[uid] = Promise(claim, node_name, volume)
+            found = self._promises[uid] = AssumedBinding(claim, node_name, volume)
             if volume is not None:
                 self._taken[volume["metadata"]["name"]] = found
         found.pods.add(pod_uid)
         return found
 
-    def forget(self, promise: Promise, pod_uid: str) -> None:
-        """The Pod is bound, or will not be: from now on only what is written counts."""
+    def forget(self, promise: AssumedBinding, pod_uid: str) -> None:
+        """Drop a Pod from an assumed binding once the Pod is bound or has failed."""
         promise.pods.discard(pod_uid)
         if promise.pods:
             return
@@ -106,7 +106,7 @@ class FreeVolumes:
 
 
 def reference(claim: Object) -> Object:
-    """What a volume's claimRef says of its claim."""
+    """Return the claimRef for a claim."""
     metadata = claim["metadata"]
     return {
         "kind": "PersistentVolumeClaim",

@@ -1,5 +1,5 @@
 """
-NodeVolumeLimits: a driver can attach so many volumes to a Node and no more.
+The NodeVolumeLimits filter: enforces each CSI driver's maximum number of volumes per Node.
 
 Pure. Source: kube-scheduler, plugins/nodevolumelimits.
 """
@@ -13,28 +13,28 @@ from cluster.api.storage.cloud_volumes import as_csi, disk_of_pod
 from cluster.machinery.objects import Key, Object
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.plugins.claims import Lookup
-from cluster.scheduler.plugins.filters import Refusal
+from cluster.scheduler.plugins.filters import Rejection
 from cluster.scheduler.volumes.pod_claims import claim_names
 
-_TOO_MANY = Refusal("NodeVolumeLimits", ("node(s) exceed max volume count",), False)
+_TOO_MANY = Rejection("NodeVolumeLimits", ("node(s) exceed max volume count",), False)
 
 Handle = tuple[str, str]
-"""Name of a driver, and what it calls a volume."""
+"""A driver name and a volume handle."""
 
 
 @dataclass(frozen=True, slots=True)
 class Attached:
-    """What is known of volumes and Nodes."""
+    """Lookups for volumes, CSINodes and attachments."""
 
     claim: Lookup
     volume: Lookup
     storage_class: Lookup
     csi_node: Lookup
     attachments: Callable[[str], Iterable[Object]]
-    """Of a Node."""
+    """Lists a Node's VolumeAttachments."""
 
     def handles(self, pod: Object) -> set[Handle]:
-        """The Pod's volumes that are or will be a driver's."""
+        """Return the handles of the Pod's CSI volumes, including those not yet provisioned."""
         namespace = pod["metadata"]["namespace"]
         claims = (self.claim(Key(namespace, name)) for name, _ in claim_names(pod))
         found = {handle for claim in claims if claim is not None and (handle := self._handle(claim))}
@@ -56,14 +56,14 @@ def handle_of(volume: Object) -> Handle | None:
 
 
 def limits_of(csi_node: Object | None) -> dict[str, int]:
-    """By driver; those without a limit are left out."""
+    """Return a CSINode's volume limits by driver, omitting drivers without a limit."""
     drivers = ((csi_node or {}).get("spec") or {}).get("drivers") or ()
     counts = ((d["name"], (d.get("allocatable") or {}).get("count")) for d in drivers)
     return {name: int(count) for name, count in counts if count is not None}
 
 
 class Limits:
-    """Of one Pod, for all Nodes."""
+    """The NodeVolumeLimits filter for one Pod."""
 
     def __init__(self, pod: Object, attached: Attached) -> None:
         self._attached = attached
@@ -73,18 +73,18 @@ class Limits:
     def matters(self) -> bool:
         return bool(self._wanted)
 
-    def refusal(self, node: NodeInfo, _: Collection[str] = ()) -> Refusal | None:
+    def refusal(self, node: NodeInfo, _: Collection[str] = ()) -> Rejection | None:
         limits = limits_of(self._attached.csi_node(Key("", node.name)))
         if not any(driver in limits for driver, _ in self._wanted):
             return None
-        there = {handle for pod in node.with_disks.values() for handle in self._attached.handles(pod.pod)}
-        there.update(self._left_behind(node.name))
-        in_use, more = Counter(d for d, _ in there), Counter(d for d, _ in self._wanted - there)
+        attached = {handle for pod in node.with_disks.values() for handle in self._attached.handles(pod.pod)}
+        attached.update(self._attached_handles(node.name))
+        in_use, more = Counter(d for d, _ in attached), Counter(d for d, _ in self._wanted - attached)
         too_many = any(driver in limits and in_use[driver] + count > limits[driver] for driver, count in more.items())
         return _TOO_MANY if too_many else None
 
-    def _left_behind(self, node_name: str) -> Iterable[Handle]:
-        """Volumes that are still attached, whoever used them."""
+    def _attached_handles(self, node_name: str) -> Iterable[Handle]:
+        """Yield the volumes that are attached to the Node, even if no Pod uses them."""
         for attachment in self._attached.attachments(node_name):
             source = attachment["spec"].get("source") or {}
             if source.get("inlineVolumeSpec"):

@@ -1,5 +1,5 @@
 """
-The claims that a Pod's volumes are: whether all are there, and which of them are still to be bound.
+Classify a Pod's PersistentVolumeClaims as missing, bound or waiting for delayed binding.
 
 Pure. Source: kube-scheduler, plugins/volumebinding (podHasPVCs, GetPodVolumeClaims).
 """
@@ -19,13 +19,13 @@ _UNBOUND = "pod has unbound immediate PersistentVolumeClaims"
 class PodClaims:
     bound: tuple[Object, ...] = ()
     late: tuple[Object, ...] = ()
-    """To be bound once the Pod has a Node; the smallest first."""
+    """Claims to bind once the Pod has a Node, smallest first."""
     fault: str = ""
-    """Why the Pod has to wait, whatever Nodes say."""
+    """Why the Pod cannot be scheduled on any Node."""
 
 
 def claim_names(pod: Object) -> Iterator[tuple[str, bool]]:
-    """Each with whether the claim was made for this Pod alone."""
+    """Yield each claim name, and whether the claim belongs to an ephemeral volume."""
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("persistentVolumeClaim"):
             yield str(volume["persistentVolumeClaim"]["claimName"]), False
@@ -41,7 +41,7 @@ def claims_of(pod: Object, claim: Lookup, storage_class: Lookup) -> PodClaims:
     bound, late, immediate = [], [], False
     for name, ephemeral in claim_names(pod):
         found = claim(Key(pod["metadata"]["namespace"], name))
-        fault = _fault(pod, found, name, ephemeral=ephemeral)
+        fault = _claim_error(pod, found, name, ephemeral=ephemeral)
         if found is None or fault:
             return PodClaims(fault=fault)
         if is_fully_bound(found):
@@ -55,7 +55,7 @@ def claims_of(pod: Object, claim: Lookup, storage_class: Lookup) -> PodClaims:
     return PodClaims(tuple(bound), tuple(sorted(late, key=requested_bytes)))
 
 
-def _fault(pod: Object, claim: Object | None, name: str, *, ephemeral: bool) -> str:
+def _claim_error(pod: Object, claim: Object | None, name: str, *, ephemeral: bool) -> str:
     if claim is None:
         if ephemeral:
             return f'waiting for ephemeral volume controller to create the persistentvolumeclaim "{name}"'

@@ -1,7 +1,7 @@
 """
-What the volumes of a Pod mean for where it can run: upstream's four volume plugins, asked as one.
+Combine upstream's four volume plugins into one filter.
 
-Pure. Only Pods with claims or disks come here (`PodShape.has_disks`); the others pay nothing.
+Pure. Runs only for Pods with claims or inline disks (`PodShape.has_disks`).
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -11,27 +11,27 @@ from cluster.machinery.objects import Key, Object
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.plugins.claims import Lookup, Unmet
-from cluster.scheduler.plugins.filters import Refusal
+from cluster.scheduler.plugins.filters import Rejection
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.volumes.binding import Binding, Supply
-from cluster.scheduler.volumes.free_volumes import Promise
+from cluster.scheduler.volumes.free_volumes import AssumedBinding
 from cluster.scheduler.volumes.limits import Attached, Limits
 from cluster.scheduler.volumes.pod_claims import claims_of
 from cluster.scheduler.volumes.restrictions import Restrictions
 from cluster.scheduler.volumes.zones import Zones
 
-Check = Callable[[NodeInfo, Collection[str]], Refusal | None]
+Check = Callable[[NodeInfo, Collection[str]], Rejection | None]
 
 
 @dataclass(frozen=True, slots=True)
 class PodVolumes:
-    """Of one Pod at one moment."""
+    """The volume checks for one scheduling attempt of a Pod."""
 
     checks: tuple[Check, ...] = ()
-    """None: every Node will do."""
+    """Empty if every Node is acceptable."""
 
-    def refusal(self, node: NodeInfo, gone: Collection[str] = ()) -> Refusal | None:
-        """Why not on this Node, if the Pods with these uids had left it. First fault wins."""
+    def refusal(self, node: NodeInfo, gone: Collection[str] = ()) -> Rejection | None:
+        """Return the first rejection for this Node, assuming that the Pods in `gone` were removed."""
         for check in self.checks:
             refused = check(node, gone)
             if refused is not None:
@@ -47,7 +47,7 @@ class Volumes:
     attached: Attached
 
     def of(self, pod: PodInfo, filters: Collection[str]) -> PodVolumes | Unmet:
-        """Unmet: the Pod has to wait, wherever."""
+        """Return the Pod's volume checks, or Unmet if it cannot be scheduled on any Node."""
         claims = claims_of(pod.pod, self.claim, self.supply.storage_class)
         if claims.fault and "VolumeBinding" in filters:
             return Unmet("VolumeBinding", claims.fault)
@@ -58,24 +58,24 @@ class Volumes:
             ("VolumeBinding", lambda: Binding(claims, self.supply)),
             ("VolumeZone", lambda: Zones(self._volumes_of(claims.bound))),
         )
-        judges = (make() for name, make in plugins if name in filters)
-        return PodVolumes(tuple(judge.refusal for judge in judges if judge.matters))
+        enabled = (make() for name, make in plugins if name in filters)
+        return PodVolumes(tuple(plugin.refusal for plugin in enabled if plugin.matters))
 
     def _volumes_of(self, claims: Iterable[Object]) -> Iterable[Object]:
         found = (self.supply.volume(Key("", claim["spec"]["volumeName"])) for claim in claims)
         return (volume for volume in found if volume is not None)
 
-    def reserve(self, pod: PodInfo, node: NodeInfo) -> list[Promise]:
-        """Keep for the Pod what it is to get on the Node that was chosen; its binding writes it."""
+    def reserve(self, pod: PodInfo, node: NodeInfo) -> list[AssumedBinding]:
+        """Assume the Pod's volume bindings on the selected Node. They are written when the Pod is bound."""
         claims = claims_of(pod.pod, self.claim, self.supply.storage_class)
         if not claims.late:
             return []
         choices = Binding(claims, self.supply).choices(node)
         if isinstance(choices, str):
-            raise ValueError(f"{node.name} was chosen for {pod.key}, whose volumes it cannot have: {choices}")
+            raise ValueError(f"cannot bind the volumes of {pod.key} on the selected node {node.name}: {choices}")
         return [self.supply.free.promise(claim, node.name, volume, pod.uid) for claim, volume in choices]
 
-    def forget(self, pod: PodInfo, promises: Iterable[Promise]) -> None:
-        """The Pod is bound, or will not be."""
+    def forget(self, pod: PodInfo, promises: Iterable[AssumedBinding]) -> None:
+        """Drop a Pod's assumed bindings once it is bound or has failed."""
         for promise in promises:
             self.supply.free.forget(promise, pod.uid)

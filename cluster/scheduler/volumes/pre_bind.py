@@ -1,7 +1,7 @@
 """
-The volumes' side of a Pod's binding: tell binder and provisioners what was decided, and wait until they have done it.
+Write a Pod's assumed volume bindings, and wait for the binder and provisioners to complete them.
 
-A wait ends by what the watches tell, never by looking again after a while.
+Waits are driven by watch events, not by polling.
 Source: kube-scheduler, plugins/volumebinding (BindPodVolumes).
 """
 
@@ -19,24 +19,24 @@ from cluster.machinery.objects import Key, Object, key_of
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.plugins.claims import Lookup
 from cluster.scheduler.pod_info import PodInfo
-from cluster.scheduler.volumes.free_volumes import Promise, reference
+from cluster.scheduler.volumes.free_volumes import AssumedBinding, reference
 
 CLAIMS = resources.named("persistentvolumeclaims")
 VOLUMES = resources.named("persistentvolumes")
 
 
 class NotBound(Exception):
-    """The Pod cannot have its volumes on this Node after all. The text is upstream's."""
+    """The Pod's volumes could not be bound on the selected Node. The message is upstream's."""
 
 
 class VolumeBinder:
     def __init__(self, client: ApiClient, claim: Lookup, volume: Lookup) -> None:
         self._client, self._claim, self._volume = client, claim, volume
         self._waiting: defaultdict[Key | str, set[asyncio.Event]] = defaultdict(set)
-        """Bindings by the claims that they wait for, and by the Pod's uid."""
+        """Waiting bindings, by claim key and by Pod UID."""
 
     def changed(self, about: Key | str) -> None:
-        """A claim or its volume changed, or the Pod of this uid is not wanted any more."""
+        """Wake the bindings that wait for a claim, or for the Pod with this UID."""
         for event in self._waiting.get(about, ()):
             event.set()
 
@@ -44,23 +44,23 @@ class VolumeBinder:
         self,
         pod: PodInfo,
         node: NodeInfo,
-        promises: Sequence[Promise],
+        promises: Sequence[AssumedBinding],
         *,
         is_wanted: Callable[[], bool],
         slot: AbstractAsyncContextManager[object],
         seconds: float,
     ) -> None:
         """
-        Return once all that was promised is bound.
+        Return once all assumed bindings are complete.
 
         Args:
-            is_wanted: whether the Pod still waits for this.
+            is_wanted: returns whether the Pod is still pending.
             slot: held while writing.
-            seconds: the wait lasts so long at most.
+            seconds: the timeout.
 
         Raises:
-            NotBound: Somebody gave up or undid it, or it took too long.
-            ApiError: Nothing could be written; Conflict when it was changed meanwhile.
+            NotBound: A binding failed, was reverted, or timed out.
+            ApiError: A write failed; Conflict if the object changed concurrently.
         """
         event = asyncio.Event()
         about: list[Key | str] = [pod.uid, *(key_of(promise.claim) for promise in promises)]
@@ -70,7 +70,7 @@ class VolumeBinder:
             async with asyncio.timeout(seconds):
                 for promise in promises:
                     await self._write(promise, slot)
-                while not all(self._is_kept(promise, node) for promise in promises):
+                while not all(self._is_bound(promise, node) for promise in promises):
                     if not is_wanted():
                         raise NotBound("pod does not exist any more")
                     await event.wait()
@@ -83,8 +83,8 @@ class VolumeBinder:
                 if not self._waiting[one]:
                     del self._waiting[one]
 
-    async def _write(self, promise: Promise, slot: AbstractAsyncContextManager[object]) -> None:
-        """What several Pods wait for is written by the first."""
+    async def _write(self, promise: AssumedBinding, slot: AbstractAsyncContextManager[object]) -> None:
+        """Write an assumed binding, unless another Pod that shares it already did."""
         if promise.written:
             return
         promise.written = True
@@ -94,20 +94,20 @@ class VolumeBinder:
                 if volume is not None:
                     answer = await self._client.patch(VOLUMES, volume["metadata"]["name"], _claimed(volume, claim))
                 else:
-                    # Who changed the claim meanwhile does not matter: a volume that does not fit is seen below.
+                    # No resourceVersion precondition: an unsuitable volume is detected later.
                     annotations = {SELECTED_NODE: promise.node_name}
                     patch = {"metadata": {"uid": claim["metadata"]["uid"], "annotations": annotations}}
                     key = key_of(claim)
                     answer = await self._client.patch(CLAIMS, key.name, patch, namespace=key.namespace)
-        except BaseException as error:  # out of time as well: others wait for this
-            promise.fault = str(error) or "it could not be written in time"
+        except BaseException as error:  # including timeouts: other Pods are waiting for this write
+            promise.fault = str(error) or "the write timed out"
             self.changed(key_of(claim))
             raise
         promise.version = int(answer["metadata"]["resourceVersion"])
         self.changed(key_of(claim))
 
-    def _is_kept(self, promise: Promise, node: NodeInfo) -> bool:
-        """Whether the claim is bound as promised. Raises NotBound when it will not be."""
+    def _is_bound(self, promise: AssumedBinding, node: NodeInfo) -> bool:
+        """Return whether the claim is bound as assumed. Raises NotBound if it never will be."""
         if promise.fault:
             raise NotBound(f"binding volumes: {promise.fault}")
         if not promise.version:
@@ -141,7 +141,7 @@ def _version(obj: Object) -> int:
 
 
 def _claimed(volume: Object, claim: Object) -> Object:
-    """Who is kept a volume by its author knows it already: only others are told that it was chosen for them."""
+    """Return the patch that binds a volume. A volume pre-bound by its user is not marked bound-by-controller."""
     chosen = {} if is_claimed_by(volume, claim) else {"annotations": {BOUND_BY_CONTROLLER: "yes"}}
     unchanged = {name: volume["metadata"][name] for name in ("uid", "resourceVersion")}
     return {"metadata": {**unchanged, **chosen}, "spec": {"claimRef": reference(claim)}}

@@ -1,5 +1,5 @@
 """
-VolumeRestrictions: claims that one Pod alone may use, and disks that no two may have at once.
+The VolumeRestrictions filter: ReadWriteOncePod claims, and disks that Pods cannot share.
 
 Pure. Source: kube-scheduler, plugins/volumerestrictions.
 """
@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterable
 from cluster.machinery.objects import Key, Object
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.node_info import NodeInfo
-from cluster.scheduler.plugins.filters import Refusal
+from cluster.scheduler.plugins.filters import Rejection
 
-_IN_USE = Refusal(
+_IN_USE = Rejection(
     "VolumeRestrictions",
     (
         "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by "
@@ -19,11 +19,11 @@ _IN_USE = Refusal(
     ),
     False,
 )
-_DISK_TAKEN = Refusal("VolumeRestrictions", ("node(s) had no available disk",), False)
+_DISK_TAKEN = Rejection("VolumeRestrictions", ("node(s) had no available disk",), False)
 
 
 class Restrictions:
-    """Of one Pod, for all Nodes."""
+    """The VolumeRestrictions filter for one Pod."""
 
     def __init__(self, pod: Object, claims: Iterable[Object], state: ClusterState) -> None:
         self._pod, self._state = pod, state
@@ -38,8 +38,8 @@ class Restrictions:
     def matters(self) -> bool:
         return self._disks or any(self._state.claim_users.get(claim) for claim in self._own)
 
-    def refusal(self, node: NodeInfo, gone: Collection[str] = ()) -> Refusal | None:
-        """`gone`: uids of Pods that would have left."""
+    def refusal(self, node: NodeInfo, gone: Collection[str] = ()) -> Rejection | None:
+        """Return the rejection for a Node, assuming that the Pods in `gone` were removed."""
         if self._disks and any(disks_clash(self._pod, other.pod) for other in node.with_disks.values()):
             return _DISK_TAKEN
         users = (self._state.claim_users.get(claim) or () for claim in self._own)
@@ -51,7 +51,7 @@ def _is_disk(volume: Object) -> bool:
 
 
 def disks_clash(pod: Object, other: Object) -> bool:
-    """Whether both name one disk that they cannot share."""
+    """Return whether two Pods use the same disk in a way that cannot be shared."""
     return any(
         _clash(mine, theirs)
         for mine in pod["spec"].get("volumes") or ()

@@ -1,5 +1,5 @@
 """
-VolumeZone: volumes that carry zones as labels are reached from Nodes of these zones.
+The VolumeZone filter: a volume with zone labels is reachable only from Nodes in those zones.
 
 Pure. Source: kube-scheduler, plugins/volumezone.
 """
@@ -8,26 +8,26 @@ from collections.abc import Collection, Iterable
 
 from cluster.machinery.objects import Object
 from cluster.scheduler.node_info import REGION_LABEL, ZONE_LABEL, NodeInfo
-from cluster.scheduler.plugins.filters import Refusal
+from cluster.scheduler.plugins.filters import Rejection
 
-_NO_ZONE = Refusal("VolumeZone", ("node(s) had no available volume zone",), True)
+_NO_ZONE = Rejection("VolumeZone", ("node(s) had no available volume zone",), True)
 _CURRENT = {
     "failure-domain.beta.kubernetes.io/zone": ZONE_LABEL,
     "failure-domain.beta.kubernetes.io/region": REGION_LABEL,
     ZONE_LABEL: ZONE_LABEL,
     REGION_LABEL: REGION_LABEL,
 }
-"""Labels for places, with what each is called today."""
+"""Topology labels, each mapped to its current name."""
 
 
 def _zones(value: str) -> frozenset[str]:
-    """Several are joined by `__`. Empty for a label that is written wrongly: it does not count."""
+    """Split a label value on `__`. A malformed value gives an empty set and is ignored."""
     found = [zone.strip() for zone in value.split("__")]
     return frozenset(found) if all(found) else frozenset()
 
 
 class Zones:
-    """Of one Pod, for all Nodes."""
+    """The VolumeZone filter for one Pod."""
 
     def __init__(self, volumes: Iterable[Object]) -> None:
         self._places = [
@@ -41,10 +41,10 @@ class Zones:
     def matters(self) -> bool:
         return bool(self._places)
 
-    def refusal(self, node: NodeInfo, _: Collection[str] = ()) -> Refusal | None:
+    def refusal(self, node: NodeInfo, _: Collection[str] = ()) -> Rejection | None:
         labels = node.labels
         if not any(label in labels for label in _CURRENT):
-            return None  # a cluster that knows no zones
+            return None  # the cluster has no zones
         for label, zones in self._places:
             if labels.get(label, labels.get(_CURRENT[label])) not in zones:
                 return _NO_ZONE

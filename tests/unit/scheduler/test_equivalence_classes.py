@@ -13,7 +13,7 @@ from cluster.scheduler import cluster_state, equivalence
 from cluster.scheduler.cluster_state import ClusterState
 from cluster.scheduler.cycle import Cycle, Unschedulable, fit_message
 from cluster.scheduler.plugins.default_selector import DefaultSelectors
-from cluster.scheduler.plugins.filters import Refusal
+from cluster.scheduler.plugins.filters import Rejection
 from cluster.scheduler.pod_info import PodInfo
 from cluster.scheduler.preemption import Preemption
 from tests.unit.scheduler.plain_scheduler import Plain
@@ -22,39 +22,37 @@ ZONE, RACK, HOST = "topology.kubernetes.io/zone", "rack", "kubernetes.io/hostnam
 APPS = ("a", "b", "c")
 
 
-def node(dice: random.Random, number: int) -> dict:
+def node(rng: random.Random, number: int) -> dict:
     name = f"n{number}"
-    labels = {HOST: name, ZONE: dice.choice(["z1", "z2", "z3"]), RACK: f"r{number % 7}", "disk": dice.choice("sh")}
+    labels = {HOST: name, ZONE: rng.choice(["z1", "z2", "z3"]), RACK: f"r{number % 7}", "disk": rng.choice("sh")}
     for key in (ZONE, RACK):
-        if dice.random() < 0.1:
+        if rng.random() < 0.1:
             del labels[key]
-    effect = dice.choice([None, None, None, None, "NoSchedule", "PreferNoSchedule"])
+    effect = rng.choice([None, None, None, None, "NoSchedule", "PreferNoSchedule"])
     return {
         "metadata": {"name": name, "labels": labels},
-        "spec": {"taints": [{"key": "k", "effect": effect}] if effect else [], "unschedulable": dice.random() < 0.05},
-        "status": {"allocatable": {"cpu": str(dice.choice([1, 2, 4])), "memory": "8Gi", "pods": "10"}},
+        "spec": {"taints": [{"key": "k", "effect": effect}] if effect else [], "unschedulable": rng.random() < 0.05},
+        "status": {"allocatable": {"cpu": str(rng.choice([1, 2, 4])), "memory": "8Gi", "pods": "10"}},
     }
 
 
-def rules(dice: random.Random) -> dict:
+def rules(rng: random.Random) -> dict:
     def selector():
-        return {"matchLabels": {"app": dice.choice(APPS)}}
+        return {"matchLabels": {"app": rng.choice(APPS)}}
 
     def term():
-        return {"topologyKey": dice.choice([ZONE, RACK, HOST]), "labelSelector": selector()}
+        return {"topologyKey": rng.choice([ZONE, RACK, HOST]), "labelSelector": selector()}
 
-    kind = dice.choice(
-        ["none", "none", "near", "apart", "rather near", "rather apart", "spread", "soft spread", "disk"]
-    )
+    kind = rng.choice(["none", "none", "near", "apart", "rather near", "rather apart", "spread", "soft spread", "disk"])
     required, preferred = (f"{k}DuringSchedulingIgnoredDuringExecution" for k in ("required", "preferred"))
-    weighted = [{"weight": dice.choice([1, 50]), "podAffinityTerm": term()}]
+    weighted = [{"weight": rng.choice([1, 50]), "podAffinityTerm": term()}]
     constraint = {
-        "maxSkew": dice.choice([1, 2]),
-        "topologyKey": dice.choice([ZONE, RACK, HOST]),
+        "maxSkew": rng.choice([1, 2]),
+        "topologyKey": rng.choice([ZONE, RACK, HOST]),
         "labelSelector": selector(),
         "whenUnsatisfiable": "DoNotSchedule" if kind == "spread" else "ScheduleAnyway",
-        "nodeTaintsPolicy": dice.choice(["Honor", "Ignore"]),
-        "minDomains": dice.choice([1, 3]) if kind == "spread" else None,
+        "nodeTaintsPolicy": rng.choice(["Honor", "Ignore"]),
+        "minDomains": rng.choice([1, 3]) if kind == "spread" else None,
     }
     return {
         "none": {},
@@ -62,7 +60,7 @@ def rules(dice: random.Random) -> dict:
         "apart": {"affinity": {"podAntiAffinity": {required: [term()]}}},
         "rather near": {"affinity": {"podAffinity": {preferred: weighted}}},
         "rather apart": {"affinity": {"podAntiAffinity": {preferred: weighted}}},
-        "spread": {"topologySpreadConstraints": [constraint], "nodeSelector": dice.choice([{}, {"disk": "s"}])},
+        "spread": {"topologySpreadConstraints": [constraint], "nodeSelector": rng.choice([{}, {"disk": "s"}])},
         "soft spread": {"topologySpreadConstraints": [constraint, {**constraint, "topologyKey": HOST}]},
         "disk": {"nodeSelector": {"disk": "s"}},
     }[kind]
@@ -74,9 +72,9 @@ def pod(number: int, template: dict, app: str) -> PodInfo:
     return PodInfo.of({"metadata": {**metadata, "ownerReferences": [owner]}, "spec": template})
 
 
-def template(dice: random.Random) -> dict:
-    container = {"name": "c", "resources": {"requests": {"cpu": dice.choice(["100m", "500m", "1"])}}}
-    return {"containers": [container], "priority": dice.choice([0, 0, 5, 10]), **rules(dice)}
+def template(rng: random.Random) -> dict:
+    container = {"name": "c", "resources": {"requests": {"cpu": rng.choice(["100m", "500m", "1"])}}}
+    return {"containers": [container], "priority": rng.choice([0, 0, 5, 10]), **rules(rng)}
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -84,19 +82,19 @@ def test_the_fast_way_agrees_with_the_plain_one(seed: int, monkeypatch: pytest.M
     monkeypatch.setattr(cluster_state, "SMALL_DOMAIN", seed % 4)
     sees_all = seed % 3 > 0
     monkeypatch.setattr(equivalence, "MIN_NODES_TO_FIND", 100 if sees_all else 2)
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     state, selectors = ClusterState(), DefaultSelectors()
     for app in APPS[:2]:
         owner = {"metadata": {"name": app, "namespace": "d"}, "spec": {"selector": {"matchLabels": {"app": app}}}}
         selectors.set_owner("ReplicaSet", owner)
     for number in range(16):
-        state.set_node(node(dice, number))
-    cycle, plain = Cycle(state, selectors=selectors, dice=dice), Plain(state, selectors)
-    templates = [(template(dice), dice.choice(APPS)) for _ in range(10)]
+        state.set_node(node(rng, number))
+    cycle, plain = Cycle(state, selectors=selectors, rng=rng), Plain(state, selectors)
+    templates = [(template(rng), rng.choice(APPS)) for _ in range(10)]
     placed: list[PodInfo] = []
     outcomes = set()
     for step in range(160):
-        one = pod(step, *dice.choice(templates))
+        one = pod(step, *rng.choice(templates))
         totals = plain.totals(one)
         chosen, message = _choose(cycle, one)
         if message:
@@ -109,7 +107,7 @@ def test_the_fast_way_agrees_with_the_plain_one(seed: int, monkeypatch: pytest.M
             state.assume(one, chosen)
             placed.append(one)
             outcomes.add("placed")
-        _something_happens(dice, state, placed, step)
+        _something_happens(rng, state, placed, step)
     assert "placed" in outcomes
 
 
@@ -121,7 +119,7 @@ def _choose(cycle: Cycle, one: PodInfo) -> tuple[str, str]:
 
 
 def _message(plain: Plain, state: ClusterState, one: PodInfo) -> str:
-    refusals = {Refusal(name, plain.reasons(one, info), False): 1 for name, info in state.ready.items()}
+    refusals = {Rejection(name, plain.reasons(one, info), False): 1 for name, info in state.ready.items()}
     return fit_message(len(refusals), refusals)
 
 
@@ -142,15 +140,15 @@ def _check_preemption(plain: Plain, state: ClusterState, cycle: Cycle, one: PodI
     return "evicted"
 
 
-def _something_happens(dice: random.Random, state: ClusterState, placed: list[PodInfo], step: int) -> None:
-    if placed and dice.random() < 0.5:
-        state.remove_pod(placed.pop(dice.randrange(len(placed))).uid)
-    if placed and dice.random() < 0.1:
-        leaving = placed[dice.randrange(len(placed))]
+def _something_happens(rng: random.Random, state: ClusterState, placed: list[PodInfo], step: int) -> None:
+    if placed and rng.random() < 0.5:
+        state.remove_pod(placed.pop(rng.randrange(len(placed))).uid)
+    if placed and rng.random() < 0.1:
+        leaving = placed[rng.randrange(len(placed))]
         metadata = {**leaving.pod["metadata"], "deletionTimestamp": "2026-01-01T00:00:00Z"}
         spec = {**leaving.pod["spec"], "nodeName": state._place[leaving.uid]}
         state.set_pod(PodInfo.of({"metadata": metadata, "spec": spec}))
     if step % 9 == 0:
-        state.set_node(node(dice, dice.randrange(18)))
+        state.set_node(node(rng, rng.randrange(18)))
     if step % 30 == 29:
-        state.remove_node(f"n{dice.randrange(18)}")
+        state.remove_node(f"n{rng.randrange(18)}")

@@ -1,9 +1,9 @@
 title: Federation
-# Each query is worked out in every member alone: all ask by cluster.
+# Each member evaluates a query separately, so every query groups by cluster.
 panels:
-  - title: Nodes that are Ready
+  - title: Ready nodes
     queries: {"{{cluster}}": 'sum by (cluster) (kube_node_status_condition{cluster=~"$cluster",condition="Ready",status="true"})'}
-  - title: Pods that do not run
+  - title: Pods not running
     queries: {"{{cluster}}": 'sum by (cluster) (kube_pod_status_phase{cluster=~"$cluster",phase=~"Pending|Unknown|Failed"})'}
   - title: CPU in use
     unit: percentunit
@@ -11,12 +11,12 @@ panels:
   - title: Memory in use
     unit: percentunit
     queries: {"{{cluster}}": 'avg by (cluster) (instance:node_memory_utilisation:ratio{cluster=~"$cluster"})'}
-  - title: CPU that is not requested
+  - title: Unrequested CPU
     queries:
       "{{cluster}}": 'sum by (cluster) (kube_node_status_allocatable{cluster=~"$cluster",resource="cpu"}) - sum by (cluster) (namespace_cpu:kube_pod_container_resource_requests:sum{cluster=~"$cluster"})'
   - title: Pods
     queries: {"{{cluster}}": 'sum by (cluster) (kube_pod_status_phase{cluster=~"$cluster",phase="Running"})'}
-  - title: Requests to the API
+  - title: API requests
     unit: reqps
     queries: {"{{cluster}}": 'sum by (cluster) (rate(apiserver_request_total{cluster=~"$cluster"}[$__rate_interval]))'}
   - title: Alerts

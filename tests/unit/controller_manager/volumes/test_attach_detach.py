@@ -9,7 +9,7 @@ import pytest
 
 from cluster.api import resources
 from cluster.api.storage.attachments import attachment_name
-from cluster.controller_manager.volumes.attach_detach import ATTACHMENTS, occupied
+from cluster.controller_manager.volumes.attach_detach import ATTACHMENTS, multi_attach_message
 from cluster.controller_manager.volumes.attachable import needs_volumes
 from cluster.machinery.objects import Object, copy_object
 from tests.fakes import virtual_time
@@ -374,4 +374,7 @@ def pod(name: str, namespace: str = "default") -> dict[str, Any]:
     ],
 )
 def test_names_of_pods_elsewhere_are_not_told(others: list[Object], text: str) -> None:
-    assert occupied("pv", pod("a"), copy_object({"o": others})["o"]) == f'Multi-Attach error for volume "pv" {text}'
+    assert (
+        multi_attach_message("pv", pod("a"), copy_object({"o": others})["o"])
+        == f'Multi-Attach error for volume "pv" {text}'
+    )

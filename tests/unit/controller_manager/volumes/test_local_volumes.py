@@ -338,7 +338,7 @@ async def test_who_answers_something_else_in_a_kubelets_place_is_no_error_of_our
     client = mock.Mock(request=mock.AsyncMock(return_value=said))
 
     with pytest.raises(ServiceUnavailable):
-        await NodeDisks(client).room("n1")
+        await NodeDisks(client).disk_capacity("n1")
 
 
 def test_a_disk_that_is_too_full_has_room_for_nothing() -> None:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from cluster.api import resources
-from cluster.controller_manager.workloads.deployment_revisions import HISTORY_LENGTH, ROLLBACK_TO, longer_history
+from cluster.controller_manager.workloads.deployment_revisions import HISTORY_LENGTH, ROLLBACK_TO, append_history
 from cluster.machinery.objects import Object
 from tests.fakes import virtual_time
 from tests.fakes.controller_stories import image, workload
@@ -23,7 +23,7 @@ CAUSE = "kubernetes.io/change-cause"
 def test_the_revisions_that_a_template_had_are_not_kept_for_ever() -> None:
     history = ""
     for revision in range(1, 1000):
-        history = longer_history(history, str(revision))
+        history = append_history(history, str(revision))
 
     assert len(history) <= HISTORY_LENGTH
     assert history.endswith(",998,999")

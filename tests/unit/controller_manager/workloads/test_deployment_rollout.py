@@ -8,7 +8,7 @@ from hypothesis import given, settings, strategies as st
 
 from cluster.controller_manager.workloads.deployment_rollout import (
     Limits,
-    Share,
+    ReplicaSetScale,
     limits_of,
     plan_history,
     plan_proportional,
@@ -20,9 +20,12 @@ from tests.scenario_files import read_yaml
 SCENARIOS = read_yaml(pathlib.Path(__file__).parents[3] / "scenarios" / "rollout" / "rolling.yaml")
 
 
-def shares(case: dict[str, Any]) -> tuple[Share, list[Share]]:
+def shares(case: dict[str, Any]) -> tuple[ReplicaSetScale, list[ReplicaSetScale]]:
     made = [
-        (Share(s["name"], s["replicas"], s.get("available", 0), s["replicas"], s.get("created", "")), s.get("new"))
+        (
+            ReplicaSetScale(s["name"], s["replicas"], s.get("available", 0), s["replicas"], s.get("created", "")),
+            s.get("new"),
+        )
         for s in case["sets"]
     ]
     return next(s for s, new in made if new), [s for s, new in made if not new]
@@ -52,8 +55,8 @@ def test_a_rollout_reaches_its_end_and_never_breaks_its_limits(
     available = dict(replicas)
     ceiling = max(sum(replicas.values()), desired + limits.surge)
     for _ in range(400):
-        old = [Share(n, r, available[n], r, n) for n, r in replicas.items() if n != "new"]
-        plan = plan_rolling(desired, Share("new", replicas["new"], available["new"]), old, limits)
+        old = [ReplicaSetScale(n, r, available[n], r, n) for n, r in replicas.items() if n != "new"]
+        plan = plan_rolling(desired, ReplicaSetScale("new", replicas["new"], available["new"]), old, limits)
         before = sum(available.values())
         for name, count in plan.items():
             lost = max(available[name] - count, 0)
@@ -84,7 +87,7 @@ def test_neither_surge_nor_unavailability_would_never_move_and_becomes_one() -> 
 
 
 def test_scaling_in_the_middle_of_a_rollout_is_shared_out() -> None:
-    old, new = Share("old", 8, 8, max_replicas=13), Share("new", 5, 0, max_replicas=13)
+    old, new = ReplicaSetScale("old", 8, 8, max_replicas=13), ReplicaSetScale("new", 5, 0, max_replicas=13)
 
     plan = plan_proportional(20, new, [old], Limits(5, 2), rolling=True)
 
@@ -94,14 +97,19 @@ def test_scaling_in_the_middle_of_a_rollout_is_shared_out() -> None:
 
 
 def test_recreate_waits_for_the_last_old_pod() -> None:
-    new = Share("new", 0)
+    new = ReplicaSetScale("new", 0)
 
-    assert plan_recreate(3, new, [Share("old", 3, 3, 3)]) == {"old": 0}
-    assert plan_recreate(3, new, [Share("old", 0, 0, 1)]) == {}
-    assert plan_recreate(3, new, [Share("old", 0, 0, 0)]) == {"new": 3}
+    assert plan_recreate(3, new, [ReplicaSetScale("old", 3, 3, 3)]) == {"old": 0}
+    assert plan_recreate(3, new, [ReplicaSetScale("old", 0, 0, 1)]) == {}
+    assert plan_recreate(3, new, [ReplicaSetScale("old", 0, 0, 0)]) == {"new": 3}
 
 
 def test_history_keeps_the_newest_and_whatever_still_has_pods() -> None:
-    old = [Share("r1", 0), Share("r2", 2, pods=2), Share("r3", 0), Share("r4", 0)]
+    old = [
+        ReplicaSetScale("r1", 0),
+        ReplicaSetScale("r2", 2, pods=2),
+        ReplicaSetScale("r3", 0),
+        ReplicaSetScale("r4", 0),
+    ]
 
     assert plan_history(old, 2, {"r1": 1, "r2": 2, "r3": 3, "r4": 4}) == ["r1"]

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.api.cel.device_selectors import selects
 from cluster.machinery.objects import Object
-from cluster.scheduler.devices.allocator import CannotAllocate, solve, wishes
+from cluster.scheduler.devices.allocator import CannotAllocate, alternatives_of, solve
 from cluster.scheduler.devices.dynamic_resources import allocated_devices
 from cluster.scheduler.devices.inventory import DeviceId, Inventory
 
@@ -36,7 +36,7 @@ def cel(expression: str) -> list[Object]:
 
 
 def allocate(slices: list[Object], *claims: Object, in_use: str = "", node: str = "n1") -> list[Object] | None:
-    wanted = [wishes(one, {"gpu": CLASS}.get) for one in claims]
+    wanted = [alternatives_of(one, {"gpu": CLASS}.get) for one in claims]
     used = {DeviceId(DRIVER, "n1", name) for name in in_use.split()}
 
     def means(expression: str, found: Any) -> bool:
@@ -151,7 +151,7 @@ def test_drivers_are_told_what_class_and_claim_configure() -> None:
     wanted = claim(exactly("a"), exactly("b"), config=[{"requests": ["b"], **opaque}, {"requests": ["c"], **opaque}])
     configured = {**CLASS, "spec": {**CLASS["spec"], "config": [opaque]}}  # type: ignore[dict-item]
 
-    ways = [wishes(wanted, {"gpu": configured}.get)]
+    ways = [alternatives_of(wanted, {"gpu": configured}.get)]
     [found] = solve([wanted], ways, Inventory(FOUR), set(), lambda *_: True, ("n1", {})) or [{}]
 
     assert found["devices"]["config"] == [
@@ -170,4 +170,4 @@ def test_drivers_are_told_what_class_and_claim_configure() -> None:
 )
 def test_what_nobody_can_give_is_refused_with_the_reason(asked: Object, said: str) -> None:
     with pytest.raises(CannotAllocate, match=said):
-        wishes(claim(asked), {"gpu": CLASS}.get)
+        alternatives_of(claim(asked), {"gpu": CLASS}.get)

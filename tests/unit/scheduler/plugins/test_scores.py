@@ -98,12 +98,12 @@ def test_balanced_allocation(room: Any, used: Any, wanted: Any, points: int) -> 
 
 
 def test_the_usual_points_are_the_sum_of_the_plugins() -> None:
-    dice = random.Random(1)
+    rng = random.Random(1)
     for _ in range(500):
-        state = state_of((dice.choice([0, 1000, 3000]), dice.choice([0, 10000, 7777]), 0))
-        for used in range(dice.randrange(3)):
-            state.set_pod(pod(dice.randrange(1500), dice.randrange(6000) + used, on="a"))
-        shape, node = pod(dice.choice([0, 100, 999]), dice.choice([0, 500, 5000])).shape, state.nodes["a"]
+        state = state_of((rng.choice([0, 1000, 3000]), rng.choice([0, 10000, 7777]), 0))
+        for used in range(rng.randrange(3)):
+            state.set_pod(pod(rng.randrange(1500), rng.randrange(6000) + used, on="a"))
+        shape, node = pod(rng.choice([0, 100, 999]), rng.choice([0, 500, 5000])).shape, state.nodes["a"]
 
         separate = scores.fit(shape, node, LEAST) + scores.balanced_allocation(shape, node, CPU_AND_MEMORY)
 
