@@ -1,4 +1,4 @@
-"""`federate …`: the federation operator's entry point."""
+"""Entry point of the `federate` command."""
 
 from cluster.cli_support.extras import require_extra
 from cluster.cli_support.operator_files import run_command
@@ -6,7 +6,7 @@ from cluster.process.environment import set_up_process
 
 
 def main() -> None:
-    """The entry point. It is installed without the extra as well, so nothing of that is imported before the check."""
+    """Run the command. It is installed even without the `operator` extra, so check for that before importing."""
     require_extra("operator", "federate")
     from federation.cli import federate
 

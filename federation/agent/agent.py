@@ -1,6 +1,4 @@
-"""
-An agent at work: a login, then heartbeat, facts and propagation side by side, for as long as it runs.
-"""
+"""The agent's main loop: authenticates, then runs the heartbeat, status reports and propagation concurrently."""
 
 import asyncio
 import logging
@@ -13,12 +11,12 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError
 from federation.agent.cluster_status import report
-from federation.agent.heartbeat import beat
+from federation.agent.heartbeat import send_heartbeats
 from federation.agent.leave import depart
-from federation.agent.login import USER_AGENT, Invited, Login
-from federation.agent.propagation import carry
-from federation.agent.second_opinions import observe
-from federation.agent.tunnel_ends import answer
+from federation.agent.login import USER_AGENT, AgentOptions, Login
+from federation.agent.peer_probes import observe
+from federation.agent.propagation import propagate
+from federation.agent.tunnel_client import serve_tunnels
 from federation.api.resources import CLUSTERS
 from federation.membership.health import LEAVING
 
@@ -26,39 +24,41 @@ log = logging.getLogger(__name__)
 
 
 class LeavingError(Exception):
-    """The federation lets this member go."""
+    """Raised when the federation unregisters this member."""
 
 
 PAUSE = 2.0
-"""Seconds between tries to find the own cluster."""
+"""Seconds between attempts to reach the local cluster."""
 
 
-async def run(invited: Invited, member_config: ClientConfig) -> None:
-    """Until cancelled, or until the member has left."""
-    nobody = ClientConfig(servers=(invited.server,)).behind_proxy(os.environ)
+async def run(invited: AgentOptions, member_config: ClientConfig) -> None:
+    """Run until cancelled or until the member has left."""
+    anonymous = ClientConfig(servers=(invited.server,)).behind_proxy(os.environ)
     async with (
         ApiClient(member_config, user_agent=USER_AGENT) as member,
-        # Heartbeats do not wait behind a burst of reports: they have connections of their own, at both ends.
-        ApiClient(member_config, user_agent=USER_AGENT, connections=2) as pulse,
-        ApiClient(nobody, user_agent=USER_AGENT) as federation,
-        ApiClient(nobody, user_agent=f"{USER_AGENT}/heartbeat", connections=2) as heart,
-        # A watch a kind, here and there: they would use up the connections of everybody else.
-        ApiClient(nobody, user_agent=f"{USER_AGENT}/propagation", connections=0) as reading,
+        # Heartbeats have their own connections at both ends, so they never wait behind status reports.
+        ApiClient(member_config, user_agent=USER_AGENT, connections=2) as member_probe,
+        ApiClient(anonymous, user_agent=USER_AGENT) as federation,
+        ApiClient(anonymous, user_agent=f"{USER_AGENT}/heartbeat", connections=2) as heartbeats,
+        # Each kind needs a watch at both ends. Separate clients keep those from exhausting the other pools.
+        ApiClient(anonymous, user_agent=f"{USER_AGENT}/propagation", connections=0) as reading,
         ApiClient(member_config, user_agent=f"{USER_AGENT}/propagation", connections=0) as own,
     ):
-        login = Login(invited, member, (federation, heart, reading))
+        login = Login(invited, member, (federation, heartbeats, reading))
         await login.get(await _identity(member))
         clusters = Informer(reading, CLUSTERS)
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(login.run(), name="login")
                 tasks.create_task(login.follow(), name="servers")
-                tasks.create_task(beat(heart, pulse, invited.cluster, login.refused), name="heartbeat")
+                tasks.create_task(
+                    send_heartbeats(heartbeats, member_probe, invited.cluster, login.refused), name="heartbeat"
+                )
                 tasks.create_task(report(federation, member, invited.cluster), name="facts")
                 tasks.create_task(clusters.run(), name="clusters")
-                tasks.create_task(carry(reading, federation, own, invited.cluster, clusters), name="propagation")
+                tasks.create_task(propagate(reading, federation, own, invited.cluster, clusters), name="propagation")
                 if invited.tunnel:
-                    tasks.create_task(answer(federation, own, invited.cluster), name="tunnel")
+                    tasks.create_task(serve_tunnels(federation, own, invited.cluster), name="tunnel")
                 tasks.create_task(observe(federation, invited.cluster, clusters), name="second opinions")
                 tasks.create_task(_until_leaving(clusters, invited.cluster), name="leaving")
         except* LeavingError:
@@ -66,23 +66,23 @@ async def run(invited: Invited, member_config: ClientConfig) -> None:
 
 
 async def _until_leaving(clusters: Informer, name: str) -> None:
-    """Raises LeavingError when the member is let go."""
+    """Raise LeavingError when the Cluster enters the Leaving phase."""
     leaving = asyncio.Event()
 
-    def look(cluster: Object) -> None:
+    def check(cluster: Object) -> None:
         if cluster["metadata"]["name"] == name and (cluster.get("status") or {}).get("phase") == LEAVING:
             leaving.set()
 
-    clusters.add_handler(look, lambda _, new: look(new))
+    clusters.add_handler(check, lambda _, new: check(new))
     await leaving.wait()
     raise LeavingError
 
 
 async def _identity(member: ApiClient) -> str:
-    """The uid of kube-system, when the cluster answers."""
+    """Return the UID of kube-system, retrying until the cluster responds."""
     while True:
         try:
             return str((await member.get(resources.NAMESPACES, "kube-system"))["metadata"]["uid"])
         except ApiError as error:
-            log.warning("the own cluster does not answer: %s", error)
+            log.warning("cannot reach the local cluster: %s", error)
         await asyncio.sleep(PAUSE)

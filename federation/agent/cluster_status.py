@@ -1,6 +1,4 @@
-"""
-What this member has, into the status of its own Cluster: when it changes and at no other time.
-"""
+"""Reports the member's facts (version, nodes, capacity) in its Cluster's status whenever they change."""
 
 import asyncio
 import logging
@@ -12,26 +10,26 @@ from federation.membership import facts
 
 log = logging.getLogger(__name__)
 
-INTERVAL, SECONDS = 30.0, 15.0
-"""Between looks at what the member has, and how long one may take."""
-SOON = 3.0
-"""Seconds until the next try after one that failed."""
+INTERVAL, TIMEOUT = 30.0, 15.0
+"""Seconds between collections, and the timeout of each."""
+RETRY_SECONDS = 3.0
+"""Seconds before a failed collection is retried."""
 
 
 async def report(federation: ApiClient, member: ApiClient, cluster: str) -> None:
-    """Until cancelled."""
+    """Report facts until cancelled."""
     while True:
         wait = INTERVAL
         try:
-            async with asyncio.timeout(SECONDS):
+            async with asyncio.timeout(TIMEOUT):
                 found = await facts.collect(member)
                 present = (await federation.get(CLUSTERS, cluster)).get("status") or {}
                 if any(present.get(key) != value for key, value in found.items()):
                     await federation.patch(CLUSTERS, cluster, {"status": found}, subresource="status")
         except TimeoutError:
-            log.warning("what the cluster has is not told: no answer within %g s", SECONDS)
-            wait = SOON
+            log.warning("cannot report the cluster status: no response within %g s", TIMEOUT)
+            wait = RETRY_SECONDS
         except ApiError as error:
-            log.warning("what the cluster has is not told: %s", error)
-            wait = SOON
+            log.warning("cannot report the cluster status: %s", error)
+            wait = RETRY_SECONDS
         await asyncio.sleep(wait)

@@ -1,7 +1,7 @@
 """
-The agent's certificate, and the Secret of its own cluster in which it outlives the agent.
+The agent's certificate, and the Secret in the member cluster that preserves it across restarts.
 
-The Secret is `federation-system/federation-agent`; who may read it there can be this member at the federation.
+The Secret is `federation-system/federation-agent`. Anyone who can read it can impersonate this member.
 """
 
 import base64
@@ -22,33 +22,33 @@ from cluster.pki.validity import BACKDATE
 from federation.api.kinds import GROUP, SYSTEM_NAMESPACE
 from federation.membership.tokens import MEMBER_LABEL
 
-SECRET = "federation-agent"  # noqa: S105  (a name)
+SECRET = "federation-agent"  # noqa: S105 - a name, not a secret
 CLUSTER = f"{GROUP}/cluster"
 _SERVERS = "servers"
-"""Key in the Secret: an agent that starts while the server it was invited to is down finds the others."""
+"""Secret key for the server list, so that the agent can start while its initial server is down."""
 RENEW_AT = 0.7
-"""Of a certificate's life."""
+"""Fraction of the certificate's lifetime after which it is renewed."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Credentials:
-    """PEM texts. Never printed."""
+    """PEM-encoded credentials. Must not be logged."""
 
     authority: bytes
-    """CAs of the federation's servers."""
+    """CAs of the federation API servers."""
     certificate: bytes
     key: bytes
     begins: dt.datetime
     ends: dt.datetime
     servers: tuple[str, ...] = ()
-    """URL of each server of the federation, as far as it has told."""
+    """URLs of all known federation API servers."""
 
     @property
     def renew_at(self) -> dt.datetime:
         return self.begins + (self.ends - self.begins) * RENEW_AT
 
     def config(self, server: str) -> ClientConfig:
-        """`server` is asked first, the others when it does not answer."""
+        """Return a client configuration that tries `server` first, then the others."""
         found = ClientConfig(
             servers=self.all_servers(server), ca_data=self.authority, cert_data=self.certificate, key_data=self.key
         )
@@ -59,15 +59,15 @@ class Credentials:
 
 
 def credentials_of(authority: bytes, certificate: bytes, key: bytes, servers: Sequence[str] = ()) -> Credentials:
-    """Raises PkiError."""
+    """Build credentials from PEM data. Raises PkiError."""
     info = inspect_certificate(certificate)
-    # A certificate begins a little before it was issued, for clocks that are behind.
+    # Certificates are backdated to allow for clock skew.
     begins = min(info.not_before + BACKDATE, info.not_after)
     return Credentials(authority, certificate, key, begins, info.not_after, tuple(servers))
 
 
 async def load(member: ApiClient, cluster: str) -> Credentials | None:
-    """Those kept in the member; None without any, or with those of another name. Raises ApiError."""
+    """Load the stored credentials. Return None if they are missing, invalid or for another cluster. Raises ApiError."""
     try:
         secret = await member.get(resources.SECRETS, SECRET, namespace=SYSTEM_NAMESPACE)
     except NotFound:
@@ -84,8 +84,8 @@ async def load(member: ApiClient, cluster: str) -> Credentials | None:
         return None
 
 
-async def keep(member: ApiClient, cluster: str, credentials: Credentials) -> None:
-    """Into the member, in place of older ones. Raises ApiError."""
+async def save(member: ApiClient, cluster: str, credentials: Credentials) -> None:
+    """Store the credentials in the member cluster, replacing older ones. Raises ApiError."""
     data = {
         "ca.crt": credentials.authority,
         "tls.crt": credentials.certificate,

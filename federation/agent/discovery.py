@@ -1,7 +1,7 @@
 """
-Find the federation's CA by its pin, before there is a login. Source of the way: kubeadm's token discovery.
+Discovers the federation's CA by its pinned hash before the agent has credentials, like kubeadm token discovery.
 
-The first connection trusts nobody and sends nothing that is secret; what it brings is believed for its pin alone.
+The first connection is unverified and sends no secrets. Its response is trusted only if it matches the pin.
 """
 
 import os
@@ -19,33 +19,33 @@ from federation.membership.invite import INFO_PATH
 
 
 class DiscoveryError(Exception):
-    """The federation cannot be told from an impostor. The message says why and what to do."""
+    """The federation's identity cannot be verified. The message gives the reason and the next step."""
 
 
 @dataclass(frozen=True, slots=True)
-class Announced:
-    """What the federation tells everybody of itself, in the ConfigMap cluster-info."""
+class ClusterInfo:
+    """The public information in the federation's cluster-info ConfigMap."""
 
     authority: bytes
-    """PEM of its CAs."""
+    """The CA certificates in PEM format."""
     servers: tuple[str, ...]
-    """URL of each server. Nobody vouches for them: what is there has to have a certificate of the CA."""
+    """URLs of the API servers. The list is unauthenticated, so each server must present a certificate from the CA."""
 
 
-async def discover(server: str, pins: Collection[str], user_agent: str) -> Announced:
-    """With the pinned CAs alone. Raises DiscoveryError; ApiError when nobody answers."""
+async def discover(server: str, pins: Collection[str], user_agent: str) -> ClusterInfo:
+    """Fetch cluster-info and keep only the pinned CAs. Raises DiscoveryError, or ApiError if the request fails."""
     config = ClientConfig(servers=(server,), insecure=True).behind_proxy(os.environ)
     async with ApiClient(config, user_agent=user_agent) as client:
-        said = read_announced(await client.request("GET", INFO_PATH))
-    return Announced(pinned_authority_of(said.authority, pins), said.servers)
+        cluster_info = parse_cluster_info(await client.request("GET", INFO_PATH))
+    return ClusterInfo(pinned_authority_of(cluster_info.authority, pins), cluster_info.servers)
 
 
-async def confirmed(client: ApiClient, pins: Collection[str]) -> Announced:
-    """As a federation that is already trusted tells it: how a new CA gets around. Raises as `discover`."""
-    said = read_announced(await client.request("GET", INFO_PATH))
+async def fetch_cluster_info(client: ApiClient, pins: Collection[str]) -> ClusterInfo:
+    """Fetch cluster-info over a trusted connection, which is how a new CA is learned. Raises like `discover`."""
+    cluster_info = parse_cluster_info(await client.request("GET", INFO_PATH))
     if pins:
-        pinned_authority_of(said.authority, pins)
-    return said
+        pinned_authority_of(cluster_info.authority, pins)
+    return cluster_info
 
 
 def pinned_authority_of(bundle: bytes, pins: Collection[str]) -> bytes:
@@ -57,13 +57,13 @@ def pinned_authority_of(bundle: bytes, pins: Collection[str]) -> bytes:
         ) from error
 
 
-def read_announced(info: bytes) -> Announced:
-    """From the ConfigMap. Pure. Raises DiscoveryError."""
+def parse_cluster_info(info: bytes) -> ClusterInfo:
+    """Parse the cluster-info ConfigMap. Raises DiscoveryError."""
     try:
         text = orjson.loads(info)["data"]["kubeconfig"].encode()
-        # There are no users and contexts in it; one is made up to read the only cluster.
+        # The kubeconfig has no users or contexts, so add a context to read its only cluster.
         config = {**orjson.loads(text), "current-context": "", "contexts": [{"name": "-", "context": {"cluster": ""}}]}
         found = parse_kubeconfig(orjson.dumps(config), source=INFO_PATH, base=Path("/nonexistent"), context="-")
     except (orjson.JSONDecodeError, KeyError, TypeError, AttributeError, KubeconfigError) as error:
-        raise DiscoveryError(f"what {INFO_PATH} says cannot be read: {error!r}. Invite the cluster again.") from error
-    return Announced(found.ca_data, found.servers)
+        raise DiscoveryError(f"cannot parse {INFO_PATH}: {error!r}. Run `federate join --pull` again.") from error
+    return ClusterInfo(found.ca_data, found.servers)

@@ -1,6 +1,4 @@
-"""
-Say every two seconds that this member is well: its own API has just answered, and the federation is reached.
-"""
+"""Renews the member's heartbeat Lease every two seconds while its own API server is ready."""
 
 import asyncio
 import datetime as dt
@@ -19,22 +17,22 @@ from federation.membership.probe import probe
 log = logging.getLogger(__name__)
 
 
-async def beat(federation: ApiClient, member: ApiClient, cluster: str, refused: Callable[[], None]) -> None:
-    """Until cancelled. `refused` is called when the federation takes us for nobody."""
+async def send_heartbeats(federation: ApiClient, member: ApiClient, cluster: str, refused: Callable[[], None]) -> None:
+    """Send heartbeats until cancelled. Calls `refused` when the federation rejects the credentials."""
     failing = ""
     while True:
         began = asyncio.get_running_loop().time()
         why = await probe(member)
         if not why:
-            why = await _say(federation, cluster, refused)
+            why = await _renew_lease(federation, cluster, refused)
         if why != failing:
-            log.log(logging.WARNING if why else logging.INFO, "heartbeat: %s", why or "it goes on")
+            log.log(logging.WARNING if why else logging.INFO, "heartbeat: %s", why or "recovered")
             failing = why
         await asyncio.sleep(max(0.0, PROBE_INTERVAL - (asyncio.get_running_loop().time() - began)))
 
 
-async def _say(federation: ApiClient, cluster: str, refused: Callable[[], None]) -> str:
-    """Empty when it was heard, else why not."""
+async def _renew_lease(federation: ApiClient, cluster: str, refused: Callable[[], None]) -> str:
+    """Renew the Lease. Return an error message, or an empty string on success."""
     lease = lease_of(cluster, format_micro_time(dt.datetime.now(dt.UTC)))
     change = {"metadata": {"labels": lease["metadata"]["labels"]}, "spec": lease["spec"]}
     try:
@@ -44,7 +42,7 @@ async def _say(federation: ApiClient, cluster: str, refused: Callable[[], None])
             except NotFound:
                 await federation.create(resources.LEASES, lease)
     except TimeoutError:
-        return f"the federation does not answer within {PROBE_INTERVAL:g} s"
+        return f"the federation did not respond within {PROBE_INTERVAL:g} s"
     except (Unauthorized, Forbidden) as error:
         refused()
         return str(error)

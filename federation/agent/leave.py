@@ -1,7 +1,7 @@
 """
-The member leaves: what joining made in it goes, and the federation is told by the end of the heartbeat.
+Unregisters the member: removes the objects created by joining, then deletes the heartbeat Lease as confirmation.
 
-What runs in the cluster stays. The Namespace takes the agent with it, when that runs in it.
+Workloads are kept. Deleting the Namespace also removes the agent if it runs there.
 """
 
 import logging
@@ -20,14 +20,14 @@ log = logging.getLogger(__name__)
 
 
 async def depart(federation: ApiClient, member: ApiClient, cluster: str) -> None:
-    """Raises ApiError when the cluster does not let go of its parts; the federation is not told then."""
+    """Leave the federation. Raises ApiError, without notifying the federation, if the local cleanup fails."""
     await _clear(member)
     try:
         await federation.delete(resources.LEASES, lease_name(cluster), namespace=SYSTEM_NAMESPACE)
     except NotFound:
-        log.debug("the heartbeat is gone already")
+        log.debug("the heartbeat Lease was already deleted")
     except ApiError as error:
-        log.warning("the federation is not told that the cluster has left: %s", error)
+        log.warning("cannot notify the federation that the cluster has left: %s", error)
     log.info("cluster %s has left the federation", cluster)
 
 
@@ -42,4 +42,4 @@ async def _delete(member: ApiClient, resource: Resource, name: str) -> None:
     try:
         await member.delete(resource, name, namespace=SYSTEM_NAMESPACE)
     except NotFound:
-        log.debug("%s %s is gone already", resource.kind, name)
+        log.debug("%s %s was already deleted", resource.kind, name)

@@ -1,7 +1,7 @@
 """
-The Secrets that Placements send to this member, one watch each: the federation shows an agent no other ones.
+Watches each Secret that a Placement assigns to this member. Agents cannot read any other Secret.
 
-Looks like an informer of all Secrets, for `Templates`. Source of the way: the kubelet's watch of its Pods' Secrets.
+Presents them to `Templates` as one informer. Modelled on the kubelet's per-Secret watches.
 """
 
 import asyncio
@@ -14,19 +14,19 @@ from federation.controllers.assignments import cluster_assignment
 
 
 class PlacedSecrets(Informer):
-    """`run` in a task. `placements` is somebody else's informer, which runs."""
+    """An informer for the Secrets placed on this member. The caller runs the `placements` informer."""
 
     def __init__(self, client: ApiClient, placements: Informer, cluster: str) -> None:
         super().__init__(client, resources.SECRETS)
         self._placements, self._cluster = placements, cluster
         self._wanted: dict[Key, set[Key]] = {}
-        """Secret -> Placements that send it."""
+        """The Placements that assign each Secret."""
         self._watches: dict[Key, asyncio.Task[None]] = {}
         self._changed = asyncio.Event()
         placements.add_handler(self._placed, lambda _, new: self._placed(new), self._dropped)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         await self._placements.wait_synced()
         async with asyncio.TaskGroup() as tasks:
             first = [self._watch_one(tasks, key) for key in list(self._wanted)]

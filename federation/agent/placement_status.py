@@ -1,8 +1,8 @@
 """
-Writes what this member has into Placements' status: its own entry, by server-side apply, so that no writes collide.
+Writes this member's entry in Placement statuses by server-side apply, so that writers never conflict.
 
-What is written already is not written again; changes of one object that come together are one write. The conditions
-over all members are the apiserver's to work out (federation.apiserver.member_restriction).
+Unchanged entries are skipped, and rapid changes to one object are batched. The API server computes the aggregate
+conditions (federation.apiserver.member_restriction).
 """
 
 import asyncio
@@ -17,44 +17,44 @@ from federation.api.kinds import VERSION
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTERS, PLACEMENTS
 from federation.controllers.assignments import APPLIED, GONE
 from federation.controllers.member_sync.deletion_brake import CONFIRM
-from federation.controllers.member_sync.reports import Found
+from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.member_sync.sources import Sources
 
 log = logging.getLogger(__name__)
 
-GATHER, QUIET = 0.02, 0.5
-"""Seconds that a report waits for others of the same object: when somebody waits for it, and when nobody does."""
+URGENT_DELAY, NORMAL_DELAY = 0.02, 0.5
+"""Seconds to batch reports for one object: for urgent states, and for all others."""
 WORKERS = 4
 
 
 class AgentReporter:
-    """`run` in a task. Satisfies `federation.controllers.member_sync.reports.Reporter`."""
+    """Implements `federation.controllers.member_sync.reports.Reporter` for the agent."""
 
     def __init__(self, client: ApiClient, cluster: str, sources: Sources) -> None:
         self._client, self._cluster, self._sources = client, cluster, sources
-        self._found: dict[Key, Found | None] = {}
+        self._found: dict[Key, MemberStatus | None] = {}
         self._confirmed = asyncio.Event()
-        """What deletions were confirmed for is done."""
+        """Set when the confirmed deletions are complete."""
         self._queue: WorkQueue[Key] = WorkQueue(base_backoff=0.2, max_backoff=15.0)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(run_workers("reports", self._queue, self._write, workers=WORKERS), name="reports")
-            tasks.create_task(self._take_confirmation(), name="confirmation of deletions")
+            tasks.create_task(self._clear_confirmation(), name="confirmation of deletions")
 
-    def report(self, home: Key, cluster: str, found: Found | None) -> None:
+    def report(self, home: Key, cluster: str, found: MemberStatus | None) -> None:
         if cluster != self._cluster:
             return
         self._found[home] = found
         awaited = found is not None and found.state in (APPLIED, GONE)
-        self._queue.add_after(home, GATHER if awaited else QUIET)
+        self._queue.add_after(home, URGENT_DELAY if awaited else NORMAL_DELAY)
 
     def confirmation_used(self, cluster: str) -> None:
         if cluster == self._cluster:
             self._confirmed.set()
 
-    async def _take_confirmation(self) -> None:
+    async def _clear_confirmation(self) -> None:
         while True:
             await self._confirmed.wait()
             self._confirmed.clear()
@@ -62,7 +62,7 @@ class AgentReporter:
             try:
                 await self._client.patch(CLUSTERS, self._cluster, patch)
             except ApiError as error:
-                log.warning("the Cluster keeps its annotation %s, remove it: %s", CONFIRM, error)
+                log.warning("cannot remove annotation %s from the Cluster; remove it manually: %s", CONFIRM, error)
 
     async def _write(self, home: Key) -> None:
         placement = self._sources.placement(home)
@@ -77,9 +77,9 @@ class AgentReporter:
         try:
             await self._apply(home, placement, wanted)
         except NotFound:
-            log.debug("Placement %s is gone", home)
+            log.debug("Placement %s was deleted", home)
         except ApiError:
-            self._found.setdefault(home, found)  # what came meanwhile is newer
+            self._found.setdefault(home, found)  # a report that arrived in the meantime is newer
             raise
 
     async def _apply(self, home: Key, placement: Object, entries: list[Object]) -> None:

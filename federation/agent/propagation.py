@@ -1,6 +1,4 @@
-"""
-Propagation in pull mode: one sync, which reads from the federation and writes into the own cluster.
-"""
+"""Propagation in pull mode: one member sync that reads from the federation and writes to the local cluster."""
 
 import asyncio
 import logging
@@ -18,18 +16,20 @@ from federation.controllers.member_sync.member_sync import MemberSync
 from federation.controllers.member_sync.sources import Sources, informers
 from federation.controllers.templates import Templates
 
-LOOK = 2.0  # seconds between looks at what the sync has found
+POLL_SECONDS = 2.0  # seconds between checks of the sync's conditions
 log = logging.getLogger(__name__)
 
 
-async def carry(reading: ApiClient, writing: ApiClient, member: ApiClient, cluster: str, clusters: Informer) -> None:
+async def propagate(
+    reading: ApiClient, writing: ApiClient, member: ApiClient, cluster: str, clusters: Informer
+) -> None:
     """
-    Until cancelled.
+    Run propagation until cancelled.
 
     Args:
-        reading: The federation's, with connections enough for a watch a kind and a placed Secret.
-        writing: The federation's.
-        clusters: Of Cluster objects; somebody else runs it.
+         reading: Federation client with enough connections for one watch per kind and per placed Secret.
+         writing: Federation client for status updates.
+         clusters: Informer of Clusters, run by the caller.
     """
     read = informers(reading)
 
@@ -49,18 +49,18 @@ async def carry(reading: ApiClient, writing: ApiClient, member: ApiClient, clust
         await sources.wait_synced()
         while True:
             sync = MemberSync(cluster, member, sources, reporter)
-            telling = tasks.create_task(_tell_conditions(writing, cluster, sync, clusters), name="conditions")
+            reporting = tasks.create_task(_report_conditions(writing, cluster, sync, clusters), name="conditions")
             try:
                 await sync.run()
             except Exception:
-                log.exception("the sync failed and is started again")
+                log.exception("the sync failed; restarting it")
             finally:
-                telling.cancel()
+                reporting.cancel()
             await asyncio.sleep(RESTART)
 
 
-async def _tell_conditions(federation: ApiClient, cluster: str, sync: MemberSync, clusters: Informer) -> None:
-    """What the sync found that concerns the whole member, when it changes. Until cancelled."""
+async def _report_conditions(federation: ApiClient, cluster: str, sync: MemberSync, clusters: Informer) -> None:
+    """Report the sync's cluster-wide conditions whenever they change, until cancelled."""
     while True:
         found = [{"type": one.type, "reason": one.reason, "message": one.message} for one in sync.conditions]
         status = (clusters.get(Key("", cluster)) or {}).get("status") or {}
@@ -69,5 +69,5 @@ async def _tell_conditions(federation: ApiClient, cluster: str, sync: MemberSync
                 change = {"status": {"agentConditions": found}}
                 await federation.patch(CLUSTERS, cluster, change, subresource="status")
             except ApiError as error:
-                log.warning("what waits in the cluster is not told: %s", error)
-        await asyncio.sleep(LOOK)
+                log.warning("cannot report the agent's conditions: %s", error)
+        await asyncio.sleep(POLL_SECONDS)

@@ -1,7 +1,7 @@
 """
-Ask the federation for an agent's certificate.
+Requests an agent certificate from the federation.
 
-Whoever the client is asks: a bootstrap token, the agent with its present certificate, or one that comes back.
+The client authenticates with a bootstrap token, the current certificate, or proof of an expired one.
 """
 
 import base64
@@ -12,16 +12,18 @@ from cluster.pki.issue import CertificateContent, KeyPair
 from federation.membership import agents
 
 
-async def ask(client: ApiClient, cluster: str, identity: str, server: str, authority: bytes = b"") -> KeyPair:
+async def request_certificate(
+    client: ApiClient, cluster: str, identity: str, server: str, authority: bytes = b""
+) -> KeyPair:
     """
-    A new key and the certificate for it.
+    Generate a key and request a certificate for it.
 
     Args:
-        identity: The uid of the member's kube-system.
-        server: Where the member's API is, for others.
-        authority: PEM of the CA by which that is known.
+         identity: The UID of the member's kube-system.
+         server: External URL of the member's API server.
+         authority: CA of that server in PEM format.
 
-    Raises DeniedError, ApiError, TimeoutError.
+    Raises DeniedError, ApiError or TimeoutError.
     """
     return await ask_for_certificate(
         client,

@@ -1,8 +1,8 @@
 """
-The federation's own kinds, as definitions that its apiserver serves like custom resources.
+Definitions of the federation's own kinds, which its API server serves like custom resources.
 
-Files hold one definition each. Policies and placements exist in a namespace and cluster-wide; the cluster-wide twin
-is made from the namespaced one.
+Each file holds one definition. The cluster-scoped variants of policies and Placements are derived from the namespaced
+ones.
 """
 
 import functools
@@ -18,25 +18,25 @@ GROUP = "federation.hanse.io"
 VERSION = f"{GROUP}/v1beta1"
 CLUSTER_VERSION = "federation/v1beta1"
 SYSTEM_NAMESPACE = "federation-system"
-_TWINS = ("PropagationPolicy", "OverridePolicy", "DNSPolicy", "Placement")
+_CLUSTER_SCOPED_KINDS = ("PropagationPolicy", "OverridePolicy", "DNSPolicy", "Placement")
 
 
 @functools.cache
 def definitions() -> tuple[Object, ...]:
-    """Every definition, established, in the order of names. Shared; nobody may change them."""
+    """Return all definitions, established and sorted by name. The result is shared and must not be modified."""
     found: dict[str, Object] = {}
-    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # a tenth of the time, at the start of every command
+    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # ten times faster, which matters at command startup
     for path in sorted((Path(__file__).parent / "definitions").glob("*.yaml")):
         definition = yaml.load(path.read_text(), Loader=loader)  # noqa: S506
         found[definition["metadata"]["name"]] = definition
-    for kind in _TWINS:
+    for kind in _CLUSTER_SCOPED_KINDS:
         twin = cluster_wide(next(one for one in found.values() if one["spec"]["names"]["kind"] == kind))
         found[twin["metadata"]["name"]] = twin
     return tuple(established(found[name]) for name in sorted(found))
 
 
 def cluster_wide(definition: Object) -> Object:
-    """The same kind, without namespace and called Cluster…"""
+    """Return the cluster-scoped variant of a definition, with `Cluster` prefixed to its names."""
     twin: Object = copy_object(definition)
     names: dict[str, Any] = twin["spec"]["names"]
     names["plural"], names["singular"] = f"cluster{names['plural']}", f"cluster{names['singular']}"

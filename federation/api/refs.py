@@ -1,4 +1,4 @@
-"""How an object of the federation is called, whichever version of it is read; and where its Placement is. Pure."""
+"""Version-independent object references, and the keys of their Placements. Pure."""
 
 from typing import NamedTuple
 
@@ -8,7 +8,7 @@ from federation.api.resources import CLUSTER_PLACEMENTS, PLACEMENTS, placement_n
 
 
 class Ref(NamedTuple):
-    """One object; the namespace of a cluster-scoped one is empty."""
+    """A reference to one object. The namespace is empty for a cluster-scoped object."""
 
     group: str
     kind: str
@@ -21,13 +21,13 @@ class Ref(NamedTuple):
 
 
 def ref_of(obj: Object) -> Ref:
-    """Of an object with apiVersion and kind."""
+    """Return the reference to an object that has apiVersion and kind."""
     metadata = obj["metadata"]
     return Ref(group_of(obj["apiVersion"]), obj["kind"], metadata.get("namespace") or "", metadata["name"])
 
 
 def ref_of_template(placement: Object) -> Ref:
-    """Of the object that a Placement or ClusterPlacement is about."""
+    """Return the reference to the resource template of a Placement or ClusterPlacement."""
     template = placement["spec"]["template"]
     return Ref(group_of(template["apiVersion"]), template["kind"], template.get("namespace") or "", template["name"])
 
@@ -37,7 +37,7 @@ def group_of(api_version: str) -> str:
 
 
 def placement_key(ref: Ref) -> Key:
-    """Where the Placement is, in `placement_resource`."""
+    """Return the key of the object's Placement in `placement_resource`."""
     return Key(ref.namespace, placement_name(ref.group, ref.kind, ref.name))
 
 
@@ -47,8 +47,8 @@ def placement_resource(ref: Ref) -> Resource:
 
 def outliving_key(ref: Ref) -> Key:
     """
-    Where the tombstones of an object are once its namespace is gone: among the ClusterPlacements.
+    Return the key of the ClusterPlacement that holds an object's tombstones after its namespace is deleted.
 
-    Kinds have a namespace or have none, and no namespace holds a dot: no other ClusterPlacement is called so.
+    The name cannot collide: a kind is either namespaced or not, and namespace names contain no dots.
     """
     return Key("", placement_name(ref.group, ref.kind, f"{ref.namespace}.{ref.name}"))

@@ -1,4 +1,4 @@
-"""The federation's own resources, for clients; and what a Placement is called."""
+"""Client resources for the federation's own kinds, and the naming of Placements."""
 
 import functools
 import hashlib
@@ -39,9 +39,9 @@ CLUSTER_DNS_POLICIES = _named("clusterdnspolicies")
 DNS_RECORD_SETS = _named("dnsrecordsets")
 
 
-@functools.lru_cache(1024)  # one object is asked for several times in a row
+@functools.lru_cache(1024)  # called several times in a row for the same object
 def placement_name(group: str, kind: str, name: str) -> str:
-    """`deployment.apps-web`, `configmap-web`; hashed where the name is too long or no name for objects of this kind."""
+    """Return a name such as `deployment.apps-web` or `configmap-web`, hashed if it would be too long or invalid."""
     prefix = f"{kind.lower()}.{group}" if group else kind.lower()
     found = f"{prefix}-{name}"
     if len(found) <= _MAX_NAME and _NAME.fullmatch(found) and not _looks_hashed(name):

@@ -1,7 +1,7 @@
 """
-`python -m federation.apiserver --etcd-servers=…`: the federation's API, with the flags of a cluster's.
+The federation API server: `python -m federation.apiserver --etcd-servers=…`.
 
-One flag is its own: --federation-name, which the board shows.
+Accepts the cluster API server's flags plus --federation-name, which the dashboard displays.
 """
 
 import sys
@@ -18,7 +18,7 @@ OWN_FLAG = "--federation-name"
 
 
 def _split(arguments: Sequence[str]) -> tuple[str, list[str]]:
-    """The value of the flag that is its own, and all other arguments: those have one parser, that of a cluster's."""
+    """Separate the value of --federation-name from the arguments for the cluster API server's parser."""
     name, others = "", []
     rest = iter(arguments)
     for one in rest:
@@ -32,11 +32,11 @@ def _split(arguments: Sequence[str]) -> tuple[str, list[str]]:
 
 
 def main(arguments: list[str]) -> int:
-    """The exit code."""
+    """Run the server and return the exit code."""
     name, others = _split(arguments)
 
     def profile() -> "Profile":
-        from federation.apiserver.profile import profile as made  # a wrong flag is told without loading any of it
+        from federation.apiserver.profile import profile as made  # imported late so that flag errors are fast
 
         return made(name)
 

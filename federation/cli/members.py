@@ -102,7 +102,7 @@ def join(
             click.echo(line)
 
 
-def _print_invitation(invited: "Invited", image: str, as_json: bool) -> None:
+def _print_invitation(invited: "InviteResult", image: str, as_json: bool) -> None:
     if as_json:
         print_json(
             {
@@ -127,7 +127,7 @@ def _print_invitation(invited: "Invited", image: str, as_json: bool) -> None:
         )
     if not image:
         click.echo(
-            "The manifest has no Deployment (--image). Run this on a host that has the token file and reaches both APIs:"
+            "The manifest has no Deployment (--image). Run on a host with the token file that reaches both APIs:"
         )
         click.echo(f"  python -m federation.agent --kubeconfig=FILE {' '.join(invited.arguments)}")
 

@@ -75,8 +75,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         # Imported late because only the leader needs these modules.
         from federation.controllers.admit_agents import AgentCertificateController, Signer
         from federation.controllers.dns.controller import DnsOptions, run_dns_controller
-        from federation.controllers.import_services import ImportServices
-        from federation.controllers.keep_remedies import KeepRemedies
+        from federation.controllers.import_services import ServiceImportController
+        from federation.controllers.keep_remedies import ClusterRemedyController
         from federation.controllers.propagation import run_propagation
         from federation.controllers.watch_members import WatchMembers
 
@@ -84,10 +84,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(members.run(), name="members")
             tasks.create_task(run_propagation(client, members), name="propagation")
-            remedies = KeepRemedies(client, members.clusters, isolated=lambda: members.isolated)
+            remedies = ClusterRemedyController(client, members.clusters, isolated=lambda: members.isolated)
             tasks.create_task(remedies.run(), name="remedies")
             if options.multicluster_services:
-                imports = ImportServices(
+                imports = ServiceImportController(
                     members.clusters, members.secrets, client.config, isolated=lambda: members.isolated
                 )
                 tasks.create_task(imports.run(), name="imports")

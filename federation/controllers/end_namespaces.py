@@ -1,8 +1,8 @@
 """
-Ends the federation's Namespaces: templates first, then the federation's own objects, Placements never.
+Finalizes terminating Namespaces in the federation: deletes templates first, then federation objects except Placements.
 
-Placements are the placer's: it takes them away as members report, or moves what cannot be carried out yet to where it
-outlives the namespace. How a namespace is emptied: cluster.client.namespace_deletion.
+The placement controller deletes Placements as members report, or moves pending tombstones out of the namespace. See
+cluster.client.namespace_deletion for how a namespace is emptied.
 """
 
 from cluster.api.resources import Resource
@@ -14,11 +14,11 @@ from cluster.machinery.objects import Key, Object
 from federation.api.kinds import GROUP
 from federation.api.resources import PLACEMENTS
 
-RETRY = 1.0  # seconds until the next look at what was not yet gone
+RETRY = 1.0  # seconds before remaining objects are checked again
 
 
-class EndNamespaces:
-    """`run` in a task, beside the informer of Namespaces."""
+class NamespaceDeletionController:
+    """Empties terminating Namespaces. The caller runs the Namespace informer."""
 
     def __init__(self, client: ApiClient, namespaces: Informer) -> None:
         self._emptying = EmptyNamespaces(client, stage_of)
@@ -39,7 +39,7 @@ class EndNamespaces:
 
 
 def stage_of(resource: Resource) -> int | None:
-    """Policies stay until the last template has gone: without them it would be placed anew before it goes."""
+    """Return the deletion stage of a resource. Policies go last, or remaining templates would be rescheduled."""
     if resource.group != GROUP:
         return 0
     return None if resource.plural == PLACEMENTS.plural else 1

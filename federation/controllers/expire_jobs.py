@@ -1,8 +1,7 @@
 """
-Deletes Jobs of the federation that are finished and whose time to live is over.
+Deletes finished federated Jobs whose TTL has expired (see federation.placement.expiry).
 
-Members are not told that time: one that deleted its copy by itself would be given it again, and would run it again.
-Not here    when it is over (federation.placement.expiry).
+The TTL is not propagated: a member that deleted its own copy would receive the Job again and rerun it.
 """
 
 import datetime as dt
@@ -19,16 +18,15 @@ from federation.placement.expiry import expiry_of
 from federation.placement.workloads import JOB
 
 JOBS = resources.named("jobs.batch")
-LONGEST = 3600.0
-"""Seconds between looks without a reason: clocks are set, and machines sleep."""
+MAX_WAIT = 3600.0
+"""Maximum seconds between checks, because clocks can be changed and machines suspended."""
 
 
-class ExpireJobs:
+class JobTtlController:
     """
-    `run` in a task, and call `changed` for every status that was written. Who made `templates` runs them.
+    Deletes expired Jobs. Call `changed` after each status write. The caller runs `templates`.
 
-    Args:
-        read: a template with the newest status, see AggregateStatus.
+    `read` returns a template with its latest status.
     """
 
     def __init__(
@@ -43,7 +41,7 @@ class ExpireJobs:
         templates.listen(self._template_changed)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         await self._templates.wait_synced()
         for job in self._templates.list_kind(*JOB):
             self.changed(ref_of(job))
@@ -66,10 +64,10 @@ class ExpireJobs:
             return None
         left = (end - self._now()).total_seconds()
         if left > 0:
-            return Requeue(min(left, LONGEST))
+            return Requeue(min(left, MAX_WAIT))
         options = {"propagationPolicy": "Background", "preconditions": {"uid": job["metadata"]["uid"]}}
         try:
             await self._client.delete(JOBS, key.name, namespace=key.namespace, options=options)
         except (NotFound, Conflict):
-            return None  # it is gone, or another one
+            return None  # already deleted or replaced
         return None

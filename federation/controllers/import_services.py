@@ -1,9 +1,8 @@
 """
-Services that one member exports, imported by all: ServiceExport -> ServiceImport, an address and EndpointSlices.
+Imports the Services that one member exports into all members, as a ServiceImport, an address and EndpointSlices.
 
-A member that is lost does not answer any more; one that is not known yet, or while the federation takes itself to be
-cut off, keeps what it gave. Members in pull mode take part over their tunnels.
-Not here    what is imported (federation.multicluster.merge, .imported), how it is written (.writing).
+The endpoints of an unreachable member are removed. They are kept while a member's state is unknown or the federation is
+isolated. Pull-mode members are reached through their tunnels. The logic is in federation.multicluster.
 """
 
 import asyncio
@@ -31,9 +30,9 @@ log = logging.getLogger(__name__)
 
 USER_AGENT = "hanse-federation-imports"
 WRITE_SECONDS = 5.0
-"""A member that takes longer is tried again later; others do not wait for it."""
+"""Timeout for writes to one member. A slow member is retried later and does not delay the others."""
 RETRY = 5.0  # seconds
-FIRST_LOOK = 10.0  # seconds at most that the start waits for members to tell what they export
+INITIAL_SYNC_TIMEOUT = 10.0  # maximum seconds to wait at startup for members' exports
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,14 +43,14 @@ class _Watched:
     task: "asyncio.Task[None]"
 
 
-class ImportServices:
+class ServiceImportController:
     """
-    `run` in a task.
+    Reconciles ServiceImports in all members.
 
     Args:
-        clusters, secrets: informers of the federation; whoever made them runs them.
-        federation: our login there, which reaches members in pull mode over their tunnels.
-        isolated: whether the federation takes itself to be cut off from its members.
+         clusters, secrets: federation informers, run by the caller.
+         federation: federation credentials, used to reach pull-mode members through their tunnels.
+         isolated: returns whether the federation considers itself cut off from its members.
     """
 
     def __init__(
@@ -77,66 +76,66 @@ class ImportServices:
         self._wake.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         clients = MemberClients(USER_AGENT, self._federation)
         try:
             await self._clusters.wait_synced()
             await self._secrets.wait_synced()
             async with asyncio.TaskGroup() as tasks:
-                await self._settle(clients, tasks)
+                await self._sync_watches(clients, tasks)
                 waits = [asyncio.create_task(each.view.synced.wait()) for each in self._watched.values()]
                 if waits:
-                    await asyncio.wait(waits, timeout=FIRST_LOOK)
+                    await asyncio.wait(waits, timeout=INITIAL_SYNC_TIMEOUT)
                 tasks.create_task(self._controller.run(), name="imports")
                 while True:
                     await self._wake.wait()
                     self._wake.clear()
-                    await self._settle(clients, tasks)
+                    await self._sync_watches(clients, tasks)
         finally:
             await clients.close()
 
-    async def _settle(self, clients: MemberClients, tasks: asyncio.TaskGroup) -> None:
+    async def _sync_watches(self, clients: MemberClients, tasks: asyncio.TaskGroup) -> None:
         present = {cluster["metadata"]["name"]: cluster for cluster in self._clusters.list()}
         phases = {name: _phase(cluster) for name, cluster in present.items()}
         for name in [name for name in self._watched if name not in present]:
             await self._stop(name)
         for name, cluster in present.items():
             if phases[name] in (READY, SUSPECT):
-                await self._settle_one(name, cluster, clients, tasks)
+                await self._sync_watch(name, cluster, clients, tasks)
         await clients.tidy(present)
         if phases != self._phases:
             self._phases = phases
-            self._look_again()
+            self._enqueue_all()
 
-    def _look_again(self, namespace: str = "") -> None:
-        """At all that any member exports or imports, or at what it does in one namespace."""
+    def _enqueue_all(self, namespace: str = "") -> None:
+        """Enqueue every exported or imported Service, optionally in one namespace."""
         for watched in self._watched.values():
             for key in watched.view.services():
                 if namespace in ("", key.namespace):
                     self._controller.queue.add(key)
 
-    async def _settle_one(self, name: str, cluster: Object, clients: MemberClients, tasks: asyncio.TaskGroup) -> None:
+    async def _sync_watch(self, name: str, cluster: Object, clients: MemberClients, tasks: asyncio.TaskGroup) -> None:
         network = (cluster["metadata"].get("labels") or {}).get(NETWORK) or ""
         try:
             member = clients.member(cluster, self._secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster))))
         except MemberError as error:
-            log.debug("cluster %s exports and imports nothing: %s", name, error)
+            log.debug("skipping exports and imports of cluster %s: %s", name, error)
             return
         held = self._watched.get(name)
         if held is not None and held.member is member and held.network == network and not held.task.done():
             return
         if held is not None:
             await self._stop(name)
-        view = MulticlusterMember(name, network, member.client, self._controller.queue.add, self._look_again)
+        view = MulticlusterMember(name, network, member.client, self._controller.queue.add, self._enqueue_all)
         task = tasks.create_task(self._watch(view), name=f"exports of {name}")
         self._watched[name] = _Watched(member, network, view, task)
 
     async def _watch(self, view: MulticlusterMember) -> None:
-        """What a member sends may be anything; it shall cost that member alone."""
+        """Run one member's view. Malformed data from a member must not affect other members."""
         try:
             await view.run()
         except Exception:
-            log.exception("exports of cluster %s are looked at anew in %g s", view.name, RETRY)
+            log.exception("the export watch in cluster %s failed; restarting in %g s", view.name, RETRY)
             asyncio.get_running_loop().call_later(RETRY, self._wake.set)
 
     async def _stop(self, name: str) -> None:
@@ -151,23 +150,25 @@ class ImportServices:
             return None
         exports, unknown = self._exports(key)
         merged = merge(exports)
-        reachable = [each.view for each in self._watched.values() if self._is_well(each.view.name)]
+        reachable = [each.view for each in self._watched.values() if self._is_healthy(each.view.name)]
         told = [
-            self._tell(view, key, merged.conditions[view.name]) for view in reachable if view.name in merged.conditions
+            self._update_export_status(view, key, merged.conditions[view.name])
+            for view in reachable
+            if view.name in merged.conditions
         ]
-        work = [self._bring(view, key, exports, unknown) for view in reachable if view.synced.is_set()]
+        work = [self._sync_import(view, key, exports, unknown) for view in reachable if view.synced.is_set()]
         done = await asyncio.gather(*told, *work)
         waits = [each for each in done if each is not None]
         return Requeue(min(waits)) if waits else None
 
     def _exports(self, key: Key) -> tuple[list[Export], set[str]]:
-        """What every member says that is well, and who is not known: nothing may be concluded from their silence."""
+        """Return the exports of healthy members, and the members whose state is unknown and must not be assumed."""
         exports, unknown = list[Export](), set[str]()
         for name, phase in self._phases.items():
             watched = self._watched.get(name)
             if watched is None:
                 unknown |= {name} if phase in (READY, SUSPECT) or self._isolated() else set()
-            elif not self._is_well(name) and not self._isolated():
+            elif not self._is_healthy(name) and not self._isolated():
                 continue
             elif not watched.view.is_complete:
                 unknown.add(name)
@@ -175,31 +176,31 @@ class ImportServices:
                 exports.append(export)
         return exports, unknown
 
-    def _is_well(self, name: str) -> bool:
+    def _is_healthy(self, name: str) -> bool:
         return self._phases.get(name) in (READY, SUSPECT)
 
-    async def _bring(
+    async def _sync_import(
         self, view: MulticlusterMember, key: Key, exports: list[Export], unknown: set[str]
     ) -> float | None:
-        """Seconds after which the member has to be looked at again, if at all."""
+        """Update the import in one member. Return the seconds until a retry, or None."""
         merged = merge(exports)
         try:
             async with asyncio.timeout(WRITE_SECONDS):
                 if merged.spec is None:
-                    given = {each["cluster"] for each in _given(view.imports.get(key))}
+                    given = {each["cluster"] for each in _exporting_clusters(view.imports.get(key))}
                     if not given & unknown:
                         await clear(view, key)
                     return None
-                if view.has_namespace(key.namespace):  # it says when it gets one
+                if view.has_namespace(key.namespace):  # the view triggers a sync when the namespace appears
                     await bring(view, key, imported(key, merged, view.name, view.network), keep=unknown)
                 return None
         except (ApiError, TimeoutError) as error:
-            log.warning(
-                "Service %s is not imported by cluster %s: %s", key, view.name, str(error) or "it takes too long"
-            )
+            log.warning("cannot import Service %s into cluster %s: %s", key, view.name, str(error) or "timed out")
             return RETRY
 
-    async def _tell(self, view: MulticlusterMember, key: Key, conditions: list[Condition]) -> float | None:
+    async def _update_export_status(
+        self, view: MulticlusterMember, key: Key, conditions: list[Condition]
+    ) -> float | None:
         export = view.export(key)
         before = (
             {each["type"]: each for each in ((export.export.get("status") or {}).get("conditions") or ())}
@@ -214,12 +215,12 @@ class ImportServices:
                 body = {"status": {"conditions": wanted}}
                 await view.client.patch(EXPORTS, key.name, body, namespace=key.namespace, subresource="status")
         except (ApiError, TimeoutError) as error:
-            log.info("the export of Service %s in cluster %s could not be told: %s", key, view.name, error)
+            log.info("cannot update the status of ServiceExport %s in cluster %s: %s", key, view.name, error)
             return RETRY
         return None
 
 
-def _given(service_import: Object | None) -> list[Object]:
+def _exporting_clusters(service_import: Object | None) -> list[Object]:
     found: list[Object] = ((service_import or {}).get("status") or {}).get("clusters") or []
     return found
 
@@ -231,7 +232,7 @@ def _phase(cluster: Object) -> str:
 
 
 def _condition(wanted: Condition, before: Object | None, export: Export | None) -> Object:
-    """With the time since which it is so."""
+    """Build the condition, keeping lastTransitionTime if the status is unchanged."""
     since = (
         before["lastTransitionTime"]
         if before and before.get("status") == wanted.status

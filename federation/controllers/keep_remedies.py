@@ -1,8 +1,8 @@
 """
-Keeps in every Cluster's status which ClusterRemedies are in force for it; placement and names go by that.
+Records the active ClusterRemedies in each Cluster's status, for use by placement and DNS.
 
-Nothing begins and nothing ends while the federation takes itself to be cut off: what it sees of its members then is its
-own trouble. Not here    what conditions ask for (federation.membership.remedies).
+No ClusterRemedy starts or ends while the federation is isolated, because member conditions then reflect its own outage.
+federation.membership.remedies evaluates the conditions.
 """
 
 import asyncio
@@ -22,11 +22,11 @@ from federation.placement.members import member_of
 log = logging.getLogger(__name__)
 
 RETRY = 2.0
-"""Seconds after a write that failed, and between looks while the federation is cut off."""
+"""Seconds before retrying a failed write, and between checks while the federation is isolated."""
 
 
-class KeepRemedies:
-    """`run` in a task. `clusters` is run by whoever made it."""
+class ClusterRemedyController:
+    """Maintains `status.remedies` of Clusters. The caller runs the `clusters` informer."""
 
     def __init__(
         self,
@@ -47,22 +47,22 @@ class KeepRemedies:
         self._changed.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._remedies.run(), name="remedies")
             await self._remedies.wait_synced()
             await self._clusters.wait_synced()
             while True:
                 self._changed.clear()
-                again = await self._look()
+                again = await self._reconcile_all()
                 try:
                     async with asyncio.timeout(again):
                         await self._changed.wait()
                 except TimeoutError:
-                    pass  # time has come for something
+                    pass  # a timer is due
 
-    async def _look(self) -> float | None:
-        """Seconds until the next look, when nothing changes before."""
+    async def _reconcile_all(self) -> float | None:
+        """Update all Clusters and return the seconds until the next timed check, or None."""
         remedies = self._remedies.list()
         waits: list[float] = []
         for cluster in self._clusters.list():
@@ -72,7 +72,7 @@ class KeepRemedies:
             if self._isolated():
                 waits.append(RETRY)
                 continue
-            found = in_force(cluster, [one for one in remedies if _means(one, cluster)], self._now())
+            found = in_force(cluster, [one for one in remedies if _selects(one, cluster)], self._now())
             if found.again is not None:
                 waits.append(found.again)
             if list(found.entries) != known and not await self._write(cluster, list(found.entries)):
@@ -86,17 +86,17 @@ class KeepRemedies:
         try:
             await self._client.patch(CLUSTERS, name, body, subresource="status", patch_type="merge")
         except (Conflict, NotFound):
-            return False  # what is newer is on its way, and is looked at then
+            return False  # the newer version triggers another check
         except ApiError as error:
-            log.warning("remedies of cluster %s are not up to date: %s", name, error)
+            log.warning("cannot update the ClusterRemedy status of cluster %s: %s", name, error)
             return False
-        log.info("cluster %s: remedies in force are %s", name, ", ".join(one["name"] for one in entries) or "none")
+        log.info("cluster %s: active ClusterRemedies: %s", name, ", ".join(one["name"] for one in entries) or "none")
         return True
 
 
-def _means(remedy: Object, cluster: Object) -> bool:
+def _selects(remedy: Object, cluster: Object) -> bool:
     try:
         return affinity_of(remedy["spec"].get("clusterAffinity")).matches(member_of(cluster))
-    except (ValueError, KeyError, TypeError) as wrong:
-        log.warning("ClusterRemedy %s cannot be used: %s", remedy["metadata"]["name"], wrong)
+    except (ValueError, KeyError, TypeError) as error:
+        log.warning("ClusterRemedy %s is invalid: %s", remedy["metadata"]["name"], error)
         return False

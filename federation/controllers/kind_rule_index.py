@@ -1,4 +1,4 @@
-"""The KindRules of the federation, parsed once: which one counts for a kind, and what is wrong with the others."""
+"""An index of parsed KindRules: the effective rule for each kind, and why other rules are not accepted."""
 
 from collections.abc import Callable, Mapping
 
@@ -10,14 +10,14 @@ GroupKind = tuple[str, str]
 
 
 class KindRuleIndex:
-    """`informer` is run by whoever made it."""
+    """Indexes the KindRules from an informer that the caller runs."""
 
     def __init__(self, informer: Informer) -> None:
         self._informer = informer
         self._listeners: list[Callable[[GroupKind], None]] = []
         self._parsed: dict[str, KindRule] = {}
         self._in_force: Mapping[GroupKind, KindRule] = {}
-        self._faults: dict[str, str] = {}
+        self._errors: dict[str, str] = {}
         informer.add_handler(self._put, self._replace, self._remove)
 
     async def wait_synced(self) -> None:
@@ -27,26 +27,30 @@ class KindRuleIndex:
         return self._in_force.get((group, kind), NO_RULE)
 
     def listen(self, listener: Callable[[GroupKind], None]) -> None:
-        """Be told of every kind for which another rule counts."""
+        """Register a callback for each kind whose effective rule changes."""
         self._listeners.append(listener)
 
     def fault(self, name: str) -> str:
-        """Why a rule does not count; empty when it does."""
-        if name in self._faults:
-            return self._faults[name]
+        """Return why a rule is not in effect, or an empty string if it is."""
+        if name in self._errors:
+            return self._errors[name]
         rule = self._parsed.get(name)
-        counts = self.of(rule.group, rule.kind) if rule is not None else NO_RULE
-        return f"KindRule {counts.name} is older and counts for this kind" if counts.name not in ("", name) else ""
+        effective = self.of(rule.group, rule.kind) if rule is not None else NO_RULE
+        return (
+            f"KindRule {effective.name} is older and takes precedence for this kind"
+            if effective.name not in ("", name)
+            else ""
+        )
 
     def _put(self, obj: Object) -> None:
         name = obj["metadata"]["name"]
         self._parsed.pop(name, None)
-        self._faults.pop(name, None)
+        self._errors.pop(name, None)
         try:
             self._parsed[name] = kind_rule_of(obj)
         except RuleError as error:
-            self._faults[name] = str(error)
-        self._settle()
+            self._errors[name] = str(error)
+        self._recompute()
 
     def _replace(self, old: Object, new: Object) -> None:
         if old["spec"] != new["spec"] or old["metadata"]["uid"] != new["metadata"]["uid"]:
@@ -55,10 +59,10 @@ class KindRuleIndex:
     def _remove(self, obj: Object) -> None:
         name = obj["metadata"]["name"]
         self._parsed.pop(name, None)
-        self._faults.pop(name, None)
-        self._settle()
+        self._errors.pop(name, None)
+        self._recompute()
 
-    def _settle(self) -> None:
+    def _recompute(self) -> None:
         before, self._in_force = self._in_force, in_force(self._parsed.values())
         for kind in before.keys() | self._in_force.keys():
             if before.get(kind) != self._in_force.get(kind):

@@ -1,7 +1,7 @@
 """
-A queue of keys in two lanes: what a user changed comes before what a resync found.
+A work queue with two priorities, so that user changes are processed before resyncs.
 
-A key waits in one lane at most; one that is added to the fast lane leaves the slow one.
+A key is queued at most once. Adding it with high priority removes it from the low-priority queue.
 """
 
 import asyncio
@@ -14,12 +14,12 @@ K = TypeVar("K", bound=Hashable)
 
 
 class PriorityQueue(WorkQueue[K]):
-    """`add` is the fast lane, `add_slow` the other."""
+    """`add` queues a key with high priority, `add_slow` with low priority."""
 
     def __init__(self, *, base_backoff: float, max_backoff: float) -> None:
         super().__init__(base_backoff=base_backoff, max_backoff=max_backoff)
         self._slow: dict[K, None] = {}
-        """In the order in which they came."""
+        """Low-priority keys in insertion order."""
         self._shorter = asyncio.Event()
 
     def __len__(self) -> int:
@@ -31,7 +31,7 @@ class PriorityQueue(WorkQueue[K]):
 
     def add_slow(self, key: K) -> None:
         if key in self._working:
-            self.add(key)  # it has just had its turn and comes back in any case
+            self.add(key)  # it is being processed and will be requeued anyway
         elif not self._closed and key not in self._dirty and key not in self._slow:
             self._slow[key] = None
             self._wake()
@@ -40,7 +40,7 @@ class PriorityQueue(WorkQueue[K]):
         return key in self._working
 
     async def until_shorter(self, length: int) -> None:
-        """Wait until fewer keys wait."""
+        """Wait until fewer than `length` keys are queued."""
         while len(self) >= length:
             self._shorter.clear()
             await self._shorter.wait()

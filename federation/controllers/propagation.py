@@ -1,8 +1,4 @@
-"""
-Everything that brings templates into members, put together: what is read is read once, for all.
-
-Called by the federation's controller manager.
-"""
+"""Assembles and runs all propagation controllers on shared informers, for the federation controller manager."""
 
 import asyncio
 
@@ -10,15 +6,15 @@ from cluster.api import resources
 from cluster.client.informer import Informer
 from cluster.client.rest import ApiClient
 from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, KIND_RULES, PROPAGATION_POLICIES, SCALING_SCHEDULES
-from federation.controllers.end_namespaces import EndNamespaces
-from federation.controllers.expire_jobs import ExpireJobs
+from federation.controllers.end_namespaces import NamespaceDeletionController
+from federation.controllers.expire_jobs import JobTtlController
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.member_sync.controller import MemberSyncController
 from federation.controllers.member_sync.sources import Sources, informers
 from federation.controllers.member_sync.status_reporter import StatusReporter
 from federation.controllers.placement.controller import PlacementController, PlacerSources
 from federation.controllers.placement.policy_index import PolicyInformers
-from federation.controllers.scale_on_schedule import ScaleOnSchedule
+from federation.controllers.scale_on_schedule import ScalingScheduleController
 from federation.controllers.status.controller import StatusController
 from federation.controllers.status.kind_rules import KindRuleStatuses
 from federation.controllers.status.shadow_replica_sets import ShadowReplicaSets
@@ -27,8 +23,8 @@ from federation.controllers.watch_members import WatchMembers
 
 
 async def run_propagation(client: ApiClient, members: WatchMembers) -> None:
-    """Until cancelled. `members` runs beside it."""
-    # A watch a kind: they would use up the connections of everybody else.
+    """Run until cancelled. The caller runs `members`."""
+    # One watch per kind would exhaust the shared connection pool, so use a separate client.
     async with ApiClient(client.config, user_agent="hanse-federation-propagation", connections=0) as reading:
         templates = Templates(reading)
         read = informers(reading)
@@ -53,7 +49,7 @@ async def run_propagation(client: ApiClient, members: WatchMembers) -> None:
         shadows = ShadowReplicaSets(client, statuses.template)
         statuses.listen(shadows.changed)
         templates.listen(lambda ref, _: shadows.changed(ref))
-        expiring = ExpireJobs(client, templates, statuses.template)
+        expiring = JobTtlController(client, templates, statuses.template)
         statuses.listen(expiring.changed)
         propagate = MemberSyncController(sources, members.secrets, reporter)
         members.more_conditions = propagate.conditions
@@ -62,13 +58,13 @@ async def run_propagation(client: ApiClient, members: WatchMembers) -> None:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(templates.run(), name="templates")
             tasks.create_task(namespaces.run(), name="namespaces")
-            tasks.create_task(EndNamespaces(client, namespaces).run(), name="end namespaces")
+            tasks.create_task(NamespaceDeletionController(client, namespaces).run(), name="end namespaces")
             for informer in (*read.values(), policies.propagation, policies.cluster_propagation, kind_rules):
                 tasks.create_task(informer.run(), name=informer.resource.qualified)
             tasks.create_task(placer.run(), name="placer")
             tasks.create_task(KindRuleStatuses(client, kind_rules, rules).run(), name="kind rules")
             tasks.create_task(schedules.run(), name="scaling schedules")
-            tasks.create_task(ScaleOnSchedule(client, templates, schedules).run(), name="scale on schedule")
+            tasks.create_task(ScalingScheduleController(client, templates, schedules).run(), name="scale on schedule")
             tasks.create_task(reporter.run(), name="status of placements")
             tasks.create_task(statuses.run(), name="status of templates")
             tasks.create_task(shadows.run(), name="ReplicaSets for Helm")

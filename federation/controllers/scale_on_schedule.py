@@ -1,7 +1,7 @@
 """
-Carries out ScalingSchedules: at set times a template's replicas, or an autoscaler's bounds, become others.
+Executes ScalingSchedules: changes a template's replicas, or an autoscaler's bounds, at scheduled times.
 
-The placer then divides them as it divides what a user writes. Not here    what is due (placement.scaling_schedules).
+The placement controller then divides the replicas as usual. placement.scaling_schedules computes which rule is due.
 """
 
 import datetime as dt
@@ -21,13 +21,13 @@ from federation.placement.scaling_schedules import Due, change, due
 
 log = logging.getLogger(__name__)
 
-LONGEST = 3600.0
-"""Seconds between looks without a reason: clocks are set, and machines sleep."""
+MAX_WAIT = 3600.0
+"""Maximum seconds between checks, because clocks can be changed and machines suspended."""
 _MESSAGE = 4096
 
 
-class ScaleOnSchedule:
-    """`run` in a task. Who made `templates` runs them."""
+class ScalingScheduleController:
+    """Reconciles ScalingSchedules. The caller runs `templates`."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class ScaleOnSchedule:
         schedules.add_handler(self._changed, lambda _old, new: self._changed(new))
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         await self._templates.wait_synced()
         await self._schedules.wait_synced()
         await self._controller.run()
@@ -58,22 +58,22 @@ class ScaleOnSchedule:
         failures = list(found.faults)
         if found.rule is not None:
             failures += await self._scale(key, schedule["spec"]["scaleTargetRef"], found.rule)
-        await self._tell(schedule, found, failures)
+        await self._update_status(schedule, found, failures)
         if found.next_time is None:
             return None
-        return Requeue(max(0.0, min((found.next_time - now).total_seconds(), LONGEST)))
+        return Requeue(max(0.0, min((found.next_time - now).total_seconds(), MAX_WAIT)))
 
     async def _scale(self, key: Key, target: Object, rule: Object) -> list[str]:
-        """Why it was not done, if so. Raises ApiError for what may work another time."""
+        """Apply a rule and return its permanent failures. Raises ApiError for transient ones."""
         ref = Ref(group_of(target["apiVersion"]), target["kind"], key.namespace, target["name"])
         resource, template = self._templates.resource_of(ref), self._templates.get(ref)
         if resource is None or template is None:
-            return [f"rule {rule['name']}: there is no {ref}"]
+            return [f"rule {rule['name']}: {ref} not found"]
         try:
             spec = change(rule, template)
             await self._client.patch(resource, ref.name, {"spec": spec}, namespace=ref.namespace, patch_type="merge")
-        except ValueError as wrong:
-            return [str(wrong)]
+        except ValueError as error:
+            return [str(error)]
         except ApiError as refused:
             if refused.http_code >= 500 or refused.http_code == 429:
                 raise
@@ -81,7 +81,7 @@ class ScaleOnSchedule:
         log.info("%s is scaled by rule %s of ScalingSchedule %s: %s", ref, rule["name"], key, spec)
         return []
 
-    async def _tell(self, schedule: Object, found: Due, failures: list[str]) -> None:
+    async def _update_status(self, schedule: Object, found: Due, failures: list[str]) -> None:
         before = schedule.get("status") or {}
         status = dict(before)
         if found.rule is not None and found.time is not None:
@@ -99,4 +99,4 @@ class ScaleOnSchedule:
                 SCALING_SCHEDULES, key.name, body, namespace=key.namespace, subresource="status", patch_type="merge"
             )
         except NotFound:
-            return  # somebody deleted it just now
+            return  # the schedule was deleted

@@ -36,17 +36,17 @@ class QueryResult:
     warnings: tuple[str, ...]
 
 
-async def get(fleet: Fleet, asked: Query, *, as_table: bool) -> QueryResult:
+async def get(fleet: Fleet, query: Query, *, as_table: bool) -> QueryResult:
     """
     Query all members.
 
     Raises WrongInputError for an unknown kind or a name that no member has, and UnreachableError if no member responds.
     """
-    resource = await _resource(fleet, asked.kind)
-    namespace = "" if asked.all_namespaces and not asked.name else asked.namespace
-    path = resource.path(namespace, asked.name)
-    params = {"labelSelector": asked.selector} if asked.selector else {}
-    form = accept(View(TABLE if as_table else OBJECT), many=not asked.name)
+    resource = await _resource(fleet, query.kind)
+    namespace = "" if query.all_namespaces and not query.name else query.namespace
+    path = resource.path(namespace, query.name)
+    params = {"labelSelector": query.selector} if query.selector else {}
+    form = accept(View(TABLE if as_table else OBJECT), many=not query.name)
     warnings = [str(UnansweredError(name, why)) for name, why in fleet.errors.items()]
     responses: list[tuple[str, Object]] = []
     absent: list[str] = []
@@ -56,7 +56,7 @@ async def get(fleet: Fleet, asked: Query, *, as_table: bool) -> QueryResult:
             return member.name, await ask(member, path, params, form)
         except NotFound as error:
             absent.append(member.name)
-            if not asked.name:
+            if not query.name:
                 warnings.append(str(UnansweredError(member.name, error.message)))
         except (UnansweredError, ApiError) as error:
             said = error.message if isinstance(error, ApiError) else ""
@@ -65,9 +65,9 @@ async def get(fleet: Fleet, asked: Query, *, as_table: bool) -> QueryResult:
 
     results = await asyncio.gather(*(one(member) for member in fleet.members.values()))
     responses += [answer for answer in results if answer is not None]
-    _check(asked, resource, fleet, bool(responses), absent, warnings)
+    _check(query, resource, fleet, bool(responses), absent, warnings)
     if as_table:
-        return _table(responses, warnings, show_namespace=asked.all_namespaces and resource.namespaced)
+        return _table(responses, warnings, show_namespace=query.all_namespaces and resource.namespaced)
     return QueryResult((), (), tuple(_items(resource, responses)), tuple(warnings))
 
 

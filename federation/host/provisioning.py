@@ -20,7 +20,7 @@ ProgressCallback = Callable[[str], None]
 _KINDS: dict[int, type[FederateError]] = {2: WrongInputError, 3: UnfitHostError, 4: UnreachableError}
 
 
-def provision(arguments: Sequence[str], tell: ProgressCallback) -> Event:
+def provision(arguments: Sequence[str], report: ProgressCallback) -> Event:
     """
     Run `provision federation ARGUMENTS --json` and return its final event. Progress lines go to `report`.
 
@@ -33,7 +33,7 @@ def provision(arguments: Sequence[str], tell: ProgressCallback) -> Event:
         argv = [setpriv, "--pdeathsig", "KILL", *argv]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as child:
         assert child.stdout is not None  # noqa: S101 - stdout is a pipe
-        last = read_events(child.stdout, tell)
+        last = read_events(child.stdout, report)
     if child.returncode in (130, -2, -15):
         raise KeyboardInterrupt
     if last.get("event") == "error":

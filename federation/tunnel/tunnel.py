@@ -1,7 +1,7 @@
 """
 Many connections in one WebSocket, which the member holds open: the same code at both ends.
 
-Used by   federation.apiserver.tunnels, which dials, and federation.agent.tunnel_ends, which accepts.
+Used by   federation.apiserver.tunnels, which dials, and federation.agent.tunnel_client, which accepts.
 """
 
 import asyncio

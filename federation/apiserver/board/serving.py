@@ -1,4 +1,4 @@
-"""The board: a web page that shows the federation, live."""
+"""Serves the dashboard, a live web view of the federation."""
 
 import html
 from pathlib import Path
@@ -9,6 +9,6 @@ _TITLE = b"Federation board"
 
 
 def board_pages(federation: str = "") -> StaticPages:
-    """`federation`: its name, which the page has in its title, before and after somebody signs in."""
+    """Return the static pages, with the federation's name in the title even before sign-in."""
     title = f"Federation {html.escape(federation)}".encode() if federation else _TITLE
     return StaticPages("/board", Path(__file__).parent / "static", {_TITLE: title})

@@ -59,7 +59,7 @@ async def run_dns_controller(client: ApiClient, watching: WatchMembers, options:
         provider=provider,
         resolve=hostnames.addresses,
     )
-    hostnames.changed = publish.look_again
+    hostnames.changed = publish.enqueue_all
     async with asyncio.TaskGroup() as tasks:
         for informer in own:
             tasks.create_task(informer.run(), name=f"{informer.resource.plural} for names")

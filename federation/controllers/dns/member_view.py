@@ -1,10 +1,8 @@
 """
-What one member says of the Services, Ingresses and HTTPRoutes that the federation keeps in it: informers there, and
-facts made of what they know.
+Informers for the federated Services, Ingresses and HTTPRoutes in one member, and the DNS facts derived from them.
 
-Three watches a member, of managed objects alone; more of its definitions, and of Gateways and HTTPRoutes where there
-are any; one of its Nodes once a Service is reached by their addresses.
-Called by   federation.controllers.dns.member_services.    Not here    which addresses (federation.dns.addresses).
+Each member has three watches, limited to managed objects, and one for its CRDs. Gateways and HTTPRoutes are watched if
+it serves them, and Nodes once a Service uses node addresses. federation.dns.addresses selects the addresses.
 """
 
 import asyncio
@@ -26,19 +24,19 @@ log = logging.getLogger(__name__)
 
 _LABEL = "federation.hanse.io/managed"
 MANAGED = f"{_LABEL}=true"
-RETRY = 2.0  # seconds between tries to learn how the member tells of endpoints
+RETRY = 2.0  # seconds between attempts to discover the member's endpoints API
 INGRESSES = resources.named("ingresses.networking.k8s.io")
 _SERVICE_NAME = "kubernetes.io/service-name"
 
 
 class MemberView:
     """
-    `run` in a task.
+    The DNS-relevant state of one member.
 
     Args:
-        changed: hears of every Service whose facts may be others now.
-        complete: called once, when everything is known.
-        nodes: whether Nodes are needed from the start on.
+         changed: called for each Service whose facts may have changed.
+         complete: called once, after the initial sync.
+         nodes: whether to watch Nodes from the start.
     """
 
     def __init__(
@@ -69,19 +67,19 @@ class MemberView:
         return self._nodes_wanted.is_set()
 
     def keys(self) -> list[Key]:
-        ways_in = [record_key(one["kind"], key_of(one)) for one in (*self._ingresses.list(), *self._routes())]
-        return [*(key_of(service) for service in self._services.list()), *ways_in]
+        routes = [record_key(one["kind"], key_of(one)) for one in (*self._ingresses.list(), *self._routes())]
+        return [*(key_of(service) for service in self._services.list()), *routes]
 
     def _routes(self) -> Iterable[Object]:
         return (one for one in self._gateways.list(HTTP_ROUTES) if (one["metadata"].get("labels") or {}).get(_LABEL))
 
     def facts(self, key: Key, source: str = AUTO) -> ServiceFacts | None:
-        """None: not known yet."""
+        """Return the facts for a Service, Ingress or HTTPRoute, or None if they are not known yet."""
         if not self.synced or self._endpoints is None:
             return None
         found = way_in(key)
         if found is not None:
-            return self._way_in(*found)
+            return self._route_facts(*found)
         service = self._services.get(key)
         if service is None:
             return ServiceFacts((), (), 0)
@@ -91,7 +89,7 @@ class MemberView:
                 return None
         return facts_of(service, self._endpoints.by_index("service", str(key)), self._nodes.list(), source)
 
-    def _way_in(self, kind: str, key: Key) -> ServiceFacts | None:
+    def _route_facts(self, kind: str, key: Key) -> ServiceFacts | None:
         if kind == "Ingress":
             ingress = self._ingresses.get(key)
             return ingress_facts(ingress, self._ready) if ingress is not None else ServiceFacts((), (), 0)
@@ -112,7 +110,7 @@ class MemberView:
         return None if found is None else found.ready
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._services.run(), name=f"Services of {self.name}")
             tasks.create_task(self._ingresses.run(), name=f"Ingresses of {self.name}")
@@ -133,23 +131,23 @@ class MemberView:
             if not self.nodes_wanted:
                 await self._nodes_wanted.wait()
                 await self._start_nodes(tasks)
-                self._by_nodes()
-            self._nodes.add_handler(None, self._node_changed, lambda _: self._by_nodes())
+                self._notify_node_services()
+            self._nodes.add_handler(None, self._node_changed, lambda _: self._notify_node_services())
 
     async def _start_nodes(self, tasks: asyncio.TaskGroup) -> None:
         tasks.create_task(self._nodes.run(), name=f"Nodes of {self.name}")
         await self._nodes.wait_synced()
 
     async def _resource(self) -> Resource:
-        """EndpointSlices, or Endpoints where the member has none."""
+        """Return EndpointSlices, or Endpoints if the member does not serve them."""
         while True:
             try:
                 await self._client.request("GET", resources.ENDPOINT_SLICES.root)
             except NotFound:
-                log.info("cluster %s has no EndpointSlices: its Endpoints are watched", self.name)
+                log.info("cluster %s has no EndpointSlices; watching Endpoints instead", self.name)
                 return resources.ENDPOINTS
             except ApiError as error:
-                log.info("cluster %s does not say yet how it tells of endpoints: %s", self.name, error)
+                log.info("cannot discover the endpoints API of cluster %s: %s", self.name, error)
                 await asyncio.sleep(RETRY)
             else:
                 return resources.ENDPOINT_SLICES
@@ -161,33 +159,33 @@ class MemberView:
         def slices(obj: Object) -> None:
             self._changed(_service_of(obj))
             for one in (*self._ingresses.list(key_of(obj).namespace), *self._routes()):
-                way_in_to(one)
+                route_changed(one)
 
-        def way_in_to(obj: Object) -> None:
+        def route_changed(obj: Object) -> None:
             self._changed(record_key(obj["kind"], key_of(obj)))
 
         self._services.add_handler(service, lambda _, new: service(new), service)
         endpoints.add_handler(slices, lambda _, new: slices(new), slices)
-        self._ingresses.add_handler(way_in_to, lambda _, new: way_in_to(new), way_in_to)
+        self._ingresses.add_handler(route_changed, lambda _, new: route_changed(new), route_changed)
 
     def _node_changed(self, old: Object, new: Object) -> None:
-        if _reach(old) != _reach(new):  # and not by every heartbeat
-            self._by_nodes()
+        if _address_fields(old) != _address_fields(new):  # ignore heartbeats
+            self._notify_node_services()
 
-    def _by_nodes(self) -> None:
+    def _notify_node_services(self) -> None:
         for service in self._services.list():
             if wants_nodes(service, NODES):
                 self._changed(key_of(service))
 
 
 def _service_of(obj: Object) -> Key:
-    """Of an EndpointSlice the label says it; Endpoints are called as their Service is."""
+    """Return the Service of an EndpointSlice (by label) or of Endpoints (by name)."""
     key = key_of(obj)
     return Key(key.namespace, (obj["metadata"].get("labels") or {}).get(_SERVICE_NAME) or key.name)
 
 
-def _reach(node: Object) -> object:
-    """What facts depend on."""
+def _address_fields(node: Object) -> object:
+    """Return the Node fields that the facts depend on."""
     status, metadata = node.get("status") or {}, node["metadata"]
     ready = [one.get("status") for one in status.get("conditions") or () if one.get("type") == "Ready"]
     return (

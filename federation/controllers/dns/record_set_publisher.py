@@ -1,10 +1,10 @@
 """
-Keeps a DNSRecordSet for all that has names in a federation: what they answer, from where it is and how.
+Maintains a DNSRecordSet for each federated Service, Ingress and HTTPRoute that has DNS names.
 
-Reads Services, Placements, Clusters and DNS policies of the federation, and what members say of the Service. The
-federation's own name server answers from the DNSRecordSets; a zone elsewhere is brought to the same by a provider:
-first a name is written down as ours to care for, then the zone is changed, then names that are gone are forgotten.
-Not here    which records (federation.dns.endpoints), which changes (federation.dns.plan).
+Reads Services, Placements, Clusters, DNS policies and the members' Service facts. The embedded name server serves the
+DNSRecordSets directly. For an external zone, a name is first recorded in the DNSRecordSet, then the zone is updated,
+and only then are removed names dropped. federation.dns.endpoints computes the records and federation.dns.plan the
+changes.
 """
 
 import datetime as dt
@@ -37,32 +37,32 @@ from federation.membership.remedies import is_without_traffic
 log = logging.getLogger(__name__)
 
 RETRY_PROVIDER = 5.0  # seconds
-LOOK_AGAIN = 300.0  # seconds between looks at names in a zone elsewhere that nothing happened to, as far as we know
-HELD = 60.0  # seconds until names that are held back are looked at again; their confirmation is seen at once
+RESYNC_SECONDS = 300.0  # seconds between resyncs of unchanged names in an external zone
+BLOCKED_RECHECK_SECONDS = 60.0  # seconds between rechecks of blocked deletions; a confirmation takes effect immediately
 SERVICE_FOLLOWS = 30.0  # seconds
-BRAKE_HOLDS = 2.0  # seconds
+BRAKE_CACHE_SECONDS = 2.0  # seconds
 CONFIRM = "federation.hanse.io/confirm-deletions"
-SOON = 0.05  # seconds; clocks that tick coarsely shall not make us turn around in circles
+MIN_REQUEUE = 0.05  # minimum requeue delay in seconds, so that a coarse clock cannot cause a busy loop
 
 
 class MemberServices(Protocol):
-    """The members' Services and EndpointSlices, as informers in them see them."""
+    """The Services and EndpointSlices of the member clusters."""
 
     def facts(self, cluster: str, service: Key, source: str) -> ServiceFacts | None:
         """
-        None: not known (yet). Of a member that is not reached any more: what was known last.
+        Return the Service's facts, or None if unknown. An unreachable member returns its last known facts.
 
-        `source`: where addresses come from, one of those in federation.dns.addresses.
+        `source` is one of the address sources in federation.dns.addresses.
         """
 
     def on_change(self, call: Callable[[Key], None]) -> None:
-        """`call` hears of every Service whose facts changed in some member."""
+        """Register a callback for each Service whose facts change in any member."""
 
 
 @dataclass(frozen=True, slots=True)
 class PublishSettings:
     federation: str
-    """Its name, part of every name."""
+    """Name of the federation, which is part of every DNS name."""
     uid: str
     domain: str
     default_ttl: int = 5
@@ -71,7 +71,7 @@ class PublishSettings:
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """Informers at the federation's apiserver; whoever makes them runs them."""
+    """Informers on the federation API server, run by the caller."""
 
     services: Informer
     placements: Informer
@@ -81,7 +81,7 @@ class Sources:
     record_sets: Informer
     ingresses: Informer
     routes: ServedKinds
-    """HTTPRoutes, where the federation knows them."""
+    """HTTPRoutes, if the federation serves them."""
 
     @property
     def informers(self) -> tuple[Informer, ...]:
@@ -93,7 +93,7 @@ class Sources:
         return all(informer.has_synced for informer in self.informers) and self.routes.has_synced
 
     def template(self, key: Key) -> Object | None:
-        """The Service, or the way in, whose names a DNSRecordSet has."""
+        """Return the Service, Ingress or HTTPRoute that a DNSRecordSet belongs to."""
         match way_in(key):
             case None:
                 return self.services.get(key)
@@ -105,10 +105,12 @@ class Sources:
 
 class RecordSetPublisher:
     """
+    Reconciles DNSRecordSets and the external zone.
+
     Args:
-        isolated: whether the federation takes itself to be cut off from its members.
-        provider: of a zone elsewhere; None: only the federation's own server answers.
-        resolve: a load balancer's hostname -> its addresses as far as they are known.
+         isolated: returns whether the federation considers itself cut off from its members.
+         provider: the external DNS provider, or None for the embedded name server.
+         resolve: returns the known addresses of a load balancer hostname.
     """
 
     def __init__(
@@ -135,19 +137,19 @@ class RecordSetPublisher:
         self._memory: dict[Key, Memory] = {}
         self._seen_deleted: set[Key] = set()
         self._brake = (float("-inf"), False)
-        """Until when it holds what was found about Services that are missing, and that."""
+        """The cached result of the mass-deletion check, as (expiry, result)."""
         self._controller = Controller("publish-dns", self.reconcile, workers=2)
         self._listen()
 
     async def run(self) -> None:
-        """Work until cancelled; nothing is decided before every source is complete."""
+        """Wait for all sources to sync, then reconcile until cancelled."""
         for informer in self._sources.informers:
             await informer.wait_synced()
         await self._sources.routes.wait_known()
         await self._controller.run()
 
-    def look_again(self) -> None:
-        """At all that has names."""
+    def enqueue_all(self) -> None:
+        """Enqueue every object that has DNS names."""
         for one in (*self._sources.ingresses.list(), *self._sources.routes.list(HTTP_ROUTES)):
             self._controller.queue.add(record_key(one["kind"], key_of(one)))
         for informer in (self._sources.services, self._sources.record_sets):
@@ -161,10 +163,10 @@ class RecordSetPublisher:
                 self._controller.queue.add(key)
 
         def everything(_: Object) -> None:
-            self.look_again()
+            self.enqueue_all()
 
         def cluster_changed(old: Object, new: Object) -> None:
-            if _standing(old) != _standing(new):
+            if _location_and_phase(old) != _location_and_phase(new):
                 everything(new)
 
         def service_deleted(obj: Object) -> None:
@@ -192,9 +194,9 @@ class RecordSetPublisher:
         self._members.on_change(self._controller.queue.add)
 
     def route_changed(self, route: Object | None) -> None:
-        """Of the federation's HTTPRoutes; None: they came or went all together."""
+        """Handle a change to an HTTPRoute. None means that the whole kind was added or removed."""
         if route is None:
-            self.look_again()
+            self.enqueue_all()
             return
         key = record_key(route["kind"], key_of(route))
         if self._sources.template(key) is None:
@@ -202,14 +204,14 @@ class RecordSetPublisher:
         self._controller.queue.add(key)
 
     async def reconcile(self, key: Key) -> Requeue | None:
-        """Bring the DNSRecordSet of one Service or way in, and the zone elsewhere, to what they have to be."""
+        """Reconcile the DNSRecordSet and external records of one Service, Ingress or HTTPRoute."""
         service = self._sources.template(key)
         stored = self._sources.record_sets.get(key)
         old = from_spec(stored["spec"]) if stored else ()
         if stored and stored["metadata"].get("deletionTimestamp"):
-            return await self._let_go(key, stored, service)
-        if service is None and stored and self._held_back(key, stored):
-            return Requeue(HELD)
+            return await self._finalize(key, stored, service)
+        if service is None and stored and self._deletion_blocked(key, stored):
+            return Requeue(BLOCKED_RECHECK_SECONDS)
         if service is None or service["metadata"].get("deletionTimestamp"):
             self._memory.pop(key, None)
             later = await self._publish(key, old, (), stored)
@@ -239,16 +241,16 @@ class RecordSetPublisher:
         later = await self._publish(key, old, decided.records, stored)
         times = [later.after] if later else []
         if decided.again is not None:
-            times.append(max(decided.again - self._clock(), SOON))
+            times.append(max(decided.again - self._clock(), MIN_REQUEUE))
         return Requeue(min(times)) if times else None
 
-    def _held_back(self, key: Key, stored: Object) -> bool:
-        """Whether the Service is one of suspiciously many that are missing though nobody was seen to delete them."""
+    def _deletion_blocked(self, key: Key, stored: Object) -> bool:
+        """Return whether the Service is one of suspiciously many that vanished without an observed deletion."""
         if key in self._seen_deleted or (stored["metadata"].get("annotations") or {}).get(CONFIRM) == "true":
             return False
         now = self._clock()
         if now >= self._brake[0]:
-            self._brake = (now + BRAKE_HOLDS, self._brake_is_on())
+            self._brake = (now + BRAKE_CACHE_SECONDS, self._brake_is_on())
         return self._brake[1]
 
     def _brake_is_on(self) -> bool:
@@ -257,8 +259,8 @@ class RecordSetPublisher:
         on = len(missing) > BRAKE_ABOVE and 2 * len(missing) > len(every)
         if on:
             log.warning(
-                "names of %d of %d Services stay though these are missing: nobody was seen to delete them; annotate "
-                "their DNSRecordSets with %s=true to let the names go",
+                "keeping DNS records of %d of %d Services that vanished without an observed deletion; annotate "
+                "their DNSRecordSets with %s=true to delete the records",
                 len(missing),
                 len(every),
                 CONFIRM,
@@ -274,13 +276,13 @@ class RecordSetPublisher:
 
     def _member(self, name: str, key: Key, policy: DnsPolicy, memory: Memory) -> MemberFacts:
         cluster = self._sources.clusters.get(Key("", name))
-        if cluster is None:  # it left; what it had is taken out
+        if cluster is None:  # the cluster has left, so remove its targets
             return MemberFacts(name, phase="Leaving")
-        region, zones, phase = _standing(cluster)
+        region, zones, phase = _location_and_phase(cluster)
         facts = self._members.facts(name, key, policy.addresses)
         answered = name in memory.clusters
         if facts is None and answered and phase in (READY, SUSPECT):
-            # We have just started, or a watch has: what is answered holds until the member says otherwise.
+            # The controller or the watch has just started. Keep the published targets until the member reports.
             return MemberFacts(name, region, zones, phase, *memory.said_of(name), ready=1)
         if facts is None or not (facts.current or answered or phase not in (READY, SUSPECT)):
             return MemberFacts(name, region, zones, phase)
@@ -293,7 +295,7 @@ class RecordSetPublisher:
         if self._zone is None:
             await self._record_sets.store(key, new, stored)
             return None
-        # Names that go away stay written down until the zone is without them: a crash between must not lose them.
+        # Keep removed names in the DNSRecordSet until they are out of the zone, so that a crash cannot leak them.
         names = {record.name for record in new}
         going = tuple(record for record in old if record.name not in names)
         await self._record_sets.store(key, (*new, *going), stored)
@@ -301,34 +303,35 @@ class RecordSetPublisher:
         if not await self._zone.publish(key, new, touched, synced=self._sources.synced):
             return Requeue(RETRY_PROVIDER)
         if going:
-            self._hand_on(record.name for record in going)
+            self._requeue_claimants(record.name for record in going)
             now = await self._client.get(DNS_RECORD_SETS, key.name, namespace=key.namespace)
             await self._record_sets.store(key, new, now)
-        return Requeue(LOOK_AGAIN) if new else None
+        return Requeue(RESYNC_SECONDS) if new else None
 
-    async def _let_go(self, key: Key, stored: Object, service: Object | None) -> Requeue | None:
-        """Of a DNSRecordSet that is being deleted."""
+    async def _finalize(self, key: Key, stored: Object, service: Object | None) -> Requeue | None:
+        """Finalize a DNSRecordSet that is being deleted."""
         names = {record.name for record in from_spec(stored["spec"])}
         if service is not None and not service["metadata"].get("deletionTimestamp"):
-            # Somebody deletes this alone, and it is made again; unless the Service follows: its namespace ends.
+            # If only the DNSRecordSet was deleted, it is recreated. Wait first: in a terminating namespace the Service
+            # is deleted next.
             since = parse_time(stored["metadata"]["deletionTimestamp"])
             if (dt.datetime.now(dt.UTC) - since).total_seconds() < SERVICE_FOLLOWS:
                 return Requeue(RETRY_PROVIDER)
         elif self._zone:
             if not await self._zone.publish(key, (), names, synced=self._sources.synced):
                 return Requeue(RETRY_PROVIDER)
-            self._hand_on(names)
-        await self._record_sets.let_go(key, stored)
+            self._requeue_claimants(names)
+        await self._record_sets.remove_finalizer(key, stored)
         return None
 
-    def _hand_on(self, names: Iterable[str]) -> None:
-        """To whoever wished to have them as well."""
+    def _requeue_claimants(self, names: Iterable[str]) -> None:
+        """Enqueue the other Services that requested these names."""
         for key in self._zone.refused_at({*names}) if self._zone else ():
             self._controller.queue.add(key)
 
 
 def _placed(placement: Object) -> Key | None:
-    """What names its template has: the key of their DNSRecordSet."""
+    """Return the DNSRecordSet key for a Placement's template, or None if the kind has no DNS names."""
     template = placement["spec"]["template"]
     key = Key(template.get("namespace") or "", template["name"])
     kind = (template["apiVersion"], template["kind"])
@@ -342,11 +345,11 @@ def _placed_index(placement: Object) -> list[str]:
     return [] if key is None else [str(key)]
 
 
-def _standing(cluster: Object) -> tuple[str, tuple[str, ...], str]:
+def _location_and_phase(cluster: Object) -> tuple[str, tuple[str, ...], str]:
     """
-    (region, zones, phase) as membership found them; the spec's word goes before the nodes' labels.
+    Return a cluster's (region, zones, phase). The spec takes precedence over node labels.
 
-    Who gets no traffic for a remedy counts as one that cannot be reached.
+    A cluster whose traffic is blocked by a ClusterRemedy counts as unreachable.
     """
     spec, status = cluster.get("spec") or {}, cluster.get("status") or {}
     leaving = bool(cluster["metadata"].get("deletionTimestamp"))

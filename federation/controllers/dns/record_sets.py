@@ -1,9 +1,8 @@
 """
-Writes DNSRecordSets: what a Service's names answer, one object a Service, called as the Service is.
+Writes DNSRecordSets: one per Service, with the Service's name.
 
-Where a zone elsewhere follows them, a finalizer keeps an object until the zone is without its names: a namespace that
-ends would else take along the only knowledge of what has to be removed there.
-Called by   federation.controllers.dns.record_set_publisher.
+With an external zone, a finalizer keeps the object until its records are removed from the zone. Otherwise deleting a
+namespace would lose the only list of records to remove.
 """
 
 import logging
@@ -20,20 +19,17 @@ FINALIZER = "federation.hanse.io/zone"
 
 
 class RecordSets:
-    """
-    Args:
-        in_zone: whether a zone elsewhere follows.
-    """
+    """Stores DNSRecordSets. `in_zone` indicates that they are published to an external zone."""
 
     def __init__(self, client: ApiClient, *, in_zone: bool) -> None:
         self._client = client
         self._in_zone = in_zone
 
     async def store(self, key: Key, records: tuple[RecordSet, ...], stored: Object | None) -> None:
-        """Write it if it differs from what is stored; without records there is none."""
+        """Write the DNSRecordSet if it changed, or delete it if there are no records."""
         if not records:
             if stored is not None:
-                await self.let_go(key, stored)
+                await self.remove_finalizer(key, stored)
                 await self._delete(key)
             return
         spec = to_spec(records)
@@ -42,28 +38,28 @@ class RecordSets:
             metadata = {"name": key.name, "namespace": key.namespace, "finalizers": finalizers}
             obj = {"apiVersion": DNS_RECORD_SETS.api_version, "kind": "DNSRecordSet"}
             await self._client.create(DNS_RECORD_SETS, {**obj, "metadata": metadata, "spec": spec})
-        elif stored["spec"] != spec or (finalizers and not _is_kept(stored)):
+        elif stored["spec"] != spec or (finalizers and not _has_finalizer(stored)):
             metadata = {**stored["metadata"]}
             if finalizers:
                 metadata["finalizers"] = list({*(metadata.get("finalizers") or ()), *finalizers})
             await self._client.update(DNS_RECORD_SETS, {**stored, "metadata": metadata, "spec": spec})
 
-    async def let_go(self, key: Key, stored: Object) -> None:
-        """Its names are in no zone any more: it may be deleted."""
-        if _is_kept(stored):
+    async def remove_finalizer(self, key: Key, stored: Object) -> None:
+        """Remove the finalizer, after the records have been removed from the zone."""
+        if _has_finalizer(stored):
             rest = [one for one in stored["metadata"]["finalizers"] if one != FINALIZER]
             patch = {"metadata": {"finalizers": rest, "uid": stored["metadata"]["uid"]}}
             try:
                 await self._client.patch(DNS_RECORD_SETS, key.name, patch, namespace=key.namespace)
             except NotFound:
-                log.debug("the DNSRecordSet %s is gone already", key)
+                log.debug("DNSRecordSet %s was already deleted", key)
 
     async def _delete(self, key: Key) -> None:
         try:
             await self._client.delete(DNS_RECORD_SETS, key.name, namespace=key.namespace)
         except NotFound:
-            log.debug("the DNSRecordSet %s is gone already", key)
+            log.debug("DNSRecordSet %s was already deleted", key)
 
 
-def _is_kept(stored: Object) -> bool:
+def _has_finalizer(stored: Object) -> bool:
     return FINALIZER in (stored["metadata"].get("finalizers") or ())

@@ -1,8 +1,7 @@
 """
-Brings one Service's names in a zone elsewhere to what they shall answer, and tells in its DNSRecordSet how that went.
+Publishes one Service's records to an external zone, and reports the result in its DNSRecordSet.
 
-Called by   record_set_publisher.    Not here    which changes (federation.dns.plan), how they are made
-(federation.dns.providers).
+federation.dns.plan computes the changes and federation.dns.providers applies them.
 """
 
 import datetime as dt
@@ -21,73 +20,72 @@ from federation.dns.recordsets import RecordSet, by_name
 log = logging.getLogger(__name__)
 
 PUBLISHED = "Published"
-MOST_WORDS = 4000  # characters of a condition's message
+MAX_MESSAGE = 4000  # maximum length of a condition message
 
 
 class ZonePublisher:
-    """
-    Args:
-        uid: the federation's, by which it knows its names.
-    """
+    """Updates an external zone. `uid` identifies the records that this federation owns."""
 
     def __init__(self, client: ApiClient, provider: Provider, uid: str) -> None:
         self._client = client
         self._provider = provider
         self._uid = uid
         self.refused: dict[Key, dict[str, str]] = {}
-        """Service -> name -> why the zone was not changed there."""
+        """The reason for each rejected name, by Service."""
 
     async def publish(self, key: Key, records: tuple[RecordSet, ...], names: set[str], *, synced: bool) -> bool:
         """
-        Whether the zone is as it shall be, or what is in the way is somebody else's, so that trying again is no use.
+        Publish the records. Return False if a retry is needed; a name with another owner needs none.
 
         Args:
-            names: those that may have to change, gone ones too.
-            synced: everything that decided about the records is known.
+             names: the names that may need to change, including removed ones.
+             synced: whether all inputs to the records are known.
         """
         express = self._provider.express
         groups = by_name(records)
         desired = {name: Desired(express(group), str(key)) for name, group in groups.items()}
         try:
             found = await self._provider.observe(names)
-            # What is not wished any more may be another's: then it was never here.
-            observed = {name: one for name, one in found.items() if name in desired or _is_of(one, key)}
+            # A name that is no longer desired may belong to another owner. Ignore it in that case.
+            observed = {name: one for name, one in found.items() if name in desired or _is_owned_by(one, key)}
             plan = plan_changes(desired, observed, self._uid, synced=synced)
             failed = await self._provider.apply(plan.changes)
         except ProviderError as error:
-            log.warning("names of Service %s are not published: %s", key, error)
+            log.warning("cannot publish DNS records of Service %s: %s", key, error)
             await self._report(key, "ProviderFailed", str(error))
             return False
-        faults = {**plan.refused, **failed}
-        if faults != self.refused.get(key, {}):
-            for why in faults.values():
+        errors = {**plan.refused, **failed}
+        if errors != self.refused.get(key, {}):
+            for why in errors.values():
                 log.warning("Service %s: %s", key, why)
         self.refused.pop(key, None)
-        if faults:
-            self.refused[key] = faults
+        if errors:
+            self.refused[key] = errors
         omitted = dict.fromkeys(filter(None, map(self._provider.omitted, groups.values())))
-        said = "; ".join([*faults.values(), plan.why_held]).strip("; ")
-        await self._report(key, "Refused" if faults else "", said, "; ".join(["the zone has these names", *omitted]))
+        said = "; ".join([*errors.values(), plan.why_held]).strip("; ")
+        await self._report(
+            key, "Refused" if errors else "", said, "; ".join(["the records are published in the zone", *omitted])
+        )
         return not failed and not plan.held
 
     def refused_at(self, names: Collection[str]) -> list[Key]:
-        """Who was refused one of these names: as soon as it is free, somebody may have it."""
+        """Return the Services that were denied one of these names, and can retry once it is free."""
         return [key for key, refused in self.refused.items() if not refused.keys().isdisjoint(names)]
 
-    async def _report(self, key: Key, reason: str, message: str, well: str = "") -> None:
-        """As a condition of the DNSRecordSet; nothing is written when it says so already."""
+    async def _report(self, key: Key, reason: str, message: str, success_message: str = "") -> None:
+        """Set the Published condition of the DNSRecordSet if it changed."""
         try:
             stored = await self._client.get(DNS_RECORD_SETS, key.name, namespace=key.namespace)
-            status = _status(stored, reason, message[:MOST_WORDS], well[:MOST_WORDS])
+            status = _status(stored, reason, message[:MAX_MESSAGE], success_message[:MAX_MESSAGE])
             if status != stored.get("status"):
                 await self._client.patch(
                     DNS_RECORD_SETS, key.name, {"status": status}, namespace=key.namespace, subresource="status"
                 )
         except NotFound:
-            pass  # without names there is nothing to tell of
+            pass  # the DNSRecordSet was deleted
 
 
-def _is_of(there: Observed, key: Key) -> bool:
+def _is_owned_by(there: Observed, key: Key) -> bool:
     return there.owner is not None and there.owner.obj == str(key)
 
 

@@ -1,4 +1,4 @@
-"""One object that a member is to have: rendered, compared, written."""
+"""Renders one object for a member cluster, compares it with the live copy and applies it."""
 
 import time
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from cluster.machinery.objects import Object
 from federation.api.refs import Ref, group_of
 from federation.controllers.assignments import CONFLICT, FAILED, PENDING, ClusterAssignment, cluster_assignment
 from federation.controllers.member_sync import drift_backoff
-from federation.controllers.member_sync.context import Memory, SyncContext
+from federation.controllers.member_sync.context import LastSync, SyncContext
 from federation.controllers.member_sync.copies import Copy, first_difference, owners_of
 from federation.controllers.member_sync.decide import (
     Action,
@@ -17,26 +17,30 @@ from federation.controllers.member_sync.decide import (
     Apply,
     Create,
     Fail,
-    Known,
-    Look,
+    Fetch,
+    ObservedState,
     Rendered,
-    Settled,
+    SyncedState,
     Verify,
     Wait,
     decide,
 )
 from federation.controllers.member_sync.rendering import rendered_for
 from federation.controllers.member_sync.waiting import ForKind, ForObject
-from federation.controllers.member_sync.writes import Taken
+from federation.controllers.member_sync.writes import AdoptionConflict
 from federation.placement.dependencies import dependencies_of
 
-RELOOK = 60.0  # seconds between looks at what is not ours, and therefore not watched
-DRIFTS = Counter("hanse_federation_drift_corrections_total", "Changes in members that were set back.", ("cluster",))
-CONFLICTS = Counter("hanse_federation_conflicts_total", "Objects in members that nobody federated.", ("cluster",))
+CONFLICT_RECHECK_SECONDS = (
+    60.0  # seconds between rechecks of conflicting objects, which are unmanaged and so not watched
+)
+DRIFTS = Counter(
+    "hanse_federation_drift_corrections_total", "Changes in member clusters that were reverted.", ("cluster",)
+)
+CONFLICTS = Counter("hanse_federation_conflicts_total", "Conflicts with unmanaged objects in members.", ("cluster",))
 
 
 class Applier:
-    """Of one sync."""
+    """Applies objects for one member sync."""
 
     def __init__(self, context: SyncContext) -> None:
         self._context = context
@@ -45,12 +49,12 @@ class Applier:
     def forget(self, ref: Ref) -> None:
         self._drifts.pop(ref, None)
 
-    async def bring(self, ref: Ref, part: ClusterAssignment) -> None:
-        """Raises ApiError."""
+    async def sync(self, ref: Ref, part: ClusterAssignment) -> None:
+        """Sync one assigned object to the member. Raises ApiError."""
         context = self._context
         template = context.sources.template(ref)
         if template is None:
-            return  # deleted, or not read yet: the placer decides
+            return  # deleted or not yet cached; the placement controller handles it
         resource = self._resource_for(ref, part, template)
         if resource is None:
             return
@@ -60,47 +64,47 @@ class Applier:
         rendered = rendered_for(template, part, member, context.sources.overrides_for(template))
         memory = context.memory.get(ref)
         known = context.known(ref)
-        action: Action = Look()
+        action: Action = Fetch()
         for _ in range(2):
             action = decide(part, rendered, known, memory.settled if memory else None)
-            if not isinstance(action, Look):
+            if not isinstance(action, Fetch):
                 break
-            known = await context.ask(ref, resource)
-        if isinstance(action, Create) and (needed := self._first_needed(ref, template)) is not None:
+            known = await context.fetch(ref, resource)
+        if isinstance(action, Create) and (needed := self._missing_dependency(ref, template)) is not None:
             context.waiting.add(ref, ForObject(needed))
-            context.say(ref, part, PENDING, f"{needed} has to be there first")
+            context.report(ref, part, PENDING, f"waiting for {needed}")
             return
         match action:
             case Wait(why):
                 if why:
-                    context.say(ref, part, PENDING, why)
-                    context.answered(ref)
+                    context.report(ref, part, PENDING, why)
+                    context.mark_attempted(ref)
             case Fail(why):
-                context.say(ref, part, FAILED, why)
-                context.answered(ref)
+                context.report(ref, part, FAILED, why)
+                context.mark_attempted(ref)
             case _ if rendered is not None and not rendered.fault:
-                await self._carry_out(ref, part, resource, rendered, known, action)
+                await self._execute(ref, part, resource, rendered, known, action)
             case _:
-                pass  # a copy that stays as it is
+                pass  # leave the copy unchanged
 
     def _resource_for(self, ref: Ref, part: ClusterAssignment, template: Object) -> Resource | None:
-        """The member's, once its objects of the kind are read; else the object waits."""
+        """Return the member's resource once its informer has synced. Otherwise make the object wait."""
         context = self._context
         wanted = context.sources.resource(ref)
         if wanted is None or wanted.api_version != template["apiVersion"]:
-            return None  # read in another version just now: it is told again
+            return None  # the preferred version just changed; another event follows
         found = context.served.resource(wanted)
         if found is not None:
-            if context.reads(ref, found):
+            if context.is_cached(ref, found):
                 return found
             if context.served.is_slow((ref.group, ref.kind)):
-                context.say(ref, part, PENDING, f"the cluster's objects of kind {ref.kind} cannot be listed")
+                context.report(ref, part, PENDING, f"cannot list {ref.kind} objects in the cluster")
             return None
         context.waiting.add(ref, ForKind(ref.group, ref.kind))
         if context.served.known:
-            context.say(ref, part, PENDING, self._not_served(template))
+            context.report(ref, part, PENDING, self._not_served(template))
         elif context.served.silent:
-            context.say(ref, part, PENDING, "the cluster does not say which kinds it serves")
+            context.report(ref, part, PENDING, "API discovery in the cluster is not responding")
         return None
 
     def _not_served(self, template: Object) -> str:
@@ -111,10 +115,10 @@ class Applier:
             return f"the cluster serves {kind} in {', '.join(others)} and not in {version}"
         return f"the cluster does not serve {kind} in {version}"
 
-    def _first_needed(self, ref: Ref, template: Object) -> Ref | None:
-        """What is on its way into the member, too, and has to be there before: namespace, then what Pods use."""
+    def _missing_dependency(self, ref: Ref, template: Object) -> Ref | None:
+        """Return a dependency that must be created in the member first: the namespace, then objects that Pods use."""
         context = self._context
-        for needed in _needs(ref, template):
+        for needed in _dependencies(ref, template):
             if needed in context.tried or isinstance(context.served.copy(needed), Copy):
                 continue
             if context.sources.template(needed) is None:
@@ -123,8 +127,14 @@ class Applier:
                 return needed
         return None
 
-    async def _carry_out(
-        self, ref: Ref, part: ClusterAssignment, resource: Resource, rendered: Rendered, known: Known, action: Action
+    async def _execute(
+        self,
+        ref: Ref,
+        part: ClusterAssignment,
+        resource: Resource,
+        rendered: Rendered,
+        known: ObservedState,
+        action: Action,
     ) -> None:
         context = self._context
         copy = known if isinstance(known, Copy) else None
@@ -145,25 +155,25 @@ class Applier:
                     copy = context.served.wrote(ref, answer)
                 case _:
                     pass
-        except Taken as conflict:
+        except AdoptionConflict as conflict:
             CONFLICTS.inc(context.name)
-            context.say(ref, part, CONFLICT, str(conflict))
-            context.answered(ref)
-            context.queue.add_after(ref, RELOOK)
+            context.report(ref, part, CONFLICT, str(conflict))
+            context.mark_attempted(ref)
+            context.queue.add_after(ref, CONFLICT_RECHECK_SECONDS)
             return
         if copy is not None and copy.managed and part.assignment is not None:
-            self._settle(ref, part, rendered, copy)
+            self._record_synced(ref, part, rendered, copy)
 
     def _may_correct(self, ref: Ref, part: ClusterAssignment, rendered: Rendered, copy: Copy | None) -> bool:
-        """Count a correction; not while somebody changes the same field again and again."""
+        """Record a drift correction and return True, unless repeated changes to the field call for a backoff."""
         context = self._context
-        live = copy.whole() if copy is not None else None
+        live = copy.full_object() if copy is not None else None
         where = (first_difference(rendered.obj, live) if live is not None else "") or "a field"
         now = time.monotonic()
         before = self._drifts.get(ref)
         if before is not None and before.field == where and now < before.until:
-            context.say(
-                ref, part, CONFLICT, drift_backoff.words(before, owners_of(live, where) if live is not None else "")
+            context.report(
+                ref, part, CONFLICT, drift_backoff.message(before, owners_of(live, where) if live is not None else "")
             )
             context.queue.add_after(ref, before.until - now)
             return False
@@ -171,16 +181,16 @@ class Applier:
         DRIFTS.inc(context.name)
         return True
 
-    def _settle(self, ref: Ref, part: ClusterAssignment, rendered: Rendered, copy: Copy) -> None:
+    def _record_synced(self, ref: Ref, part: ClusterAssignment, rendered: Rendered, copy: Copy) -> None:
         copy.body = None
-        settled = Settled(copy.uid, rendered.hash, copy.print)
-        memory = self._context.memory[ref] = Memory(settled, part.home, part.uid, part.generation)
+        settled = SyncedState(copy.uid, rendered.hash, copy.fingerprint)
+        memory = self._context.memory[ref] = LastSync(settled, part.home, part.uid, part.generation)
         if not part.tombstones:
-            self._context.say_applied(memory, copy)
-        self._context.answered(ref)
+            self._context.report_applied(memory, copy)
+        self._context.mark_attempted(ref)
 
 
-def _needs(ref: Ref, template: Object) -> Iterator[Ref]:
+def _dependencies(ref: Ref, template: Object) -> Iterator[Ref]:
     if ref.namespace:
         yield Ref("", "Namespace", "", ref.namespace)
     for one in dependencies_of(template):

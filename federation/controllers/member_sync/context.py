@@ -1,4 +1,4 @@
-"""What the parts of one sync share: what it knows of its member, what it reads of the federation, whom it tells."""
+"""State shared by the parts of one member sync: the member's cache, the federation sources and the status reporter."""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -8,8 +8,8 @@ from cluster.machinery.objects import Key, Object
 from federation.api.refs import Ref
 from federation.controllers.assignments import APPLIED, ClusterAssignment
 from federation.controllers.member_sync.copies import Copy
-from federation.controllers.member_sync.decide import Known, Nowhere, Settled
-from federation.controllers.member_sync.reports import Found, Reporter
+from federation.controllers.member_sync.decide import Missing, ObservedState, SyncedState
+from federation.controllers.member_sync.reports import MemberStatus, Reporter
 from federation.controllers.member_sync.served_kinds import ServedKinds
 from federation.controllers.member_sync.waiting import ForKind, ForObject, Waiting
 from federation.controllers.member_sync.writes import Writer
@@ -18,12 +18,12 @@ from federation.placement.members import Member, member_of
 from federation.placement.policies import OverridePolicy
 
 
-class Reads(Protocol):
-    """`federation.controllers.member_sync.sources.Sources`, as far as one object is concerned."""
+class SourceReader(Protocol):
+    """The part of `federation.controllers.member_sync.sources.Sources` that is needed to sync one object."""
 
     def template(self, ref: Ref) -> Object | None: ...
 
-    def is_awaited(self, ref: Ref) -> bool: ...
+    def is_recently_edited(self, ref: Ref) -> bool: ...
 
     def resource(self, ref: Ref) -> Resource | None: ...
 
@@ -35,23 +35,23 @@ class Reads(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Memory:
-    """The last time an object was as it should be."""
+class LastSync:
+    """The state of an object when it was last in sync."""
 
-    settled: Settled
+    settled: SyncedState
     home: Key
     uid: str
-    """Of the template."""
+    """UID of the resource template."""
     observed: int | None
 
 
 class SyncContext:
-    """Owned by one event loop."""
+    """The shared state of one member sync. Not thread-safe."""
 
     def __init__(
         self,
         name: str,
-        sources: Reads,
+        sources: SourceReader,
         reporter: Reporter,
         queue: PriorityQueue[Ref],
         served: ServedKinds,
@@ -61,24 +61,24 @@ class SyncContext:
         self.sources, self.queue, self.served, self.writer = sources, queue, served, writer
         self._reporter = reporter
         self.waiting = Waiting(self._wake)
-        self.memory: dict[Ref, Memory] = {}
+        self.memory: dict[Ref, LastSync] = {}
         self.tried: set[Ref] = set()
-        """Objects whose first write was answered, however."""
-        self.doubtful: set[Ref] = set()
-        """What is known of them is out of date."""
+        """Objects whose first write has completed, successfully or not."""
+        self.stale: set[Ref] = set()
+        """Objects whose cached state is stale."""
         self._member: tuple[Object, Member] | None = None
-        """From which Cluster object, and what."""
+        """The cached Member, and the Cluster object it was built from."""
 
     def _wake(self, ref: Ref) -> None:
-        (self.queue.add if self.sources.is_awaited(ref) else self.queue.add_slow)(ref)
+        (self.queue.add if self.sources.is_recently_edited(ref) else self.queue.add_slow)(ref)
 
-    # --- what is known -------------------------------------------------------------------------------------
+    # Reading.
 
-    def known(self, ref: Ref) -> Known:
-        return Nowhere.UNSEEN if ref in self.doubtful else self.served.copy(ref)
+    def known(self, ref: Ref) -> ObservedState:
+        return Missing.UNSEEN if ref in self.stale else self.served.copy(ref)
 
     def member(self) -> Member | None:
-        """The member as placement sees it; None while its Cluster is not there."""
+        """Return the member as the planner sees it, or None if its Cluster does not exist."""
         cluster = self.sources.cluster(self.name)
         if cluster is None:
             return None
@@ -86,21 +86,21 @@ class SyncContext:
             self._member = (cluster, member_of(cluster))
         return self._member[1]
 
-    async def ask(self, ref: Ref, resource: Resource) -> Known:
-        """The member itself. Raises ApiError."""
+    async def fetch(self, ref: Ref, resource: Resource) -> ObservedState:
+        """Read the object directly from the member. Raises ApiError."""
         found = await self.writer.look(resource, ref)
-        self.doubtful.discard(ref)
-        return found if found is not None else Nowhere.ABSENT
+        self.stale.discard(ref)
+        return found if found is not None else Missing.ABSENT
 
-    def reads(self, ref: Ref, resource: Resource) -> bool:
-        """Whether the member's objects of this kind are known; else the object waits until they are."""
+    def is_cached(self, ref: Ref, resource: Resource) -> bool:
+        """Return whether the member's informer for this kind has synced. If not, make the object wait for it."""
         if self.served.watch(resource):
             return True
         self.waiting.add(ref, ForKind(ref.group, ref.kind))
         return False
 
-    def answered(self, ref: Ref) -> None:
-        """Who waits for this object waits no longer: it is there, or it will not be soon."""
+    def mark_attempted(self, ref: Ref) -> None:
+        """Wake the objects that wait for this one, which now exists or will not exist soon."""
         self.tried.add(ref)
         self.waiting.happened(ForObject(ref))
 
@@ -108,25 +108,25 @@ class SyncContext:
         self.memory.pop(ref, None)
         self.tried.discard(ref)
 
-    # --- what is said --------------------------------------------------------------------------------------
+    # Reporting.
 
-    def say_applied(self, memory: Memory, copy: Copy) -> None:
+    def report_applied(self, memory: LastSync, copy: Copy) -> None:
         hash_, status = memory.settled.hash, copy.status_object()
-        found = Found(APPLIED, memory.uid, hash_, copy.generation, memory.observed, status=status)
+        found = MemberStatus(APPLIED, memory.uid, hash_, copy.generation, memory.observed, status=status)
         self._reporter.report(memory.home, self.name, found)
 
-    def say(self, ref: Ref, part: ClusterAssignment, state: str, message: str) -> None:
-        """Of an object that is to be there; what is known of the copy goes with it."""
+    def report(self, ref: Ref, part: ClusterAssignment, state: str, message: str) -> None:
+        """Report the state of an assigned object, together with what is known about its copy."""
         if part.tombstones:
-            return  # until the placer has taken them away, all that counts is whether they are carried out
+            return  # while tombstones exist, only their progress is reported
         copy = self.served.copy(ref)
         if not isinstance(copy, Copy) or not copy.managed:
-            self._reporter.report(part.home, self.name, Found(state, part.uid, message=message))
+            self._reporter.report(part.home, self.name, MemberStatus(state, part.uid, message=message))
             return
         observed = copy.template_generation or None
         status = copy.status_object()
-        found = Found(state, part.uid, copy.hash, copy.generation, observed, message, status)
+        found = MemberStatus(state, part.uid, copy.hash, copy.generation, observed, message, status)
         self._reporter.report(part.home, self.name, found)
 
-    def say_of_tombstone(self, part: ClusterAssignment, state: str, uid: str, message: str = "") -> None:
-        self._reporter.report(part.home, self.name, Found(state, uid, message=message))
+    def report_tombstone(self, part: ClusterAssignment, state: str, uid: str, message: str = "") -> None:
+        self._reporter.report(part.home, self.name, MemberStatus(state, uid, message=message))

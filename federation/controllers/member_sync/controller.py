@@ -1,8 +1,8 @@
 """
-Brings what was placed into the members, and what they say of it back: one sync a member, and one reporter for all.
+Runs one member sync per push-mode cluster, with a shared status reporter.
 
-A sync lives as long as its Cluster does, also while the member is lost or leaves. Members in pull mode have their
-sync in their agent. Not here    where objects go (placement/), what one sync does (member_sync.py).
+A sync runs as long as its Cluster exists, even while the member is unreachable or leaving. Pull-mode members run the
+sync in their agent. See placement/ for scheduling and member_sync.py for the sync itself.
 """
 
 import asyncio
@@ -23,12 +23,12 @@ from federation.membership.member_clients import MemberError, member_config, sec
 log = logging.getLogger(__name__)
 
 USER_AGENT = "hanse-federation-propagation"
-RESTART = 5.0  # seconds until a sync that failed is started again
+RESTART = 5.0  # seconds before a failed sync is restarted
 
 
 @dataclass(slots=True)
 class _Running:
-    """A sync's task, and how it reaches its member. The token may change while it runs."""
+    """A sync's task and client configuration. The token may change while it runs."""
 
     config: ClientConfig
     task: asyncio.Task[None]
@@ -36,30 +36,30 @@ class _Running:
 
 
 class MemberSyncController:
-    """`run` in a task; it ends when cancelled. Who made the informers runs them."""
+    """Starts and stops member syncs. The caller runs the informers."""
 
     def __init__(self, sources: Sources, secrets: Informer, reporter: Reporter) -> None:
         self._sources, self._secrets, self._reporter = sources, secrets, reporter
         self._running: dict[str, _Running] = {}
         self._changed = asyncio.Event()
-        self._faults: dict[str, str] = {}
+        self._errors: dict[str, str] = {}
         self._configs: dict[str, tuple[object, ClientConfig]] = {}
-        """How members are reached, and the versions of the objects that say so."""
+        """Cached client configurations, with the versions of the objects they were built from."""
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         for informer in (self._sources.clusters, self._secrets):
-            informer.add_handler(self._note, lambda _, new: self._note(new), self._note)
+            informer.add_handler(self._on_change, lambda _, new: self._on_change(new), self._on_change)
         await self._sources.wait_synced()
         await self._secrets.wait_synced()
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._changed.clear()
-                self._agree(tasks)
+                self._update_syncs(tasks)
                 await self._changed.wait()
 
     def conditions(self, cluster: str) -> list[Object]:
-        """What a sync has found that concerns its whole member, as conditions without their times."""
+        """Return a sync's cluster-wide conditions, without timestamps."""
         running = self._running.get(cluster)
         if running is None or running.sync is None:
             return []
@@ -68,11 +68,11 @@ class MemberSyncController:
             for one in running.sync.conditions
         ]
 
-    def _note(self, _obj: Object) -> None:
+    def _on_change(self, _obj: Object) -> None:
         self._changed.set()
 
-    def _agree(self, tasks: asyncio.TaskGroup) -> None:
-        """A sync for every member that can be reached, and no other one."""
+    def _update_syncs(self, tasks: asyncio.TaskGroup) -> None:
+        """Start a sync for every push-mode member with usable credentials, and stop all others."""
         wanted: dict[str, ClientConfig] = {}
         for cluster in self._sources.clusters.list():
             name = cluster["metadata"]["name"]
@@ -81,11 +81,11 @@ class MemberSyncController:
             try:
                 wanted[name] = self._config(name, cluster)
             except MemberError as error:
-                if self._faults.get(name) != str(error):
-                    log.warning("nothing can be propagated to cluster %s: %s", name, error)
-                self._faults[name] = str(error)
+                if self._errors.get(name) != str(error):
+                    log.warning("cannot propagate to cluster %s: %s", name, error)
+                self._errors[name] = str(error)
             else:
-                self._faults.pop(name, None)
+                self._errors.pop(name, None)
         for name in [name for name in self._running if name not in wanted]:
             self._configs.pop(name, None)
             self._running.pop(name).task.cancel()
@@ -97,11 +97,11 @@ class MemberSyncController:
             before = running.task if running is not None else None
             if before is not None:
                 before.cancel()
-            task = tasks.create_task(self._keep(name, config, before), name=f"sync of {name}")
+            task = tasks.create_task(self._run_sync(name, config, before), name=f"sync of {name}")
             self._running[name] = _Running(config, task)
 
     def _config(self, name: str, cluster: Object) -> ClientConfig:
-        """Raises MemberError. Clusters' statuses change all the time, and a kubeconfig takes a while to read."""
+        """Return the member's client configuration, cached because statuses change often. Raises MemberError."""
         metadata, secret = cluster["metadata"], self._secrets.get(Key(SYSTEM_NAMESPACE, secret_name(cluster)))
         version = secret["metadata"].get("resourceVersion") if secret is not None else None
         seen = (metadata.get("uid"), metadata.get("generation"), version)
@@ -110,8 +110,8 @@ class MemberSyncController:
             known = self._configs[name] = (seen, member_config(cluster, secret))
         return known[1]
 
-    async def _keep(self, name: str, config: ClientConfig, before: asyncio.Task[None] | None) -> None:
-        """A sync that runs; a fault of it is no fault of the others."""
+    async def _run_sync(self, name: str, config: ClientConfig, before: asyncio.Task[None] | None) -> None:
+        """Run one sync and restart it on failure, without affecting the others."""
         if before is not None:
             await asyncio.wait([before])
 
@@ -127,7 +127,7 @@ class MemberSyncController:
             try:
                 await sync.run()
             except Exception:
-                log.exception("the sync to cluster %s failed and is started again", name)
+                log.exception("the sync to cluster %s failed; restarting it", name)
             finally:
                 await client.close()
             await asyncio.sleep(RESTART)

@@ -1,9 +1,9 @@
 """
-What is remembered of an object in a member: little, because there are as many as members and objects together. Pure.
+A compact record of an object in a member cluster. One is kept per object and member, so it must be small. Pure.
 
-Whether somebody changed what is ours is told by its print: a digest of the fields that the federation applied and
-still owns, and of their values. Field ownership is the server's own answer and needs no schema. Of an object without
-it (a server without server-side apply) the print is of everything but its status.
+Drift is detected by a fingerprint: a digest of the fields that the federation applied and still owns, and of their
+values. Field ownership comes from the server and needs no schema. Without server-side apply, the fingerprint covers
+everything except the status.
 """
 
 import hashlib
@@ -18,40 +18,40 @@ from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID
 
 FIELD_MANAGER = "federation"
 HANDED_OVER = "federation-handed-over"
-"""Who holds a field that we let go of, until whoever it is for writes it."""
+"""Field manager that holds a field the federation has released, until its new owner writes it."""
 ADOPTED = "federation.hanse.io/adopted"
-"""Annotation with the value "true" on what was there before the federation was."""
+"""Annotation, set to "true" on objects that existed before the federation adopted them."""
 TEMPLATE_GENERATION = "federation.hanse.io/template-generation"
-"""Annotation: generation of the template at the last write. Not part of the hash: it alone is no reason to write."""
+"""Annotation: the template's generation at the last write. Excluded from the hash, so it never causes a write."""
 LAST_APPLIED = "federation.hanse.io/last-applied"
-"""Annotation: what was written last, for servers that do not remember who set which field."""
+"""Annotation: the last applied object, for servers that do not track field ownership."""
 _VOLATILE = ("resourceVersion", "managedFields", "generation", "uid", "creationTimestamp")
 
 
 @dataclass(slots=True)
 class Copy:
-    """An object in a member."""
+    """An object in a member cluster."""
 
     uid: str
     version: str
     generation: int = 0
     deleting: bool = False
     managed: bool = False
-    """It carries our label."""
+    """The object has the federation's managed label."""
     template_uid: str = ""
     template_generation: int = 0
     hash: str = ""
-    """Of what was rendered when it was written last."""
+    """Hash of the rendered object at the last write."""
     adopted: bool = False
     owned: bool = False
-    """We wrote it ourselves, and nobody copied it from what we wrote."""
-    print: bytes = b""
+    """The federation wrote this object itself; it is not a third party's duplicate of a managed object."""
+    fingerprint: bytes = b""
     status: bytes = b""
-    """JSON; empty where there is none."""
+    """The status as JSON, or empty."""
     body: bytes | None = None
-    """The whole object as JSON; given up once it was compared."""
+    """The full object as JSON. Dropped after the first comparison."""
 
-    def whole(self) -> Object | None:
+    def full_object(self) -> Object | None:
         found: Object | None = orjson.loads(self.body) if self.body is not None else None
         return found
 
@@ -61,7 +61,7 @@ class Copy:
 
 
 def copy_of(obj: Object) -> Copy:
-    """Of an object as a server sent it, managedFields included."""
+    """Build a Copy from an object as the server returned it, including managedFields."""
     metadata = obj["metadata"]
     annotations = metadata.get("annotations") or {}
     status = obj.get("status")
@@ -77,49 +77,49 @@ def copy_of(obj: Object) -> Copy:
         hash=annotations.get(APPLIED) or "",
         adopted=annotations.get(ADOPTED) == "true",
         owned=own_fields(obj) is not None or LAST_APPLIED in annotations,
-        print=print_of(obj),
+        fingerprint=fingerprint_of(obj),
         status=_packed(status) if isinstance(status, dict) and status else b"",
         body=_packed(obj),
     )
 
 
 def _packed(obj: Object) -> bytes:
-    """JSON in just as many bytes as it has: orjson leaves its buffer of at least 4 KiB attached to what it returns."""
+    """Serialize to exactly sized bytes. orjson's result otherwise keeps a buffer of at least 4 KiB."""
     return bytes(memoryview(orjson.dumps(obj)))
 
 
 def slim(obj: Object, copy: Copy | None = None) -> Object:
-    """What an informer keeps of an object: enough for its key and its version, and the Copy."""
+    """Reduce an object to what the informer stores: its key, its version and the Copy."""
     metadata = obj["metadata"]
     kept = {name: metadata[name] for name in ("name", "namespace", "uid", "resourceVersion") if name in metadata}
     return {"metadata": kept, "copy": copy if copy is not None else copy_of(obj)}
 
 
 def copy_in(kept: Object) -> Copy:
-    """The Copy in what `slim` made."""
+    """Return the Copy from a `slim` object."""
     found: Copy = kept["copy"]
     return found
 
 
 def own_fields(obj: Object) -> Object | None:
-    """FieldsV1 of what we applied and still own; None when nobody says."""
+    """Return the FieldsV1 that the federation applied and still owns, or None if there is no such entry."""
     for entry in obj["metadata"].get("managedFields") or ():
-        ours = entry.get("manager") == FIELD_MANAGER and entry.get("operation") == "Apply"
-        if ours and not entry.get("subresource"):
+        managed = entry.get("manager") == FIELD_MANAGER and entry.get("operation") == "Apply"
+        if managed and not entry.get("subresource"):
             fields: Object | None = entry.get("fieldsV1")
             return fields
     return None
 
 
 def owns(obj: Object, path: Iterable[str]) -> bool:
-    """Whether we applied the field at a path, and still own it."""
+    """Return whether the federation applied the field at `path` and still owns it."""
     found: Object | None = own_fields(obj)
     for name in path:
         found = (found or {}).get(f"f:{name}")
     return found is not None
 
 
-def print_of(obj: Object) -> bytes:
+def fingerprint_of(obj: Object) -> bytes:
     fields = own_fields(obj)
     if fields is None:
         metadata = {name: value for name, value in obj["metadata"].items() if name not in _VOLATILE}
@@ -130,7 +130,7 @@ def print_of(obj: Object) -> bytes:
 
 
 def project(value: Any, fields: Object) -> Any:
-    """The value without what the fields do not name."""
+    """Return the parts of `value` that `fields` names."""
     if not fields:
         return value
     if isinstance(value, dict):
@@ -145,7 +145,7 @@ def project(value: Any, fields: Object) -> Any:
 
 
 def item_of(items: list[Any], key: str) -> Any:
-    """The item of a list that a path element (`k:{…}`, `v:…`, `i:…`) calls; None when it is not there."""
+    """Return the list item that a path element (`k:{…}`, `v:…`, `i:…`) identifies, or None."""
     kind, text = key[:2], key[2:]
     if kind == "k:":
         wanted = orjson.loads(text)
@@ -163,10 +163,10 @@ def _has(item: Object, wanted: Object) -> bool:
 
 def first_difference(wanted: Object, live: Object) -> str:
     """
-    Where an object is not as it was applied, or no longer ours; empty when it is as it should be.
+    Return the path of the first field that differs or has another owner, or an empty string if there is none.
 
-    `live` with its managedFields. A value that its server writes in another way (`1000m`, `1`) counts as different:
-    only the server can tell.
+    `live` must include managedFields. A value that the server normalizes (`1000m`, `1`) counts as different, because
+    only the server can compare it.
     """
     fields = own_fields(live)
     if fields is None:
@@ -210,7 +210,7 @@ def _list_difference(wanted: list[Any], live: list[Any], fields: Object, path: s
 
 
 def _element(item: Any, fields: Object) -> tuple[str, Object] | None:
-    """The path element that means the item. A key that it leaves out has its default, which only the server knows."""
+    """Return the path element for the item. Omitted keys match anything, as only the server knows their defaults."""
     for key, node in fields.items():
         if key.startswith("v:") and orjson.loads(key[2:]) == item:
             return key, node
@@ -222,7 +222,7 @@ def _element(item: Any, fields: Object) -> tuple[str, Object] | None:
 
 
 def owners_of(live: Object, path: str) -> str:
-    """Managers beside us that own something at or above a dotted path, for messages; empty when nobody says."""
+    """Return the other field managers of a dotted path, for messages. Empty if unknown."""
     names = []
     for entry in live["metadata"].get("managedFields") or ():
         if entry.get("manager") == FIELD_MANAGER and entry.get("operation") == "Apply":

@@ -1,8 +1,8 @@
 """
-What to do about one object in one member. Pure: what is wished, what is there and what is remembered go in.
+Decides the action for one object in one member, from its desired, observed and last synced state. Pure.
 
-A member's object is deleted or let go before anything is applied under its name; nothing is written where the hash of
-what is rendered is the one in the member and nobody touched what is ours.
+An old object is deleted or released before anything is applied under its name. Nothing is written if the rendered hash
+matches the member's and the managed fields are unchanged.
 """
 
 from dataclasses import dataclass
@@ -16,80 +16,80 @@ from federation.placement.kind_rules import Path
 NAMESPACE = ("", "Namespace")
 
 
-class Nowhere(Enum):
-    """Instead of a Copy."""
+class Missing(Enum):
+    """The reasons why there is no Copy."""
 
     UNSEEN = "unseen"
-    """None that carries our label; another one may be there."""
+    """No managed object is cached, but an unmanaged one may exist."""
     ABSENT = "absent"
-    """The member was asked: nothing has this name."""
+    """A live read found no object with this name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rendered:
-    """What the member is to have, sealed; or why there is nothing to write."""
+    """The desired object for the member with its hash, or a rendering error."""
 
     obj: Object
     hash: str
     fault: str = ""
     autoscaled: Path = ()
-    """Where the replicas are that an autoscaler of the member sets, and nothing else; empty where none does."""
+    """Path of the replica count if only a member's autoscaler sets it; otherwise empty."""
     initial: int | None = None
-    """What they start with."""
+    """The initial replica count."""
     least: int = 0
-    """What they are brought to now, where there are fewer."""
+    """The minimum replica count to scale up to now."""
 
 
 @dataclass(frozen=True, slots=True)
-class Settled:
-    """What the last write, or the last comparison, left in the member."""
+class SyncedState:
+    """The state of the member's object after the last write or comparison."""
 
     uid: str
     hash: str
-    print: bytes
+    fingerprint: bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """Nothing is done until something else happens."""
+    """Do nothing until another event arrives."""
 
     why: str = ""
-    """For the status; empty: nothing has to be said."""
+    """Status message. If empty, nothing is reported."""
 
 
 @dataclass(frozen=True, slots=True)
 class Nothing:
-    """The member has what it should."""
+    """The member's object is up to date."""
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
-    """Ask the member for the object, then decide again."""
+class Fetch:
+    """Read the object from the member, then decide again."""
 
 
 @dataclass(frozen=True, slots=True)
 class Create:
-    """Nothing is there."""
+    """Create the object, which does not exist."""
 
 
 @dataclass(frozen=True, slots=True)
 class Apply:
-    """Ours, and to be different."""
+    """Update the managed object."""
 
     drift: bool = False
-    """What is rendered is as before: somebody changed it in the member."""
+    """The rendered object is unchanged, so the object was modified in the member."""
 
 
 @dataclass(frozen=True, slots=True)
 class Verify:
-    """Ours, and perhaps as it should be: only a dry run can tell."""
+    """Check with a dry run whether the managed object is up to date."""
 
     where: str
 
 
 @dataclass(frozen=True, slots=True)
 class Adopt:
-    """Somebody else's. A dry run decides whether it is taken over or a conflict; `overwrite`: taken in any case."""
+    """Adopt an unmanaged object if a dry run shows no difference or `overwrite` is set. Otherwise it conflicts."""
 
     overwrite: bool
 
@@ -104,51 +104,53 @@ class Fail:
 @dataclass(frozen=True, slots=True)
 class Delete:
     uid: str
-    """Of the member's object, as a precondition."""
+    """UID of the member's object, used as a precondition."""
     propagation: str
 
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """The object stays, without a trace of us."""
+    """Keep the object and remove the federation's label, annotations and ownership."""
 
 
 @dataclass(frozen=True, slots=True)
-class Going:
-    """It is being deleted: its finalizers run."""
+class Terminating:
+    """The object is terminating and waits for its finalizers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """Nothing is there that the tombstone means."""
+    """The object that the tombstone refers to does not exist."""
 
 
-Known = Copy | Nowhere
-Action = Wait | Nothing | Look | Create | Apply | Verify | Adopt | Fail
-Ending = Look | Delete | Release | Going | Gone
+ObservedState = Copy | Missing
+Action = Wait | Nothing | Fetch | Create | Apply | Verify | Adopt | Fail
+DeletionAction = Fetch | Delete | Release | Terminating | Gone
 
 
-def decide_ending(tombstone: PendingDeletion, known: Known, kind: tuple[str, str]) -> Ending:
-    """How a tombstone is carried out. `kind` is (group, kind)."""
-    if known is Nowhere.UNSEEN:
-        return Look()  # what was just written may not be seen yet, and gone means gone
-    if isinstance(known, Nowhere) or not known.managed or known.template_uid != tombstone.uid:
+def decide_deletion(tombstone: PendingDeletion, known: ObservedState, kind: tuple[str, str]) -> DeletionAction:
+    """Decide how to process a tombstone. `kind` is (group, kind)."""
+    if known is Missing.UNSEEN:
+        return Fetch()  # a recent write may not be cached yet, and Gone must be certain
+    if isinstance(known, Missing) or not known.managed or known.template_uid != tombstone.uid:
         return Gone()
     if tombstone.propagation == "Orphan" or (kind == NAMESPACE and known.adopted):
         return Release()
     if known.deleting:
-        return Going()
+        return Terminating()
     return Delete(known.uid, tombstone.propagation)
 
 
-def decide(part: ClusterAssignment, rendered: Rendered | None, known: Known, settled: Settled | None) -> Action:
+def decide(
+    part: ClusterAssignment, rendered: Rendered | None, known: ObservedState, settled: SyncedState | None
+) -> Action:
     """
-    What becomes of the object, once every tombstone is carried out.
+    Decide what to do with the object after all tombstones are processed.
 
-    `rendered` is None while the template is not the one that was planned for.
+    `rendered` is None while the template differs from the one that the plan was computed for.
     """
     if any(tombstone.uid == part.uid for tombstone in part.tombstones):
-        return Wait()  # it would be deleted again: the placer takes the tombstone away first
+        return Wait()  # it would be deleted again; the placement controller removes the tombstone first
     if part.assignment is None:
         return Nothing()
     if part.suspended:
@@ -157,9 +159,9 @@ def decide(part: ClusterAssignment, rendered: Rendered | None, known: Known, set
         return Wait()
     if rendered.fault:
         return Fail(rendered.fault)
-    if known is Nowhere.UNSEEN:
-        return Look()
-    if isinstance(known, Nowhere):
+    if known is Missing.UNSEEN:
+        return Fetch()
+    if isinstance(known, Missing):
         return Create()
     if known.deleting:
         return Wait("an object of this name is being deleted in the cluster")
@@ -168,13 +170,13 @@ def decide(part: ClusterAssignment, rendered: Rendered | None, known: Known, set
     return _compare(rendered, known, settled)
 
 
-def _compare(rendered: Rendered, copy: Copy, settled: Settled | None) -> Action:
+def _compare(rendered: Rendered, copy: Copy, settled: SyncedState | None) -> Action:
     if settled is not None and settled.uid == copy.uid and settled.hash == rendered.hash:
-        return Nothing() if settled.print == copy.print else Apply(drift=True)
+        return Nothing() if settled.fingerprint == copy.fingerprint else Apply(drift=True)
     if copy.hash != rendered.hash:
         return Apply()
-    live = copy.whole()
+    live = copy.full_object()
     if live is None:
-        return Look()
+        return Fetch()
     where = first_difference(rendered.obj, live)
     return Verify(where) if where else Nothing()

@@ -1,9 +1,9 @@
 """
-When a sync deletes nothing until a person says so.
+Blocks deletions in a member until an operator confirms them.
 
-Two reasons: so many deletions that nobody was seen to ask for that something may be wrong, and a federation whose
-store is older than what members carry. Both end with the annotation `federation.hanse.io/confirm-deletions` on the
-Cluster, which is taken away once what it was given for is done.
+Deletions are blocked when suspiciously many were not observed as user requests, or when the federation's store is older
+than the member's objects. The Cluster annotation `federation.hanse.io/confirm-deletions` unblocks them, and is removed
+when they are complete.
 """
 
 from collections import deque
@@ -14,49 +14,48 @@ from federation.api.refs import Ref
 from federation.placement.brake import deletions_need_confirmation, why_deletions_wait
 
 CONFIRM = "federation.hanse.io/confirm-deletions"
-"""Annotation of a Cluster; any value but an empty one."""
-WINDOW = 600.0  # seconds: deletions that come one after the other count as one plan
+"""Cluster annotation. Any non-empty value confirms."""
+WINDOW = 600.0  # seconds within which successive deletions count as one batch
 DELETIONS_WAIT = "DeletionsWait"
-"""Condition of the Cluster."""
+"""Type of the Cluster condition."""
 HELD, QUARANTINED = "TooMany", "OlderThanMembers"
-"""Its reasons."""
+"""Reasons of that condition."""
 
 
 class Brake:
-    """Of one member."""
+    """The mass-deletion guard for one member."""
 
     def __init__(self, cluster: str, clock: Callable[[], float]) -> None:
         self._cluster, self._clock = cluster, clock
-        self._unasked: set[Ref] = set()
-        """Objects with deletions that nobody was seen to ask for, and that are not sent yet."""
+        self._unrequested: set[Ref] = set()
+        """Objects with pending deletions that no observed user request caused."""
         self._done: deque[float] = deque()
-        """When such deletions were sent."""
+        """Times at which such deletions were sent."""
         self.confirmed = False
         self._why = ""
         self._has_held = False
 
     def expect(self, ref: Ref) -> None:
-        self._unasked.add(ref)
+        self._unrequested.add(ref)
 
     def settle(self, ref: Ref, *, sent: bool) -> None:
-        """It was sent, or there is nothing to send."""
-        if ref in self._unasked:
-            self._unasked.discard(ref)
+        """Record that the deletion was sent or is no longer needed."""
+        if ref in self._unrequested:
+            self._unrequested.discard(ref)
             if sent:
                 self._done.append(self._clock())
 
     def holds(self, ref: Ref, objects: int) -> str:
         """
-        Why the deletion of an object has to wait; empty when it may go.
+        Return why an object's deletion is blocked, or an empty string if it may proceed.
 
-        Args:
-            objects: that the member has of us at the moment.
+        `objects` is the current number of managed objects in the member.
         """
-        if ref not in self._unasked or self.confirmed:
+        if ref not in self._unrequested or self.confirmed:
             return ""
         while self._done and self._done[0] < self._clock() - WINDOW:
             self._done.popleft()
-        deletions, held = len(self._unasked) + len(self._done), objects + len(self._done)
+        deletions, held = len(self._unrequested) + len(self._done), objects + len(self._done)
         waits = deletions_need_confirmation(deletions, held)
         self._why = why_deletions_wait(self._cluster, deletions, held) if waits else ""
         self._has_held = self._has_held or waits
@@ -64,12 +63,12 @@ class Brake:
 
     @property
     def why(self) -> str:
-        """Why deletions wait; empty while none does."""
-        return self._why if self._unasked and not self.confirmed else ""
+        """The reason why deletions are blocked, or an empty string."""
+        return self._why if self._unrequested and not self.confirmed else ""
 
-    def used_up(self) -> bool:
-        """Whether everything is done that a confirmation was given for; true once."""
-        if not (self.confirmed and self._has_held) or self._unasked:
+    def confirmation_consumed(self) -> bool:
+        """Return True, once, when all confirmed deletions are complete."""
+        if not (self.confirmed and self._has_held) or self._unrequested:
             return False
         self._done.clear()
         self._has_held = False

@@ -1,8 +1,8 @@
 """
-In which order a member's copies are deleted: the reverse of the one in which they came.
+Orders deletions in a member as the reverse of creation.
 
-Custom resources before workloads, workloads before what they use, definitions after their objects, a namespace last.
-What cannot be deleted now holds nobody up.
+Custom resources go before workloads, workloads before their dependencies, CRDs after their objects, and the namespace
+last. An object that cannot be deleted now does not block the others.
 """
 
 from collections import Counter
@@ -19,7 +19,7 @@ def rank_of(ref: Ref) -> int:
 
 
 class DeletionOrder:
-    """Objects with tombstones whose deletion was not sent yet."""
+    """Tracks objects with tombstones whose deletion has not been sent yet."""
 
     def __init__(self) -> None:
         self._open: set[Ref] = set()
@@ -33,7 +33,7 @@ class DeletionOrder:
             self._count(ref, 1)
 
     def close(self, ref: Ref) -> bool:
-        """It was sent, or it cannot be; whether it was the last that others may wait for."""
+        """Mark a deletion as sent or abandoned. Return whether that may unblock other deletions."""
         if ref not in self._open:
             return False
         self._open.discard(ref)
@@ -47,7 +47,7 @@ class DeletionOrder:
         self._groups[ref.group] += by
 
     def must_wait(self, ref: Ref) -> bool:
-        """Whether something else goes first."""
+        """Return whether another object must be deleted first."""
         if (ref.group, ref.kind) == ("", "Namespace"):
             return self._namespaces[ref.name] > 0
         if (ref.group, ref.kind) == _DEFINITION:

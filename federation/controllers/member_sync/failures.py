@@ -1,4 +1,4 @@
-"""What an answer that is an error means for the object it is about. Pure."""
+"""Classifies an API error from a member and decides how to handle the affected object. Pure."""
 
 from dataclasses import dataclass
 
@@ -17,25 +17,25 @@ from cluster.machinery.status_errors import (
 )
 from federation.controllers.assignments import FAILED, PENDING
 
-REFUSED = 300.0  # seconds until what a member refused is tried again without a change
+REJECTED_RETRY_SECONDS = 300.0  # seconds before an unchanged object that the member rejected is retried
 _UID_MISMATCH = "uid mismatch"
-"""How a server begins to say that the object that is to be changed is not there any more, or another one."""
-NO_LEAVE = 30.0  # seconds; somebody may be about to grant it
+"""Prefix of the server's message when the object to update was deleted or replaced."""
+FORBIDDEN_RETRY_SECONDS = 30.0  # seconds; short, because the permission may be granted soon
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
     state: str = ""
-    """What is reported; empty: nothing, it goes on by itself."""
+    """The state to report. If empty, nothing is reported and the sync retries."""
     message: str = ""
     after: float | None = None
-    """Seconds until the next try; None: after the backoff of the key."""
+    """Seconds until the next attempt. None uses the key's backoff."""
     unreachable: bool = False
-    """The member does not answer: nothing is tried until it does."""
+    """The member is unreachable. Work pauses until it responds."""
     without_apply: bool = False
-    """The member does not know server-side apply."""
+    """The member does not support server-side apply."""
     look: bool = False
-    """What is known of the object is out of date."""
+    """The cached state of the object is stale."""
     lacks_namespace: bool = False
     lacks_kind: bool = False
 
@@ -45,11 +45,11 @@ def failure_of(error: ApiError) -> Failure:
         case UnsupportedMediaType():
             return Failure(without_apply=True, after=0.0)
         case TooManyRequests():
-            return Failure(after=0.0)  # the budget holds it back
-        case ServiceUnavailable() | Timeout() if not _answered(error):
-            return Failure(PENDING, "the cluster does not answer", unreachable=True)
+            return Failure(after=0.0)  # the write budget delays the retry
+        case ServiceUnavailable() | Timeout() if not _is_from_server(error):
+            return Failure(PENDING, "the cluster is unreachable", unreachable=True)
         case NotFound() if _names_namespace(error):
-            return Failure(PENDING, "its namespace is not there yet", after=10.0, lacks_namespace=True)
+            return Failure(PENDING, "its namespace does not exist yet", after=10.0, lacks_namespace=True)
         case NotFound():
             return Failure(PENDING, "the cluster does not serve this kind", after=10.0, lacks_kind=True)
         case Conflict() | BadRequest() if isinstance(error, Conflict) or error.message.startswith(_UID_MISMATCH):
@@ -57,15 +57,15 @@ def failure_of(error: ApiError) -> Failure:
         case Forbidden() if is_being_emptied(error):
             return Failure(PENDING, "its namespace is being deleted in the cluster", after=2.0)
         case Forbidden() | Unauthorized():
-            return Failure(FAILED, error.message, after=NO_LEAVE)
+            return Failure(FAILED, error.message, after=FORBIDDEN_RETRY_SECONDS)
         case _ if error.http_code >= 500:
             return Failure(FAILED, error.message)
         case _:
-            return Failure(FAILED, error.message, after=REFUSED)
+            return Failure(FAILED, error.message, after=REJECTED_RETRY_SECONDS)
 
 
-def _answered(error: ApiError) -> bool:
-    """Whether the server itself said so, and not the way to it."""
+def _is_from_server(error: ApiError) -> bool:
+    """Return whether the error came from the server rather than from the network."""
     return error.details is not None or error.retry_after is not None
 
 

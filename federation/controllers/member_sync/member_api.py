@@ -1,8 +1,8 @@
 """
-The requests that a sync sends to its member: one budget, one patience, and one answer to "who remembers who set what".
+The requests that a sync sends to its member, with a shared rate limit, timeout and server-side apply detection.
 
-Writes go out in the budget, and a 429 is raised after the budget was told. A member that does not know server-side
-apply is found out by its first 415.
+Writes are rate limited. A 429 lowers the rate and is then raised. The first 415 shows that the member does not support
+server-side apply.
 """
 
 import asyncio
@@ -20,20 +20,20 @@ from cluster.machinery.status_errors import ApiError, NotFound, ServiceUnavailab
 from federation.controllers.member_sync.copies import FIELD_MANAGER
 from federation.controllers.member_sync.write_budget import Budget
 
-PATIENCE = 15.0  # seconds for one request: a member that hangs keeps its own workers busy, and not for a minute each
+REQUEST_TIMEOUT = 15.0  # seconds per request, so that a hung member does not block each worker for a minute
 WRITES = Counter("hanse_federation_member_writes_total", "Writes sent to a member.", ("cluster", "verb"))
-SECONDS = Histogram("hanse_federation_apply_duration_seconds", "Seconds one write to a member took.", ("cluster",))
+SECONDS = Histogram("hanse_federation_apply_duration_seconds", "Duration of member writes in seconds.", ("cluster",))
 
 
 class MemberApi:
-    """One member. Every method raises ApiError; ServiceUnavailable when it does not answer."""
+    """The API of one member. Every method raises ApiError, or ServiceUnavailable on a timeout."""
 
     def __init__(self, name: str, client: ApiClient) -> None:
         self.name = name
         self.client = client
         self.budget = Budget(time.monotonic)
         self.applies = True
-        """It knows server-side apply."""
+        """Whether the member supports server-side apply."""
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Object | None:
         try:
@@ -50,7 +50,7 @@ class MemberApi:
         force: bool = True,
         manager: str = FIELD_MANAGER,
     ) -> Object:
-        """Server-side apply in our name."""
+        """Apply the object server-side, by default as the federation's field manager."""
         params = {"fieldManager": manager, "force": "true" if force else "false"}
         return await self._patch(resource, obj["metadata"], obj, "apply", params, dry_run=dry_run)
 
@@ -62,12 +62,12 @@ class MemberApi:
         )
 
     async def create(self, resource: Resource, obj: Object) -> Object:
-        """For members without server-side apply alone: a POST leaves an entry of its own in managedFields."""
+        """Create an object. Only for members without server-side apply, as a POST adds its own managedFields entry."""
         path = resource.path(obj["metadata"].get("namespace") or "")
         return await self._write("POST", path, obj, {"fieldManager": FIELD_MANAGER})
 
     async def delete(self, resource: Resource, namespace: str, name: str, uid: str, propagation: str) -> None:
-        """Raises Conflict when another object has the name by now."""
+        """Delete an object. Raises Conflict if it has been replaced by another with the same name."""
         options = {
             "apiVersion": "v1",
             "kind": "DeleteOptions",
@@ -113,19 +113,19 @@ class MemberApi:
     ) -> Object:
         content = None if body is None else orjson.dumps(body)
         try:
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(REQUEST_TIMEOUT):
                 answer = await self.client.request(
                     verb, path, params=params, body=content, headers=headers, patient=False
                 )
         except TimeoutError:
-            raise ServiceUnavailable(f"no answer to {verb} {path} within {PATIENCE:g} s") from None
+            raise ServiceUnavailable(f"no response to {verb} {path} within {REQUEST_TIMEOUT:g} s") from None
         except TooManyRequests as error:
             self.budget.refused(error.retry_after)
             raise
         try:
             found = orjson.loads(answer)
         except orjson.JSONDecodeError:
-            raise ApiError(f"the answer to {verb} {path} is no JSON: {answer[:100]!r}") from None
+            raise ApiError(f"the response to {verb} {path} is not JSON: {answer[:100]!r}") from None
         if not isinstance(found, dict) or not isinstance(found.get("metadata"), dict):
-            raise ApiError(f"the answer to {verb} {path} is no object of the API: {answer[:100]!r}")
+            raise ApiError(f"the response to {verb} {path} is not an API object: {answer[:100]!r}")
         return found

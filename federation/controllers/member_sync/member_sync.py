@@ -1,11 +1,11 @@
 """
-Everything that one member gets: its queue, its workers, and what is known of its objects.
+Syncs all objects to one member cluster, with its own queue, workers and cache.
 
-    sync = MemberSync("east", client, sources, reporter)
-    tasks.create_task(sync.run())
+     sync = MemberSync("east", client, sources, reporter)
+     tasks.create_task(sync.run())
 
-Knows of no other member. Looks at one object at a time: its Placements and its template as they are now, the member's
-object as it is now; first what is to go (prune.py), then what is to be there (apply.py).
+A sync is independent of other members. For each object it reads the current Placements, template and member copy, then
+processes deletions (prune.py) before applying (apply.py).
 """
 
 import asyncio
@@ -29,8 +29,8 @@ from federation.controllers.member_sync.reachability import Reachability
 from federation.controllers.member_sync.reports import Condition, Reporter
 from federation.controllers.member_sync.served_kinds import RETRY, ServedKinds
 from federation.controllers.member_sync.sources import Sources
-from federation.controllers.member_sync.stale_store import suspicion
-from federation.controllers.member_sync.waiting import ForKind, ForLeave, ForObject
+from federation.controllers.member_sync.stale_store import quarantine_reason
+from federation.controllers.member_sync.waiting import ForDeletionsAllowed, ForKind, ForObject
 from federation.controllers.member_sync.writes import Writer
 from federation.controllers.priority_queue import PriorityQueue
 from federation.membership.health import LEAVING, READY, SUSPECT, UNREACHABLE
@@ -39,19 +39,19 @@ from federation.placement.record import EVICTED
 log = logging.getLogger(__name__)
 
 WORKERS = 16
-SHORT = 100
-"""So many keys may wait before a resync adds more."""
-RESYNC = 600.0  # seconds between looks at everything without a reason
+RESYNC_QUEUE_LIMIT = 100
+"""A resync pauses while at least this many keys are queued."""
+RESYNC = 600.0  # seconds between full resyncs
 BASE_BACKOFF, MAX_BACKOFF = 0.2, 60.0  # seconds
-RETURN = 5.0
-"""Seconds for which a member that is back keeps what it lost while it was away: it may be wanted there again."""
-NOT_SURVEYED = "what the cluster has is being read"
-QUEUE = Gauge("hanse_federation_link_queue_length", "Objects that wait for a look in a member.", ("cluster",))
-HELD_COPIES = Gauge("hanse_federation_member_objects", "Objects of the federation in a member.", ("cluster",))
+RECOVERY_GRACE = 5.0
+"""Seconds for which a recovered member keeps its evicted copies, in case they are placed there again."""
+NOT_SURVEYED = "the cluster's objects are being listed"
+QUEUE = Gauge("hanse_federation_link_queue_length", "Objects queued for sync to a member.", ("cluster",))
+HELD_COPIES = Gauge("hanse_federation_member_objects", "Federated objects in a member.", ("cluster",))
 
 
 class MemberSync:
-    """`run` in a task; it ends when cancelled."""
+    """The sync loop for one member cluster. Call `run` in a task."""
 
     def __init__(self, name: str, client: ApiClient, sources: Sources, reporter: Reporter) -> None:
         self.name = name
@@ -65,30 +65,30 @@ class MemberSync:
         self._applier = Applier(self._context)
         self._pruner = Pruner(self._context, self._brake, lambda: self._quarantine)
         self._quarantine = NOT_SURVEYED
-        """Why nothing may be deleted; empty when it may."""
+        """The reason why all deletions are blocked, or an empty string."""
         self._dirty: set[Ref] = set()
-        """Objects that the federation changed, so that more than the member's copy has to be looked at."""
+        """Objects that changed in the federation and need a full sync."""
         self._echoed: set[Ref] = set()
-        """Objects whose copy changed while they were worked on: most of the time by that."""
+        """Objects whose copy changed while being synced, usually as a result of that sync."""
         self._stranded: set[Ref] = set()
-        """Objects whose turn came while the member did not answer."""
-        self._feed, self._kinds = asyncio.Event(), asyncio.Event()
+        """Objects that failed because the member was unreachable."""
+        self._resync_requested, self._kinds = asyncio.Event(), asyncio.Event()
         self._apis: object = None
         self._phase = ""
-        self._back_at = -RETURN
+        self._recovered_at = -RECOVERY_GRACE
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         QUEUE.set_function(lambda: float(len(self._queue)), self.name)
         HELD_COPIES.set_function(lambda: float(len(self._served)), self.name)
         self._sources.listen(self.name, self)
         self.member_changed()
-        self._feed.set()
+        self._resync_requested.set()
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._served.run(), name=f"{self.name}: kinds")
                 tasks.create_task(self._reachability.run(), name=f"{self.name}: reach")
-                tasks.create_task(self._survey(), name=f"{self.name}: survey")
+                tasks.create_task(self._check_stale_store(), name=f"{self.name}: survey")
                 tasks.create_task(self._resync(), name=f"{self.name}: resync")
                 for number in range(WORKERS):
                     tasks.create_task(self._work(), name=f"{self.name}: worker {number}")
@@ -100,17 +100,17 @@ class MemberSync:
 
     @property
     def conditions(self) -> list[Condition]:
-        """For the status of its Cluster."""
+        """Conditions for the Cluster's status."""
         if self._quarantine and self._quarantine != NOT_SURVEYED:
             return [Condition(DELETIONS_WAIT, QUARANTINED, self._quarantine)]
         return [Condition(DELETIONS_WAIT, HELD, self._brake.why)] if self._brake.why else []
 
-    # --- what happens --------------------------------------------------------------------------------------
+    # Event handlers.
 
-    def changed(self, ref: Ref, *, at_once: bool) -> None:
+    def changed(self, ref: Ref, *, urgent: bool) -> None:
         self._dirty.add(ref)
         self._expect(ref)
-        if at_once:
+        if urgent:
             self._queue.forget(ref)
             self._queue.add(ref)
         else:
@@ -121,23 +121,23 @@ class MemberSync:
         apis = ((cluster or {}).get("status") or {}).get("apis")
         if apis != self._apis:
             self._apis = apis
-            self._served.look_again()
+            self._served.refresh()
         before, self._phase = self._phase, ((cluster or {}).get("status") or {}).get("phase") or ""
         if before == LEAVING != self._phase:
-            self._feed.set()
+            self._resync_requested.set()
         if before in (SUSPECT, UNREACHABLE) and self._phase == READY:
-            self._back_at = time.monotonic()
-            # Our own tries are seconds apart by now, and half a minute where only watches had broken.
+            self._recovered_at = time.monotonic()
+            # Reconnect now. Retries have backed off to seconds, or half a minute for watches.
             self._client.came_back()
-            self._reachability.look_now()
+            self._reachability.probe_now()
         self._brake.confirmed = is_confirmed(cluster)
         if self._brake.confirmed:
             if self._quarantine != NOT_SURVEYED:
                 self._end_quarantine()
-            self._context.waiting.happened(ForLeave())
+            self._context.waiting.happened(ForDeletionsAllowed())
 
     def everything_changed(self) -> None:
-        self._feed.set()
+        self._resync_requested.set()
 
     def _kinds_changed(self) -> None:
         self._kinds.set()
@@ -145,16 +145,20 @@ class MemberSync:
 
     def _copy_changed(self, ref: Ref, gone: bool) -> None:
         if ref.kind == "CustomResourceDefinition":
-            self._served.look_again()
+            self._served.refresh()
         if not gone and self._queue.is_worked_on(ref):
             self._echoed.add(ref)
             return
         memory = self._context.memory.get(ref)
         if memory is not None and not gone and ref not in self._dirty:
             copy, settled = self._served.copy(ref), memory.settled
-            if isinstance(copy, Copy) and not copy.deleting and (settled.uid, settled.print) == (copy.uid, copy.print):
+            if (
+                isinstance(copy, Copy)
+                and not copy.deleting
+                and (settled.uid, settled.fingerprint) == (copy.uid, copy.fingerprint)
+            ):
                 copy.body = None
-                self._context.say_applied(memory, copy)
+                self._context.report_applied(memory, copy)
                 return
         self._queue.add(ref)
 
@@ -163,47 +167,47 @@ class MemberSync:
         for ref in stranded:
             self._queue.forget(ref)
             self._queue.add(ref)
-        self._served.look_again()
+        self._served.refresh()
 
     async def _resync(self) -> None:
         while True:
             try:
                 async with asyncio.timeout(RESYNC):
-                    await self._feed.wait()
+                    await self._resync_requested.wait()
             except TimeoutError:
-                log.debug("%s: looking at everything again", self.name)
-            self._feed.clear()
+                log.debug("%s: starting a full resync", self.name)
+            self._resync_requested.clear()
             for number, ref in enumerate(self._sources.refs_for(self.name)):
-                if number % SHORT == 0:
-                    await self._queue.until_shorter(SHORT)
+                if number % RESYNC_QUEUE_LIMIT == 0:
+                    await self._queue.until_shorter(RESYNC_QUEUE_LIMIT)
                 self._dirty.add(ref)
                 self._expect(ref)
                 self._queue.add_slow(ref)
 
-    # --- is the store older than the member ----------------------------------------------------------------
+    # Detection of a store that is older than the member's objects.
 
-    async def _survey(self) -> None:
-        while not self._all_read():
+    async def _check_stale_store(self) -> None:
+        while not self._all_synced():
             await self._kinds.wait()
             self._kinds.clear()
-        why = suspicion(self.name, [*self._served.copies(), *await self._unread()], self._sources)
+        why = quarantine_reason(self.name, [*self._served.copies(), *await self._unread()], self._sources)
         self._quarantine = why if not self._brake.confirmed else ""
         if self._quarantine:
             log.warning("%s", why)
-        self._context.waiting.happened(ForLeave())
+        self._context.waiting.happened(ForDeletionsAllowed())
 
     async def _unread(self) -> list[tuple[Ref, Copy]]:
-        """Of kinds that no Placement names. Nothing is deleted before it is known that there is nothing strange."""
+        """List managed objects of kinds that no Placement references. Deletions wait for this check."""
         while True:
             await self._reachability.reached()
             try:
                 return await self._served.unread()
             except ApiError as error:
-                log.info("cluster %s does not say what it has, trying again: %s", self.name, error)
+                log.info("cannot list objects in cluster %s, retrying: %s", self.name, error)
                 await asyncio.sleep(RETRY)
 
-    def _all_read(self) -> bool:
-        """Whether everything is known that the member has of the kinds that concern it."""
+    def _all_synced(self) -> bool:
+        """Return whether the informers for all relevant kinds have synced."""
         if not self._served.known:
             return False
         wanted = {kind: self._sources.resource(Ref(*kind, "", "")) for kind in self._sources.kinds_for(self.name)}
@@ -220,7 +224,7 @@ class MemberSync:
             self._quarantine = ""
             self._reporter.confirmation_used(self.name)
 
-    # --- one object ----------------------------------------------------------------------------------------
+    # Syncing one object.
 
     def _expect(self, ref: Ref) -> None:
         found = (tombstones_of(one, self.name) for one in self._sources.placements_of(ref))
@@ -240,7 +244,7 @@ class MemberSync:
             dirty = ref in self._dirty
             self._dirty.discard(ref)
             try:
-                await self._look_at(ref)
+                await self._sync_object(ref)
             except ApiError as error:
                 if dirty:
                     self._dirty.add(ref)
@@ -256,9 +260,9 @@ class MemberSync:
                     self._echoed.discard(ref)
                     self._copy_changed(ref, gone=False)
 
-    async def _look_at(self, ref: Ref) -> None:
+    async def _sync_object(self, ref: Ref) -> None:
         if self._phase == LEAVING:
-            return  # whoever lets it go clears it, or leaves everything as it is
+            return  # the leave procedure either cleans up or keeps everything
         parts = self._parts(ref)
         if not parts:
             self._context.forget(ref)
@@ -266,7 +270,10 @@ class MemberSync:
             self._pruner.expect(ref, [])
             await self._pruner.clear_stray(ref)
             return
-        if any(one.why == EVICTED for part in parts for one in part.tombstones) and (left := self._spared_for()) > 0:
+        if (
+            any(one.why == EVICTED for part in parts for one in part.tombstones)
+            and (left := self._eviction_delay()) > 0
+        ):
             self._queue.add_after(ref, left)
             return
         for part in parts:
@@ -274,34 +281,34 @@ class MemberSync:
                 return
         for part in parts:
             if part.assignment is not None or part.evicting:
-                await self._applier.bring(ref, part)
-        if self._brake.used_up():
+                await self._applier.sync(ref, part)
+        if self._brake.confirmation_consumed():
             self._reporter.confirmation_used(self.name)
 
-    def _spared_for(self) -> float:
-        """Seconds until copies go that were evicted: whoever places them has to hear first that the member is back."""
+    def _eviction_delay(self) -> float:
+        """Return the seconds to delay deleting evicted copies, so the placement controller sees the recovery first."""
         if self._phase in (SUSPECT, UNREACHABLE):
-            return RETURN
-        return self._back_at + RETURN - time.monotonic()
+            return RECOVERY_GRACE
+        return self._recovered_at + RECOVERY_GRACE - time.monotonic()
 
     def _failed(self, ref: Ref, failure: Failure, error: ApiError) -> None:
         context = self._context
         if failure.without_apply and self._api.applies:
-            log.info("cluster %s does not know server-side apply: %s", self.name, error)
+            log.info("cluster %s does not support server-side apply: %s", self.name, error)
             self._api.applies = False
         if failure.look:
-            context.doubtful.add(ref)
+            context.stale.add(ref)
         if failure.lacks_namespace:
             context.waiting.add(ref, ForObject(Ref("", "Namespace", "", ref.namespace)))
         if failure.lacks_kind:
-            self._served.look_again()
+            self._served.refresh()
             context.waiting.add(ref, ForKind(ref.group, ref.kind))
         if failure.state:
-            self._say_failed(ref, failure)
+            self._report_failure(ref, failure)
         if failure.state == FAILED:
             log.warning("cluster %s: %s: %s", self.name, ref, error)
-            context.answered(ref)
-            self._pruner.gives_up(ref)
+            context.mark_attempted(ref)
+            self._pruner.abandon(ref)
         if failure.unreachable:
             self._stranded.add(ref)
             self._reachability.lost()
@@ -310,9 +317,9 @@ class MemberSync:
         else:
             self._queue.add_rate_limited(ref)
 
-    def _say_failed(self, ref: Ref, failure: Failure) -> None:
+    def _report_failure(self, ref: Ref, failure: Failure) -> None:
         for part in self._parts(ref):
             if part.tombstones:
-                self._context.say_of_tombstone(part, DELETING, part.tombstones[0].uid, failure.message)
+                self._context.report_tombstone(part, DELETING, part.tombstones[0].uid, failure.message)
             elif part.assignment is not None:
-                self._context.say(ref, part, failure.state, failure.message)
+                self._context.report(ref, part, failure.state, failure.message)

@@ -1,4 +1,4 @@
-"""Copies that a member is to lose: in order, and not while something says that they had better stay."""
+"""Deletes copies from a member in dependency order, unless the deletion guard or quarantine blocks it."""
 
 from collections.abc import Callable, Collection
 
@@ -6,64 +6,71 @@ from cluster.api.resources import Resource
 from federation.api.refs import Ref
 from federation.controllers.assignments import DELETING, GONE, ClusterAssignment, PendingDeletion
 from federation.controllers.member_sync.context import SyncContext
-from federation.controllers.member_sync.decide import Delete, Ending, Going, Look, Release, decide_ending
+from federation.controllers.member_sync.decide import (
+    Delete,
+    DeletionAction,
+    Fetch,
+    Release,
+    Terminating,
+    decide_deletion,
+)
 from federation.controllers.member_sync.deletion_brake import Brake
 from federation.controllers.member_sync.deletion_order import DeletionOrder
-from federation.controllers.member_sync.waiting import ForEndings, ForKind, ForLeave
+from federation.controllers.member_sync.waiting import ForDeletions, ForDeletionsAllowed, ForKind
 
-UNASKED = frozenset({"Missing", "NotSelected"})
-"""Why of tombstones that follow from no deletion that somebody was seen to ask for."""
-REMEMBERED = 10_000
-"""Copies known to be gone: a write that was still on its way when one was deleted may bring it back."""
+UNREQUESTED_REASONS = frozenset({"Missing", "NotSelected"})
+"""Tombstone reasons that do not result from an observed user deletion."""
+MAX_REMEMBERED = 10_000
+"""Number of deleted copies to remember, because a write still in flight can recreate one."""
 
 
 class Pruner:
-    """Of one sync. `quarantine` says why nothing may be deleted at all; empty when that is not so."""
+    """Processes tombstones for one sync. `quarantine` returns why all deletions are blocked, if they are."""
 
     def __init__(self, context: SyncContext, brake: Brake, quarantine: Callable[[], str]) -> None:
         self._context, self._brake, self._quarantine = context, brake, quarantine
-        self._endings = DeletionOrder()
+        self._order = DeletionOrder()
         self._gone: dict[tuple[Ref, str], None] = {}
-        """By object and uid of the template."""
+        """Deleted copies, by object and template UID."""
 
     def expect(self, ref: Ref, tombstones: Collection[PendingDeletion]) -> None:
-        """Those of all Placements now: order and brake have to know of deletions before they are looked at."""
+        """Register an object's current tombstones, so that ordering and the guard count them before processing."""
         if not tombstones:
             self._settle(ref, sent=False)
             return
-        self._endings.open(ref)
-        if any(tombstone.why in UNASKED for tombstone in tombstones):
+        self._order.open(ref)
+        if any(tombstone.why in UNREQUESTED_REASONS for tombstone in tombstones):
             self._brake.expect(ref)
 
     async def clear(self, ref: Ref, part: ClusterAssignment) -> bool:
-        """Carry out the tombstones of a Placement; whether all are. Raises ApiError."""
+        """Process a Placement's tombstones and return whether all are complete. Raises ApiError."""
         context = self._context
         context.memory.pop(ref, None)
         for tombstone in part.tombstones:
-            waits = await self._end(ref, tombstone)
+            waits = await self._process_tombstone(ref, tombstone)
             if waits:
-                context.say_of_tombstone(part, DELETING, tombstone.uid, waits)
+                context.report_tombstone(part, DELETING, tombstone.uid, waits)
                 return False
             self._remember(ref, tombstone.uid)
         self._settle(ref, sent=False)
         context.tried.discard(ref)
-        # One at a time: the placer takes a tombstone away for each answer.
-        context.say_of_tombstone(part, GONE, part.tombstones[0].uid)
+        # Report one at a time. The placement controller removes one tombstone per report.
+        context.report_tombstone(part, GONE, part.tombstones[0].uid)
         return True
 
     async def clear_stray(self, ref: Ref) -> None:
-        """A copy that came back after it was gone: the write was on its way when it was deleted. Raises ApiError."""
+        """Delete a copy that a write in flight recreated after its deletion. Raises ApiError."""
         copy = self._context.served.copy(ref)
         uid = getattr(copy, "template_uid", "")
         if (ref, uid) in self._gone:
-            await self._end(ref, PendingDeletion(uid))
+            await self._process_tombstone(ref, PendingDeletion(uid))
 
-    def gives_up(self, ref: Ref) -> None:
-        """It cannot be deleted now; others go on."""
+    def abandon(self, ref: Ref) -> None:
+        """Stop blocking other deletions on an object that cannot be deleted now."""
         self._close(ref)
 
-    async def _end(self, ref: Ref, tombstone: PendingDeletion) -> str:
-        """Why the copy is not gone yet; empty when it is."""
+    async def _process_tombstone(self, ref: Ref, tombstone: PendingDeletion) -> str:
+        """Process one tombstone. Return why the copy still exists, or an empty string if it is deleted."""
         context, kind = self._context, (ref.group, ref.kind)
         resource = context.served.any_version(kind)
         if resource is None:
@@ -71,46 +78,46 @@ class Pruner:
             if context.served.is_gone(kind):
                 return ""
             context.waiting.add(ref, ForKind(*kind))
-            return "the cluster does not say whether it serves this kind"
-        if not context.reads(ref, resource):
-            return "the objects of the cluster are being read"
+            return "cannot determine whether the cluster serves this kind"
+        if not context.is_cached(ref, resource):
+            return "the cluster's objects are being listed"
         known = context.known(ref)
-        ending: Ending = Look()
+        action: DeletionAction = Fetch()
         for _ in range(2):
-            ending = decide_ending(tombstone, known, kind)
-            if not isinstance(ending, Look):
+            action = decide_deletion(tombstone, known, kind)
+            if not isinstance(action, Fetch):
                 break
-            known = await context.ask(ref, resource)
-        return await self._carry_out(ref, resource, ending)
+            known = await context.fetch(ref, resource)
+        return await self._execute(ref, resource, action)
 
-    async def _carry_out(self, ref: Ref, resource: Resource, ending: Ending) -> str:
+    async def _execute(self, ref: Ref, resource: Resource, action: DeletionAction) -> str:
         context = self._context
-        match ending:
+        match action:
             case Delete(uid, propagation):
-                if waits := self._waits(ref):
+                if waits := self._blocked_reason(ref):
                     return waits
                 gone = await context.writer.delete(resource, ref, uid, propagation)
                 self._settle(ref, sent=True)
-                return "" if gone else "its finalizers run in the cluster"
+                return "" if gone else "waiting for its finalizers in the cluster"
             case Release():
                 await context.writer.release(resource, ref)
-            case Going():
+            case Terminating():
                 self._settle(ref, sent=True)
-                return "its finalizers run in the cluster"
+                return "waiting for its finalizers in the cluster"
             case _:
                 pass
         return ""
 
-    def _waits(self, ref: Ref) -> str:
-        """Why it may not be deleted now."""
+    def _blocked_reason(self, ref: Ref) -> str:
+        """Return why the object may not be deleted yet, or an empty string."""
         context = self._context
         if why := self._quarantine() or self._brake.holds(ref, len(context.served)):
-            context.waiting.add(ref, ForLeave())
+            context.waiting.add(ref, ForDeletionsAllowed())
             self._close(ref)
             return why
-        if self._endings.must_wait(ref):
-            context.waiting.add(ref, ForEndings(ref.name if ref.kind == "Namespace" else ref.namespace))
-            return "what uses it is deleted first"
+        if self._order.must_wait(ref):
+            context.waiting.add(ref, ForDeletions(ref.name if ref.kind == "Namespace" else ref.namespace))
+            return "waiting for its dependents to be deleted"
         return ""
 
     def _settle(self, ref: Ref, *, sent: bool) -> None:
@@ -118,11 +125,11 @@ class Pruner:
         self._close(ref)
 
     def _close(self, ref: Ref) -> None:
-        if self._endings.close(ref):
-            self._context.waiting.happened(ForEndings(ref.namespace))
-            self._context.waiting.happened(ForEndings(""))  # a definition may have waited for the last of its objects
+        if self._order.close(ref):
+            self._context.waiting.happened(ForDeletions(ref.namespace))
+            self._context.waiting.happened(ForDeletions(""))  # a CRD may be waiting for its last object
 
     def _remember(self, ref: Ref, uid: str) -> None:
         self._gone[ref, uid] = None
-        if len(self._gone) > REMEMBERED:
+        if len(self._gone) > MAX_REMEMBERED:
             del self._gone[next(iter(self._gone))]

@@ -1,4 +1,4 @@
-"""Whether a member answers: when it does not, its sync asks it alone whether it is back, and sends nothing else."""
+"""Tracks whether a member is reachable. While it is not, the sync sends only health probes."""
 
 import asyncio
 import contextlib
@@ -10,11 +10,11 @@ from federation.membership.probe import probe
 
 log = logging.getLogger(__name__)
 
-FIRST_PAUSE, LONGEST_PAUSE = 0.5, 4.0  # seconds between questions; doubles
+FIRST_PAUSE, LONGEST_PAUSE = 0.5, 4.0  # seconds between probes; doubles each time
 
 
 class Reachability:
-    """`run` in a task; `await reached()` before each piece of work."""
+    """Pauses work while a member is unreachable. Call `run` in a task and `await reached()` before each item."""
 
     def __init__(self, name: str, client: ApiClient, on_return: Callable[[], None]) -> None:
         self._name, self._client, self._on_return = name, client, on_return
@@ -30,12 +30,12 @@ class Reachability:
         self._open.clear()
         self._lost.set()
 
-    def look_now(self) -> None:
-        """Somebody else has reached the member: ask at once, and not when the pause is over."""
+    def probe_now(self) -> None:
+        """Probe immediately, because another component has reached the member."""
         self._hint.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         while True:
             await self._lost.wait()
             pause, why = FIRST_PAUSE, ""
@@ -50,7 +50,7 @@ class Reachability:
                 if not why:
                     break
                 if not before:
-                    log.info("cluster %s does not answer; what it is to have waits: %s", self._name, why)
+                    log.info("cluster %s is unreachable; propagation is paused: %s", self._name, why)
             self._lost.clear()
             self._open.set()
             self._on_return()

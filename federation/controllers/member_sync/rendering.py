@@ -1,4 +1,4 @@
-"""From a template to what one member is to have, and to what is sent. Pure."""
+"""Renders a resource template into the object for one member, and builds the request bodies. Pure."""
 
 from collections.abc import Iterable
 
@@ -19,7 +19,7 @@ OWN_LABELS = (MANAGED,)
 def rendered_for(
     template: Object | None, part: ClusterAssignment, member: Member, policies: Iterable[OverridePolicy]
 ) -> Rendered | None:
-    """None while the template is another one than the one that was planned for."""
+    """Render the object for a member. Return None if the template differs from the one that was planned."""
     if template is None or part.assignment is None or not _is_planned(template, part):
         return None
     result = override(render(template, part.assignment, part.paths), member, policies)
@@ -45,10 +45,9 @@ def _is_planned(template: Object, part: ClusterAssignment) -> bool:
 
 def marked(obj: Object, *, generation: int | None, adopted: bool, uid: str = "") -> Object:
     """
-    What is sent: with marks that are not part of the hash.
+    Add the annotations that are excluded from the hash.
 
-    Args:
-        uid: of the member's object; it is then this one that is changed, and none is made.
+    If `uid` is given, the write can only update that object and never creates a new one.
     """
     metadata = obj["metadata"]
     annotations = dict(metadata["annotations"])
@@ -61,9 +60,9 @@ def marked(obj: Object, *, generation: int | None, adopted: bool, uid: str = "")
 
 def change_between(before: Object, after: Object) -> str:
     """
-    The first place where an object differs from itself after our write, as a dotted path; empty when nowhere.
+    Return the dotted path of the first field that a write would change, or an empty string.
 
-    Our own label and annotations, and what every write changes, do not count.
+    Ignores the federation's label and annotations, and fields that every write changes.
     """
     return _first_change(_bare(before), _bare(after), "")
 
@@ -94,8 +93,8 @@ def _first_change(before: object, after: object, path: str) -> str:
     return "" if before == after else path
 
 
-def without_us(live: Object) -> Object:
-    """A JSON merge patch that takes our label, our annotations and our ownership out of an object, and nothing else."""
+def release_patch(live: Object) -> Object:
+    """Return a JSON merge patch that removes only the federation's label, annotations and field ownership."""
     metadata = live["metadata"]
     patch: Object = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
     for field, own in (("labels", OWN_LABELS), ("annotations", OWN_ANNOTATIONS)):
@@ -104,5 +103,5 @@ def without_us(live: Object) -> Object:
     entries = metadata.get("managedFields") or []
     others = [entry for entry in entries if entry.get("manager") not in (FIELD_MANAGER, HANDED_OVER)]
     if len(others) != len(entries):
-        patch["managedFields"] = others or [{}]  # one empty entry forgets all
+        patch["managedFields"] = others or [{}]  # a single empty entry clears managedFields
     return {"metadata": patch}

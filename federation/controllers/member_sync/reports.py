@@ -1,4 +1,4 @@
-"""What a sync says of one object in its member, and to whom."""
+"""The status that a sync reports for an object in its member, and the reporter interface."""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -9,12 +9,12 @@ MESSAGE_LIMIT = 4096
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class MemberStatus:
     """One entry of Placement.status.clusters[], without the cluster's name."""
 
     state: str
     uid: str = ""
-    """Of the template that the state is about; of a tombstone its own."""
+    """UID of the template, or of the tombstone, that the state refers to."""
     hash: str = ""
     generation: int = 0
     """metadata.generation of the member's object."""
@@ -35,7 +35,7 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """Of a Cluster; its status is True."""
+    """A Cluster condition with status True."""
 
     type: str
     reason: str
@@ -43,10 +43,10 @@ class Condition:
 
 
 class Reporter(Protocol):
-    """`federation.controllers.member_sync.status_reporter`."""
+    """The interface of `federation.controllers.member_sync.status_reporter`."""
 
-    def report(self, home: Key, cluster: str, found: Found | None) -> None:
-        """Say what was found; None: nothing is to be said of this cluster any more. Returns at once."""
+    def report(self, home: Key, cluster: str, found: MemberStatus | None) -> None:
+        """Queue a status entry without blocking. None removes the cluster's entry."""
 
     def confirmation_used(self, cluster: str) -> None:
-        """Take the annotation that confirms deletions from the Cluster: what it was given for is done."""
+        """Remove the deletion confirmation annotation from the Cluster after the deletions are complete."""

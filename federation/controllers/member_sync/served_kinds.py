@@ -1,8 +1,8 @@
 """
-Which kinds a member serves, and what it has of those that the federation placed there.
+Discovers the kinds that a member serves and caches its managed objects.
 
-One informer a kind, from the first object of the kind that concerns the member until the member no longer serves it.
-Only objects with our label are read.
+One informer per kind runs from the first object placed on the member until the member stops serving the kind. Only
+objects with the managed label are cached.
 """
 
 import asyncio
@@ -17,35 +17,35 @@ from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError
 from federation.api.refs import Ref
 from federation.controllers.member_sync.copies import Copy, copy_in, copy_of, slim
-from federation.controllers.member_sync.decide import Known, Nowhere
+from federation.controllers.member_sync.decide import Missing, ObservedState
 from federation.placement.not_propagated import is_propagated_kind
 from federation.placement.rendering.render import MANAGED
 
 log = logging.getLogger(__name__)
 
-SETTLE = 0.1  # seconds: definitions often come several at once, and discovery follows them at a distance
-RENEW = 120.0  # seconds between looks without a reason
-RETRY = 2.0  # seconds after a look that failed
-ASK_AT_ONCE = 8
-NOT_FOR_US = frozenset({403, 404, 405})
-"""Answers about a kind that we have nothing of then."""
-SLOW = 10.0  # seconds after which who waits for a kind is told that it cannot be read
+DEBOUNCE_SECONDS = 0.1  # seconds; CRDs often arrive in batches, and discovery lags behind them
+RENEW = 120.0  # seconds between periodic discovery refreshes
+RETRY = 2.0  # seconds before a failed discovery is retried
+LIST_CONCURRENCY = 8
+NO_OBJECT_CODES = frozenset({403, 404, 405})
+"""Status codes that mean the member has no managed objects of a kind."""
+SLOW = 10.0  # seconds after which waiting objects report that the kind cannot be listed
 Kind = tuple[str, str]
 """(group, kind)"""
 
 
-class _Read:
-    """One kind that is read, in one version."""
+class _KindCache:
+    """The informer for one kind, in one version."""
 
     def __init__(self, resource: Resource, informer: Informer) -> None:
         self.resource, self.informer = resource, informer
         self.tasks: list[asyncio.Task[None]] = []
         self.since = asyncio.get_running_loop().time()
         self.fresh: dict[Key, tuple[int, Copy]] = {}
-        """What our writes were answered, until the informer has come as far."""
+        """Responses to the sync's own writes, kept until the informer catches up."""
 
-    def answer_of(self, obj: Object) -> Copy | None:
-        """The copy that is known already, of an object in the very state that a write of ours was answered with."""
+    def cached_response(self, obj: Object) -> Copy | None:
+        """Return the existing Copy if the object is exactly the response to one of the sync's writes."""
         if not self.fresh:
             return None
         metadata = obj["metadata"]
@@ -57,11 +57,11 @@ class _Read:
 
 class ServedKinds:
     """
-    `run` in a task.
+    The discovery data and object cache of one member.
 
     Args:
-        on_kinds: called when kinds came or went, or a kind's first list is there.
-        on_copy: called with the object that is new, different or gone, and whether it is gone.
+         on_kinds: called when kinds are added or removed, or when a kind's informer has synced.
+         on_copy: called with each added, changed or deleted object, and whether it was deleted.
     """
 
     def __init__(
@@ -70,36 +70,36 @@ class ServedKinds:
         self._name, self._client = name, client
         self._on_kinds, self._on_copy = on_kinds, on_copy
         self._resources: dict[Kind, dict[str, Resource]] = {}
-        """By version, the preferred one first."""
+        """Resources by version, the preferred version first."""
         self._missing: frozenset[str] = frozenset()
-        """Groups that could not be asked for their kinds."""
-        self._read: dict[Kind, _Read] = {}
-        self._look = asyncio.Event()
+        """API groups whose discovery failed."""
+        self._read: dict[Kind, _KindCache] = {}
+        self._refresh_requested = asyncio.Event()
         self._second: asyncio.TimerHandle | None = None
         self._tasks: asyncio.TaskGroup | None = None
         self.known = False
-        """Discovery was answered once."""
+        """Discovery has succeeded at least once."""
         self.silent = False
-        """It was asked for, and not answered for long."""
+        """Discovery has not responded for a long time."""
 
-    # --- what is served ------------------------------------------------------------------------------------
+    # Served kinds.
 
-    def look_again(self) -> None:
-        """Something suggests that other kinds are served by now, or will be soon: discovery follows at a distance."""
-        self._look.set()
+    def refresh(self) -> None:
+        """Refresh discovery now and again shortly afterwards, because discovery lags behind new CRDs."""
+        self._refresh_requested.set()
         if self._second is None:
-            self._second = asyncio.get_running_loop().call_later(RETRY, self._look_once_more)
+            self._second = asyncio.get_running_loop().call_later(RETRY, self._refresh_once_more)
 
-    def _look_once_more(self) -> None:
+    def _refresh_once_more(self) -> None:
         self._second = None
-        self._look.set()
+        self._refresh_requested.set()
 
     def resource(self, wanted: Resource) -> Resource | None:
-        """The member's, in the very version: an object's fields mean nothing in another one."""
+        """Return the member's resource in exactly this version. Fields may differ in other versions."""
         return self._resources.get((wanted.group, wanted.kind), {}).get(wanted.version)
 
     def any_version(self, kind: Kind) -> Resource | None:
-        """For deletions: any version will do."""
+        """Return the kind's resource in any version, which is sufficient for deletion."""
         read = self._read.get(kind)
         if read is not None:
             return read.resource
@@ -109,20 +109,20 @@ class ServedKinds:
         return list(self._resources.get(kind, {}))
 
     def is_gone(self, kind: Kind) -> bool:
-        """The member was asked, and serves nothing of the kind: no object of it can be there."""
+        """Return whether discovery shows that the member does not serve the kind, so no such object can exist."""
         return self.known and kind not in self._resources and kind[0] not in self._missing
 
     def is_slow(self, kind: Kind) -> bool:
-        """Whether the member's objects of a kind are not read, although that was tried for long."""
+        """Return whether the kind's informer has failed to sync for a long time."""
         read = self._read.get(kind)
         if read is None or read.informer.has_synced:
             return False
         return asyncio.get_running_loop().time() - read.since >= SLOW
 
-    # --- what is there -------------------------------------------------------------------------------------
+    # Cached objects.
 
     def watch(self, resource: Resource) -> bool:
-        """Read this kind; whether its first list is there."""
+        """Start the kind's informer if necessary and return whether it has synced."""
         kind = (resource.group, resource.kind)
         read = self._read.get(kind)
         if read is None or read.resource != resource:
@@ -130,11 +130,11 @@ class ServedKinds:
             read = self._start(resource)
         return read.informer.has_synced
 
-    def copy(self, ref: Ref) -> Known:
-        """What is known of an object, without asking."""
+    def copy(self, ref: Ref) -> ObservedState:
+        """Return the cached state of an object."""
         read = self._read.get((ref.group, ref.kind))
         if read is None:
-            return Nowhere.UNSEEN
+            return Missing.UNSEEN
         key = Key(ref.namespace, ref.name)
         fresh = read.fresh.get(key)
         kept = read.informer.get(key)
@@ -145,10 +145,10 @@ class ServedKinds:
             ):
                 return written
             del read.fresh[key]
-        return copy_in(kept) if kept is not None else Nowhere.UNSEEN
+        return copy_in(kept) if kept is not None else Missing.UNSEEN
 
     def wrote(self, ref: Ref, answer: Object) -> Copy:
-        """Remember the answer to a write: the informer is a moment behind."""
+        """Cache the response to a write until the informer catches up."""
         copy = copy_of(answer)
         read = self._read.get((ref.group, ref.kind))
         version = _number(copy.version)
@@ -157,29 +157,29 @@ class ServedKinds:
         return copy
 
     def copies(self) -> Iterator[tuple[Ref, Copy]]:
-        """Everything with our label, of the kinds that are read."""
+        """Yield all managed objects of the watched kinds."""
         for (group, kind), read in self._read.items():
             for kept in read.informer.list():
                 metadata = kept["metadata"]
                 yield Ref(group, kind, metadata.get("namespace") or "", metadata["name"]), copy_in(kept)
 
     async def unread(self) -> list[tuple[Ref, Copy]]:
-        """Everything with our label of kinds that nobody reads, asked for once. Raises ApiError where nobody says."""
+        """List the managed objects of all unwatched kinds once. Raises ApiError."""
         wanted = [
             next(iter(versions.values()))
             for kind, versions in self._resources.items()
             if kind not in self._read and is_propagated_kind(next(iter(versions.values())))
         ]
-        asking = asyncio.Semaphore(ASK_AT_ONCE)
+        slots = asyncio.Semaphore(LIST_CONCURRENCY)
 
-        async def ask(resource: Resource) -> list[tuple[Ref, Copy]]:
-            async with asking:
+        async def list_kind(resource: Resource) -> list[tuple[Ref, Copy]]:
+            async with slots:
                 try:
                     listed = await self._client.list(
                         resource, label_selector=f"{MANAGED}=true", resource_version="0", metadata_only=True
                     )
                 except ApiError as refused:
-                    if refused.http_code in NOT_FOR_US:
+                    if refused.http_code in NO_OBJECT_CODES:
                         return []
                     raise
             return [
@@ -190,37 +190,37 @@ class ServedKinds:
                 for one in listed.get("items") or ()
             ]
 
-        return [one for found in await asyncio.gather(*map(ask, wanted)) for one in found]
+        return [one for found in await asyncio.gather(*map(list_kind, wanted)) for one in found]
 
     def __len__(self) -> int:
         return sum(len(read.informer) for read in self._read.values())
 
-    # --- keeping current -----------------------------------------------------------------------------------
+    # Discovery loop.
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
-            tasks.create_task(self._note_silence(), name=f"{self._name}: silence")
-            self._look.set()
+            tasks.create_task(self._detect_unresponsive(), name=f"{self._name}: silence")
+            self._refresh_requested.set()
             while True:
                 try:
                     async with asyncio.timeout(RENEW):
-                        await self._look.wait()
+                        await self._refresh_requested.wait()
                 except TimeoutError:
-                    log.debug("%s: looking at the served kinds again", self._name)
-                self._look.clear()
+                    log.debug("%s: refreshing discovery", self._name)
+                self._refresh_requested.clear()
                 if self.known:
-                    await asyncio.sleep(SETTLE)
+                    await asyncio.sleep(DEBOUNCE_SECONDS)
                 if not await self._discover():
-                    asyncio.get_running_loop().call_later(RETRY, self._look.set)
+                    asyncio.get_running_loop().call_later(RETRY, self._refresh_requested.set)
 
     async def _discover(self) -> bool:
-        """Whether what was found can be all."""
+        """Refresh discovery and return whether the result is complete."""
         try:
             found, missing = await served_resources(self._client)
         except ApiError as error:
-            log.info("cluster %s does not say which kinds it serves, trying again: %s", self._name, error)
+            log.info("API discovery failed in cluster %s, retrying: %s", self._name, error)
             return False
         resources: dict[Kind, dict[str, Resource]] = {}
         for one in found:
@@ -229,7 +229,7 @@ class ServedKinds:
         self._missing = frozenset(version.rpartition("/")[0] for version in missing)
         for kind, versions in self._resources.items():
             if kind[0] in self._missing:
-                resources.setdefault(kind, versions)  # what it served; whether it still does is not known
+                resources.setdefault(kind, versions)  # keep the last known versions
         changed = resources != self._resources
         self._resources = resources
         first, self.known = not self.known, True
@@ -239,16 +239,21 @@ class ServedKinds:
             self._on_kinds()
         return not missing
 
-    def _start(self, resource: Resource) -> _Read:
+    def _start(self, resource: Resource) -> _KindCache:
         if self._tasks is None:
             raise RuntimeError("a kind can only be read while run() runs")
         informer = Informer(
-            self._client, resource, label_selector=f"{MANAGED}=true", keep=lambda obj: slim(obj, read.answer_of(obj))
+            self._client,
+            resource,
+            label_selector=f"{MANAGED}=true",
+            keep=lambda obj: slim(obj, read.cached_response(obj)),
         )
-        read = self._read[(resource.group, resource.kind)] = _Read(resource, informer)
-        tell = self._teller(resource, read)
+        read = self._read[(resource.group, resource.kind)] = _KindCache(resource, informer)
+        notify = self._handler_for(resource, read)
         informer.add_handler(
-            lambda obj: tell(obj, gone=False), lambda _, new: tell(new, gone=False), lambda obj: tell(obj, gone=True)
+            lambda obj: notify(obj, gone=False),
+            lambda _, new: notify(new, gone=False),
+            lambda obj: notify(obj, gone=True),
         )
         title = f"{self._name}: {resource.qualified}"
         read.tasks = [
@@ -257,7 +262,7 @@ class ServedKinds:
         ]
         return read
 
-    async def _announce(self, read: _Read) -> None:
+    async def _announce(self, read: _KindCache) -> None:
         try:
             async with asyncio.timeout(SLOW):
                 await read.informer.wait_synced()
@@ -266,21 +271,21 @@ class ServedKinds:
             await read.informer.wait_synced()
         self._on_kinds()
 
-    async def _note_silence(self) -> None:
+    async def _detect_unresponsive(self) -> None:
         await asyncio.sleep(SLOW)
         if not self.known:
             self.silent = True
             self._on_kinds()
 
-    def _teller(self, resource: Resource, read: _Read) -> "_Tell":
-        def tell(obj: Object, *, gone: bool) -> None:
+    def _handler_for(self, resource: Resource, read: _KindCache) -> "_Handler":
+        def notify(obj: Object, *, gone: bool) -> None:
             metadata = obj["metadata"]
             namespace, name = metadata.get("namespace") or "", metadata["name"]
             if gone:
                 read.fresh.pop(Key(namespace, name), None)
             self._on_copy(Ref(resource.group, resource.kind, namespace, name), gone)
 
-        return tell
+        return notify
 
     def _stop(self, kind: Kind) -> None:
         read = self._read.pop(kind, None)
@@ -289,9 +294,9 @@ class ServedKinds:
                 task.cancel()
 
 
-_Tell = Callable[..., None]
+_Handler = Callable[..., None]
 
 
 def _number(version: str) -> int:
-    """Versions of Kubernetes servers are numbers that grow; of any other server nothing is known (0)."""
+    """Parse a resourceVersion, which increases on Kubernetes servers. Return 0 if it is not numeric."""
     return int(version) if version.isdecimal() else 0

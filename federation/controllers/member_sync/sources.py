@@ -1,7 +1,7 @@
 """
-What syncs read from the federation: templates, Placements, override policies and the members' Cluster objects.
+The federation objects that syncs read: templates, Placements, override policies and Clusters.
 
-One for all syncs of a process: every change is read once, and told to the syncs that it concerns.
+Shared by all syncs in a process. Each change is read once and dispatched to the affected syncs.
 """
 
 import logging
@@ -27,25 +27,25 @@ from federation.placement.policies import OverridePolicy, override_policy_of, ov
 
 log = logging.getLogger(__name__)
 
-AWAITED = 5.0
-"""Seconds for which an object that a user changed comes first, wherever its Placement then leads it."""
+PRIORITY_SECONDS = 5.0
+"""Seconds for which an object that a user changed has priority, including resulting Placement changes."""
 
 
 class Listener(Protocol):
-    """A sync, as its sources see it. Nothing here may block."""
+    """The callbacks of a sync. They must not block."""
 
-    def changed(self, ref: Ref, *, at_once: bool) -> None:
-        """Look at one object; `at_once`: a user waits for it."""
+    def changed(self, ref: Ref, *, urgent: bool) -> None:
+        """Enqueue one object, with priority if a user is waiting for it."""
 
     def member_changed(self) -> None:
-        """The Cluster object is another one."""
+        """Handle a change to the Cluster object."""
 
     def everything_changed(self) -> None:
-        """Look at every object, when there is time."""
+        """Enqueue every object at low priority."""
 
 
 class Sources:
-    """`start` it, then `wait_synced`. Informers may be shared with other controllers; who made them runs them."""
+    """The informers that syncs read from. They may be shared with other controllers, and the caller runs them."""
 
     def __init__(
         self,
@@ -63,11 +63,11 @@ class Sources:
         self._listeners: dict[str, Listener] = {}
         self._policies: list[OverridePolicy] | None = None
         self._kinds: dict[str, set[tuple[str, str]]] | None = None
-        """What `kinds_for` answers; None: Placements have changed."""
+        """Cache for `kinds_for`. Reset to None when Placements change."""
         self._outliving: set[Ref] = set()
-        """Objects with tombstones among the ClusterPlacements: few, and asked for all the time."""
+        """Namespaced objects with tombstones in a ClusterPlacement. There are few, and the lookup is frequent."""
         self._edited: dict[Ref, float] = {}
-        """When users changed what may be awaited still, the latest at the end."""
+        """Times of recent user changes, oldest first."""
         templates.listen(self._template_changed)
         for informer in (placements, cluster_placements):
             informer.add_handler(self._placement_added, self._placement_changed, self._placement_gone)
@@ -88,21 +88,21 @@ class Sources:
     def forget(self, cluster: str) -> None:
         self._listeners.pop(cluster, None)
 
-    # --- reading -------------------------------------------------------------------------------------------
+    # Reading.
 
     def template(self, ref: Ref) -> Object | None:
         return self.templates.get(ref)
 
-    def is_awaited(self, ref: Ref) -> bool:
-        """Whether a user changed it just now."""
-        return time.monotonic() - self._edited.get(ref, -math.inf) <= AWAITED
+    def is_recently_edited(self, ref: Ref) -> bool:
+        """Return whether a user changed the object within the last few seconds."""
+        return time.monotonic() - self._edited.get(ref, -math.inf) <= PRIORITY_SECONDS
 
     def resource(self, ref: Ref) -> Resource | None:
-        """As the federation reads the kind."""
+        """Return the resource in the version that the federation reads."""
         return self.templates.resource_of(ref)
 
     def placements_of(self, ref: Ref) -> list[Object]:
-        """Tombstones that outlived their namespace first."""
+        """Return the object's Placements, starting with tombstones that outlived their namespace."""
         found = []
         if ref in self._outliving:
             found.append(self.cluster_placements.get(outliving_key(ref)))
@@ -113,14 +113,14 @@ class Sources:
         return (self.placements if home.namespace else self.cluster_placements).get(home)
 
     def refs_for(self, cluster: str) -> Iterator[Ref]:
-        """Every object that has to do with a member."""
+        """Yield every object whose Placement references the cluster."""
         for informer in (self.cluster_placements, self.placements):
             for placement in informer.list():
                 if references_cluster(placement, cluster):
                     yield ref_of_template(placement)
 
     def kinds_for(self, cluster: str) -> Collection[tuple[str, str]]:
-        """(group, kind) of these. Found for all members at once: each of them asks when it is read."""
+        """Return the (group, kind) of those objects. Computed for all members together, since each sync needs it."""
         if self._kinds is None:
             self._kinds = {}
             for placement in (*self.cluster_placements.list(), *self.placements.list()):
@@ -137,20 +137,20 @@ class Sources:
     def cluster(self, name: str) -> Object | None:
         return self.clusters.get(Key("", name))
 
-    # --- telling -------------------------------------------------------------------------------------------
+    # Event dispatch.
 
     def _template_changed(self, ref: Ref, change: Change) -> None:
-        at_once = change in (Change.CHANGED, Change.DELETED)
-        if at_once:
+        urgent = change in (Change.CHANGED, Change.DELETED)
+        if urgent:
             self._note_edit(ref)
         for placement in self.placements_of(ref):
-            self._tell(ref, clusters_of(placement), at_once=at_once)
+            self._notify(ref, clusters_of(placement), urgent=urgent)
 
     def _note_edit(self, ref: Ref) -> None:
         now = time.monotonic()
         self._edited.pop(ref, None)
         self._edited[ref] = now
-        while now - self._edited[oldest := next(iter(self._edited))] > AWAITED:
+        while now - self._edited[oldest := next(iter(self._edited))] > PRIORITY_SECONDS:
             del self._edited[oldest]
 
     def _placement_added(self, placement: Object) -> None:
@@ -159,27 +159,27 @@ class Sources:
         if ref.namespace and not placement["metadata"].get("namespace"):
             self._outliving.add(ref)
         informer = self.placements if placement["metadata"].get("namespace") else self.cluster_placements
-        self._tell(ref, clusters_of(placement), at_once=not informer.catching_up)
+        self._notify(ref, clusters_of(placement), urgent=not informer.catching_up)
 
     def _placement_changed(self, old: Object, new: Object) -> None:
         if old["spec"] != new["spec"] or old["metadata"]["uid"] != new["metadata"]["uid"]:
             self._kinds = None
             ref = ref_of_template(new)
-            # A member that joins gets thousands of Placements changed: whoever edits one of them does not wait for all.
-            self._tell(ref, clusters_of(old) | clusters_of(new), at_once=self.is_awaited(ref))
+            # A joining member changes thousands of Placements. A user's edit must not queue behind them.
+            self._notify(ref, clusters_of(old) | clusters_of(new), urgent=self.is_recently_edited(ref))
 
     def _placement_gone(self, placement: Object) -> None:
         self._kinds = None
         ref = ref_of_template(placement)
         if not placement["metadata"].get("namespace"):
             self._outliving.discard(ref)
-        self._tell(ref, clusters_of(placement), at_once=True)
+        self._notify(ref, clusters_of(placement), urgent=True)
 
-    def _tell(self, ref: Ref, clusters: set[str], *, at_once: bool) -> None:
+    def _notify(self, ref: Ref, clusters: set[str], *, urgent: bool) -> None:
         for cluster in clusters:
             listener = self._listeners.get(cluster)
             if listener is not None:
-                listener.changed(ref, at_once=at_once)
+                listener.changed(ref, urgent=urgent)
 
     def _override_changed(self, _policy: Object) -> None:
         self._policies = None
@@ -193,7 +193,7 @@ class Sources:
 
 
 def informers(client: ApiClient) -> dict[str, Informer]:
-    """Those that `Sources` needs beside templates and Clusters, by the names of its arguments."""
+    """Create the informers that `Sources` needs in addition to templates and Clusters, keyed by argument name."""
     return {
         "placements": Informer(client, PLACEMENTS, last_backoff=RETURN),
         "cluster_placements": Informer(client, CLUSTER_PLACEMENTS, last_backoff=RETURN),

@@ -1,32 +1,32 @@
-"""Whether the federation's store may be older than what a member carries, by what the member has. Pure."""
+"""Detects from a member's objects that the federation's store may have been restored to an older state. Pure."""
 
 from collections.abc import Iterable
 
 from cluster.machinery.objects import Object
 from federation.api.refs import Ref
-from federation.controllers.member_sync.context import Reads
+from federation.controllers.member_sync.context import SourceReader
 from federation.controllers.member_sync.copies import Copy
 from federation.controllers.member_sync.deletion_brake import CONFIRM
 from federation.wording import counted
 
-SHOWN = 3
+MAX_LISTED = 3
 
 
-def suspicion(cluster: str, copies: Iterable[tuple[Ref, Copy]], sources: Reads) -> str:
-    """Why nothing is to be deleted in the member; empty when all is known."""
-    strange = [ref for ref, copy in copies if copy.owned and _is_strange(ref, copy, sources)]
-    if not strange:
+def quarantine_reason(cluster: str, copies: Iterable[tuple[Ref, Copy]], sources: SourceReader) -> str:
+    """Return why deletions in the member must be blocked, or an empty string if all its objects are known."""
+    unknown = [ref for ref, copy in copies if copy.owned and _is_newer_than_store(ref, copy, sources)]
+    if not unknown:
         return ""
-    shown = ", ".join(str(ref) for ref in strange[:SHOWN]) + (", …" if len(strange) > SHOWN else "")
+    shown = ", ".join(str(ref) for ref in unknown[:MAX_LISTED]) + (", …" if len(unknown) > MAX_LISTED else "")
     return (
-        f"cluster {cluster} has {counted(len(strange), 'object')} from a federation that knew more than this one "
-        f"({shown}): its store may have been restored. Nothing is deleted there until the Cluster is "
+        f"cluster {cluster} has {counted(len(unknown), 'object')} newer than the federation's records "
+        f"({shown}): the store may have been restored. Nothing is deleted there until the Cluster is "
         f"annotated with {CONFIRM}"
     )
 
 
-def _is_strange(ref: Ref, copy: Copy, sources: Reads) -> bool:
-    """Its template has a uid that no Placement names, or had a generation that the template has not reached."""
+def _is_newer_than_store(ref: Ref, copy: Copy, sources: SourceReader) -> bool:
+    """Return whether the copy has a template UID that no Placement references, or a newer template generation."""
     if copy.template_uid not in {uid for one in sources.placements_of(ref) for uid in _uids(one)}:
         return True
     template = sources.template(ref)

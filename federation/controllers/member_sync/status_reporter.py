@@ -1,11 +1,10 @@
 """
-Writes what syncs found into Placements' status: one writer, however many members there are.
+Writes the results of all member syncs to Placement statuses, as a single writer.
 
-What somebody waits for (the last first Applied, Gone) is written at once, with what else is there at that moment; a
-first Applied waits a moment for those of the other members, once a second; other changes of one Placement are written
-at most twice a second. What is written already is not written again. Agents in members
-write entries of their own: a write names the version it is made from, and is made again from the newer one on
-conflict.
+Gone, and the Applied that completes a Placement, are written immediately together with any other pending entries. An
+earlier Applied waits briefly for the other members and is written at most once per second. Other changes to a Placement
+are written at most twice per second, and unchanged statuses are skipped. Agents write their own entries, so each write
+carries a resourceVersion and is retried on conflict.
 """
 
 import asyncio
@@ -23,45 +22,48 @@ from cluster.machinery.timestamps import format_time
 from federation.api.resources import CLUSTER_PLACEMENTS, CLUSTERS, PLACEMENTS
 from federation.controllers.assignments import APPLIED, GONE, clusters_of
 from federation.controllers.member_sync.deletion_brake import CONFIRM
-from federation.controllers.member_sync.reports import Found
+from federation.controllers.member_sync.reports import MemberStatus
 from federation.placement.status.scheduled import SCHEDULED, is_scheduled, scheduled_condition
 from federation.wording import counted
 
 log = logging.getLogger(__name__)
 
-GATHER = 0.02  # seconds: members answer one after the other
-TOGETHER, APART = 0.2, 1.0  # seconds that a first Applied waits for the others, and after the write before
-QUIET = 0.5  # seconds between two writes of one Placement that nobody waits for
+URGENT_DELAY = 0.02  # seconds to batch urgent reports, which arrive one member at a time
+APPLIED_DELAY, APPLIED_INTERVAL = (
+    0.2,
+    1.0,
+)  # seconds that a first Applied waits for others, and after the previous write
+NORMAL_DELAY = 0.5  # minimum seconds between non-urgent writes of one Placement
 WORKERS = 8
 TRIES = 5
 
 
 class StatusReporter:
-    """`run` in a task. Owned by one event loop."""
+    """Batches and writes Placement statuses. Call `run` in a task. Not thread-safe."""
 
     def __init__(self, client: ApiClient, placements: Informer, cluster_placements: Informer) -> None:
         self._client = client
         self._placements, self._cluster_placements = placements, cluster_placements
-        self._found: dict[Key, dict[str, Found | None]] = {}
+        self._found: dict[Key, dict[str, MemberStatus | None]] = {}
         self._written: dict[Key, float] = {}
-        """When a Placement was written last; only while that matters."""
+        """Time of the last write of each recently written Placement."""
         self._newest: dict[Key, Object] = {}
-        """What our last write was answered, until the informer has it."""
+        """Response to the last write, kept until the informer catches up."""
         self._queue: WorkQueue[Key] = WorkQueue(base_backoff=0.2, max_backoff=30.0)
         self._used: asyncio.Queue[str] = asyncio.Queue()
-        """Clusters whose confirmation is used up."""
+        """Clusters whose deletion confirmation has been consumed."""
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         for informer in (self._placements, self._cluster_placements):
             informer.add_handler(self._note_schedule, lambda _, new: self._seen(new), self._forget)
         async with asyncio.TaskGroup() as tasks:
             work = run_workers("placement-status", self._queue, self._write, workers=WORKERS)
             tasks.create_task(work, name="status of placements")
-            tasks.create_task(self._take_confirmations(), name="confirmations of deletions")
+            tasks.create_task(self._clear_confirmations(), name="confirmations of deletions")
 
-    def report(self, home: Key, cluster: str, found: Found | None) -> None:
-        """Say what was found; None: nothing is to be said of this cluster any more. Returns at once."""
+    def report(self, home: Key, cluster: str, found: MemberStatus | None) -> None:
+        """Queue a status entry without blocking. None removes the cluster's entry."""
         base = self._base(home)
         if base is None:
             return
@@ -69,29 +71,29 @@ class StatusReporter:
         pending = self._found.setdefault(home, {})
         pending[cluster] = found
         since = asyncio.get_running_loop().time() - self._written.get(home, 0.0)
-        if found is None or found.state not in (APPLIED, GONE) or _says(before, found):
-            self._queue.add_after(home, max(GATHER, QUIET - since))
+        if found is None or found.state not in (APPLIED, GONE) or _already_reported(before, found):
+            self._queue.add_after(home, max(URGENT_DELAY, NORMAL_DELAY - since))
         elif found.state == GONE or _are_all_applied(base, pending):
-            self._queue.add_after(home, GATHER)
+            self._queue.add_after(home, URGENT_DELAY)
         else:
-            self._queue.add_after(home, max(TOGETHER, APART - since))
+            self._queue.add_after(home, max(APPLIED_DELAY, APPLIED_INTERVAL - since))
 
     def confirmation_used(self, cluster: str) -> None:
-        """Take the annotation that confirms deletions from the Cluster: what it was given for is done."""
+        """Remove the deletion confirmation annotation from the Cluster after the deletions are complete."""
         self._used.put_nowait(cluster)
 
-    # --- writing -------------------------------------------------------------------------------------------
+    # Writing.
 
-    async def _take_confirmations(self) -> None:
+    async def _clear_confirmations(self) -> None:
         while True:
             cluster = await self._used.get()
             patch = {"metadata": {"annotations": {CONFIRM: None}}}
             try:
                 await self._client.patch(CLUSTERS, cluster, patch, patch_type="merge")
             except NotFound:
-                log.info("cluster %s left with its confirmation", cluster)
+                log.info("cluster %s left before its confirmation was removed", cluster)
             except ApiError as error:
-                log.warning("cluster %s keeps its annotation %s, remove it: %s", cluster, CONFIRM, error)
+                log.warning("cluster %s: cannot remove annotation %s; remove it manually: %s", cluster, CONFIRM, error)
 
     async def _write(self, home: Key) -> None:
         found = self._found.pop(home, {})
@@ -112,7 +114,7 @@ class StatusReporter:
                 else:
                     return
         except ApiError:
-            # What came meanwhile is newer.
+            # Reports that arrived in the meantime are newer.
             self._found[home] = {**found, **self._found.get(home, {})}
             raise
 
@@ -128,10 +130,10 @@ class StatusReporter:
             return
         loop = asyncio.get_running_loop()
         cached = self._cached(home)
-        if cached is None or _version(cached) < _version(answer):  # else the watch was faster than the answer
+        if cached is None or _version(cached) < _version(answer):  # otherwise the watch event arrived first
             self._newest[home] = answer
         self._written[home] = loop.time()
-        loop.call_later(2 * QUIET, self._written.pop, home, None)
+        loop.call_later(2 * NORMAL_DELAY, self._written.pop, home, None)
 
     async def _read(self, home: Key) -> Object | None:
         resource = PLACEMENTS if home.namespace else CLUSTER_PLACEMENTS
@@ -140,7 +142,7 @@ class StatusReporter:
         except NotFound:
             return None
 
-    # --- what is known -------------------------------------------------------------------------------------
+    # Cache.
 
     def _cached(self, home: Key) -> Object | None:
         return (self._placements if home.namespace else self._cluster_placements).get(home)
@@ -153,11 +155,11 @@ class StatusReporter:
         return newest if _version(newest) > _version(cached) else cached
 
     def _note_schedule(self, placement: Object) -> None:
-        """What has no place anywhere, no sync has anything to say of."""
+        """Enqueue a Placement whose Scheduled condition is outdated. No sync reports on an unplaced object."""
         conditions = (placement.get("status") or {}).get("conditions") or ()
         said = next((one["status"] for one in conditions if one["type"] == SCHEDULED), "True")
         if (said == "True") != is_scheduled(placement["spec"]):
-            self._queue.add_after(key_of(placement), GATHER)
+            self._queue.add_after(key_of(placement), URGENT_DELAY)
 
     def _seen(self, placement: Object) -> None:
         self._note_schedule(placement)
@@ -173,7 +175,7 @@ class StatusReporter:
 
 
 def _version(obj: Object) -> int:
-    """Of an object of our own apiserver, whose versions are numbers."""
+    """Return the resourceVersion, which is numeric on the federation API server."""
     return int(obj["metadata"]["resourceVersion"])
 
 
@@ -185,12 +187,12 @@ def _entry(placement: Object, cluster: str) -> Object | None:
     return None
 
 
-def _says(entry: Object | None, found: Found) -> bool:
+def _already_reported(entry: Object | None, found: MemberStatus) -> bool:
     return entry is not None and entry["state"] == found.state and entry.get("uid", "") == found.uid
 
 
-def _are_all_applied(placement: Object, pending: Mapping[str, Found | None]) -> bool:
-    """With what waits to be written."""
+def _are_all_applied(placement: Object, pending: Mapping[str, MemberStatus | None]) -> bool:
+    """Return whether all assigned clusters report Applied, counting pending reports."""
     spec, entries = placement["spec"], (placement.get("status") or {}).get("clusters") or ()
     wanted = spec.get("clusters") or ()
     if len(pending) + len(entries) < len(wanted):
@@ -200,8 +202,8 @@ def _are_all_applied(placement: Object, pending: Mapping[str, Found | None]) -> 
     return all(one["name"] in there for one in wanted)
 
 
-def status_with(placement: Object, found: Mapping[str, Found | None], now: str) -> Object:
-    """The status with what was found in it; entries of clusters that the spec no longer names are left out. Pure."""
+def status_with(placement: Object, found: Mapping[str, MemberStatus | None], now: str) -> Object:
+    """Return the status merged with the reports, without clusters that the spec no longer references. Pure."""
     before = placement.get("status") or {}
     named = clusters_of(placement)
     entries = {one["name"]: one for one in before.get("clusters") or ()}

@@ -1,8 +1,8 @@
 """
-The patch that a server without server-side apply gets: from what we wrote last, what we want and what is there. Pure.
+Computes a three-way patch from the last applied, desired and live object, for servers without server-side apply.
 
-What we wrote and no longer want goes, what differs is set, everything else is the member's. Lists merge by their keys
-where the kind's shape has any (a strategic merge patch), else they are replaced as a whole (a JSON merge patch).
+Fields that are no longer desired are removed, differing fields are set, and all others are left alone. Lists merge by
+key if the kind's shape defines one (strategic merge patch), and are otherwise replaced (JSON merge patch). Pure.
 """
 
 from collections.abc import Iterator
@@ -15,7 +15,7 @@ _NOTHING: Any = object()
 
 
 def three_way_patch(shape: Shape | None, last: Object, wanted: Object, live: Object) -> Object:
-    """A strategic merge patch when there is a shape, else a JSON merge patch; empty when nothing has to be done."""
+    """Return a strategic merge patch if there is a shape, else a JSON merge patch. Empty if nothing differs."""
     return _map(shape, last, wanted, live)
 
 
@@ -42,7 +42,7 @@ def _map(shape: Shape | None, last: Object, wanted: Object, live: Object) -> Obj
 
 
 def _field(shape: Shape | None, name: str) -> Field | None:
-    """None: merged as JSON."""
+    """Return the field's schema, or None to use JSON merge semantics."""
     if shape is None:
         return None
     if shape.kind == "map":

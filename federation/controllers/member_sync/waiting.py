@@ -1,4 +1,4 @@
-"""Who waits for what, and who is woken when it is there."""
+"""Tracks objects that wait for an event, and wakes them when it occurs."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -7,42 +7,42 @@ from federation.api.refs import Ref
 
 
 class ForKind(NamedTuple):
-    """The member serves it, and its objects are read."""
+    """Waits until the member serves the kind and its informer has synced."""
 
     group: str
     kind: str
 
 
 class ForObject(NamedTuple):
-    """Its first write is answered, however."""
+    """Waits until the object's first write completes, successfully or not."""
 
     ref: Ref
 
 
-class ForEndings(NamedTuple):
-    """What has to be deleted first in a namespace, or among what has none, is on its way."""
+class ForDeletions(NamedTuple):
+    """Waits until earlier deletions in a namespace, or at cluster scope, have been sent."""
 
     namespace: str
 
 
-class ForLeave(NamedTuple):
-    """Deletions may go on."""
+class ForDeletionsAllowed(NamedTuple):
+    """Waits until deletions are unblocked."""
 
 
-Needed = ForKind | ForObject | ForEndings | ForLeave
+WaitReason = ForKind | ForObject | ForDeletions | ForDeletionsAllowed
 
 
 class Waiting:
-    """Nobody is asked again until what he waits for happens."""
+    """The waiting objects by event. They are not polled."""
 
     def __init__(self, wake: Callable[[Ref], None]) -> None:
         self._wake = wake
-        self._waiting: dict[Needed, set[Ref]] = {}
+        self._waiting: dict[WaitReason, set[Ref]] = {}
 
-    def add(self, ref: Ref, needed: Needed) -> None:
+    def add(self, ref: Ref, needed: WaitReason) -> None:
         self._waiting.setdefault(needed, set()).add(ref)
 
-    def happened(self, needed: Needed) -> None:
+    def happened(self, needed: WaitReason) -> None:
         for ref in self._waiting.pop(needed, ()):
             self._wake(ref)
 

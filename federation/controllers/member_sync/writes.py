@@ -1,8 +1,8 @@
 """
-Carries out in a member what was decided for one object.
+Executes the decided action for one object in a member cluster.
 
-Server-side apply where the member has it. Where it does not, a three-way merge with what the annotation
-`federation.hanse.io/last-applied` says that we wrote last.
+Uses server-side apply where available, and otherwise a three-way merge against the annotation
+`federation.hanse.io/last-applied`.
 """
 
 import orjson
@@ -15,19 +15,19 @@ from federation.api.refs import Ref
 from federation.controllers.member_sync.copies import HANDED_OVER, LAST_APPLIED, Copy, copy_of, owns
 from federation.controllers.member_sync.decide import Adopt, Apply, Create, Rendered
 from federation.controllers.member_sync.member_api import MemberApi
-from federation.controllers.member_sync.rendering import change_between, marked, without_us
+from federation.controllers.member_sync.rendering import change_between, marked, release_patch
 from federation.controllers.member_sync.three_way_patch import three_way_patch
 from federation.placement.kind_rules import value_at, with_value
 
 _IDENTITY = ("name", "namespace", "uid", "resourceVersion")
 
 
-class Taken(Exception):
-    """Something is there that nobody federated, and it is not as it should be. The message names the first field."""
+class AdoptionConflict(Exception):
+    """An unmanaged object with the same name exists and differs. The message names the first differing field."""
 
 
 class Writer:
-    """Every method raises ApiError."""
+    """Writes objects to one member. Every method raises ApiError."""
 
     def __init__(self, api: MemberApi) -> None:
         self._api = api
@@ -35,7 +35,7 @@ class Writer:
     async def put(
         self, action: Create | Apply, resource: Resource, rendered: Rendered, generation: int | None, copy: Copy | None
     ) -> Object:
-        """What is rendered, into the object that is known, or a new one. The answer is the object as it is now."""
+        """Create or update the object from its rendered form, and return the result."""
         adopted = copy is not None and copy.adopted
         wanted = marked(rendered.obj, generation=generation, adopted=adopted, uid=copy.uid if copy else "")
         if self._api.applies:
@@ -47,10 +47,10 @@ class Writer:
 
     async def _hand_over(self, action: Create | Apply, resource: Resource, rendered: Rendered, wanted: Object) -> None:
         """
-        Leave the replicas where they are to the member's autoscaler; what it was to have by our last word is there.
+        Hand the replica count over to the member's autoscaler, after applying the last planned count.
 
-        What nobody owns any more goes back to its default, one replica: somebody else holds the number before we let
-        go of it, until the autoscaler writes its own.
+        A field with no owner resets to its default of one replica. A second field manager therefore holds the count
+        from before the federation releases it until the autoscaler writes its own.
         """
         path = rendered.autoscaled
         if isinstance(action, Create):
@@ -61,45 +61,45 @@ class Writer:
             live = await self._live(resource, wanted)
         if live is None:
             return
-        ours, count = owns(live, path), value_at(live, path) or rendered.initial or 0
-        if not ours and count >= rendered.least:
+        owned, count = owns(live, path), value_at(live, path) or rendered.initial or 0
+        if not owned and count >= rendered.least:
             return
-        least = max(rendered.least, (rendered.initial or 0) if ours else 0)
+        least = max(rendered.least, (rendered.initial or 0) if owned else 0)
         metadata = {name: value for name in _IDENTITY if (value := live["metadata"].get(name)) is not None}
         held = {"apiVersion": wanted["apiVersion"], "kind": wanted["kind"], "metadata": metadata}
         await self._api.apply(resource, with_value(held, path, max(count, least)), manager=HANDED_OVER)
 
     async def adopt(self, action: Adopt, resource: Resource, rendered: Rendered, generation: int | None) -> Object:
-        """Take over what is there. Raises Taken."""
+        """Adopt an existing unmanaged object. Raises AdoptionConflict if it differs."""
         live = await self._live(resource, rendered.obj)
         if live is None:
             raise Conflict(f"{resource.qualified} {rendered.obj['metadata']['name']} has just been deleted")
         wanted = marked(rendered.obj, generation=generation, adopted=True, uid=live["metadata"]["uid"])
         if not action.overwrite and (where := await self._would_change(resource, wanted, live)):
-            raise Taken(
-                f"the cluster has an object of this name that is not of the federation, and {where} of it differs; "
-                "make it equal, delete it there, or set conflictResolution: Overwrite in the policy"
+            raise AdoptionConflict(
+                f"the cluster has an unmanaged object with this name whose {where} differs; "
+                "make it match, delete it there, or set conflictResolution: Overwrite in the policy"
             )
         if self._api.applies:
             return await self._api.apply(resource, wanted)
         return await self._merge(resource, wanted, live, rendered)
 
     async def verify(self, resource: Resource, rendered: Rendered, copy: Copy) -> bool:
-        """Whether the object is as it should be, in the server's own words."""
-        live = copy.whole() or await self._live(resource, rendered.obj)
+        """Return whether a server-side dry run shows the object as up to date."""
+        live = copy.full_object() or await self._live(resource, rendered.obj)
         if live is None:
             raise Conflict(f"{resource.qualified} {rendered.obj['metadata']['name']} has just been deleted")
         wanted = marked(rendered.obj, generation=None, adopted=copy.adopted, uid=copy.uid)
         return not await self._would_change(resource, wanted, live)
 
     async def release(self, resource: Resource, ref: Ref) -> None:
-        """Leave the object as it is, without label, annotations and ownership of ours."""
+        """Remove the federation's label, annotations and field ownership, and keep the object."""
         live = await self._api.get(resource, ref.namespace, ref.name)
         if live is not None:
-            await self._api.patch(resource, live["metadata"], without_us(live), "merge")
+            await self._api.patch(resource, live["metadata"], release_patch(live), "merge")
 
     async def delete(self, resource: Resource, ref: Ref, uid: str, propagation: str) -> bool:
-        """Whether it is gone; else its finalizers run. Raises Conflict when another object has its name."""
+        """Delete the object and return False if finalizers keep it. Raises Conflict if it was replaced."""
         try:
             await self._api.delete(resource, ref.namespace, ref.name, uid, propagation)
         except NotFound:
@@ -116,27 +116,27 @@ class Writer:
         return await self._api.get(resource, metadata.get("namespace") or "", metadata["name"])
 
     async def _would_change(self, resource: Resource, wanted: Object, live: Object) -> str:
-        """Where a dry run finds a difference; empty when nowhere."""
+        """Return the path of the first field that a dry run changes, or an empty string."""
         try:
             if self._api.applies:
                 result = await self._api.apply(resource, wanted, dry_run=True)
             else:
                 patch, patch_type = _patch(resource, wanted, live)
                 result = await self._api.patch(resource, wanted["metadata"], patch, patch_type, dry_run=True)
-        except Invalid as refused:  # an immutable field, most of the time: it differs, and cannot be made equal
+        except Invalid as refused:  # usually an immutable field that differs
             return _refused_field(refused)
         return change_between(live, result)
 
     async def _merge(self, resource: Resource, wanted: Object, live: Object | None, rendered: Rendered) -> Object:
-        wanted, path = _remembering(wanted), rendered.autoscaled
+        wanted, path = _with_last_applied(wanted), rendered.autoscaled
         if path and live is None and rendered.initial is not None:
             wanted = with_value(wanted, path, rendered.initial)
         elif path and live is not None:
             count = value_at(live, path) or rendered.initial or 0
-            # Where it was ours until now, what is there stays, and is remembered as ours no longer.
-            ours = value_at(_last(live), path) is not None
-            if ours or count < rendered.least:
-                least = max(rendered.least, (rendered.initial or 0) if ours else 0)
+            # If the federation owned the count until now, keep its value but drop it from last-applied.
+            owned = value_at(_last_applied(live), path) is not None
+            if owned or count < rendered.least:
+                least = max(rendered.least, (rendered.initial or 0) if owned else 0)
                 wanted = with_value(wanted, path, max(count, least))
         if live is None:
             return await self._api.create(resource, _without_uid(wanted))
@@ -146,8 +146,8 @@ class Writer:
         return await self._api.patch(resource, wanted["metadata"], patch, patch_type)
 
 
-def _remembering(wanted: Object) -> Object:
-    """With itself in an annotation."""
+def _with_last_applied(wanted: Object) -> Object:
+    """Return the object with its own JSON in the last-applied annotation."""
     metadata = wanted["metadata"]
     text = orjson.dumps(_without_uid(wanted)).decode()
     return {**wanted, "metadata": {**metadata, "annotations": {**metadata["annotations"], LAST_APPLIED: text}}}
@@ -159,8 +159,8 @@ def _without_uid(wanted: Object) -> Object:
 
 
 def _patch(resource: Resource, wanted: Object, live: Object) -> tuple[Object, PatchType]:
-    """Of a kind that every server knows a strategic merge patch; of any other one a JSON merge patch."""
-    last = _last(live)
+    """Return a strategic merge patch for a built-in kind, and a JSON merge patch for any other."""
+    last = _last_applied(live)
     known = by_kind(resource.api_version, resource.kind)
     shape = known.shape if known is not None else None
     patch = three_way_patch(shape, last, _without_uid(wanted), live)
@@ -169,8 +169,8 @@ def _patch(resource: Resource, wanted: Object, live: Object) -> tuple[Object, Pa
     return patch, "strategic" if shape is not None else "merge"
 
 
-def _last(live: Object) -> Object:
-    """What we wrote last, where the server does not remember it."""
+def _last_applied(live: Object) -> Object:
+    """Return the last applied object from its annotation."""
     text = (live["metadata"].get("annotations") or {}).get(LAST_APPLIED)
     try:
         last = orjson.loads(text) if text else {}

@@ -1,7 +1,7 @@
 """
-Which workloads of a namespace are to share clusters, or not to: by a label that their policies name.
+Workload affinity and anti-affinity between clusters, based on a label that policies name.
 
-Where others are is known from the moment it is decided, so that two that are decided side by side see each other.
+Decisions are recorded as soon as they are made, so that workloads planned concurrently see each other.
 """
 
 from collections.abc import Iterator
@@ -17,40 +17,40 @@ from federation.placement.workloads import pod_template
 class Colocation:
     def __init__(self, templates: Templates, store: PlacementStore) -> None:
         self._templates, self._store = templates, store
-        self._minding: dict[str, set[Ref]] = {}
-        """By namespace, objects whose policies mind others."""
+        self._with_affinity: dict[str, set[Ref]] = {}
+        """Objects whose policies have workload affinity rules, by namespace."""
         self._decided: dict[Ref, frozenset[str]] = {}
-        """Clusters of those, before the store may know."""
+        """The clusters chosen for those objects, which may not be stored yet."""
 
     def of(self, ref: Ref) -> Iterator[Ref]:
-        """Who minds where this object is."""
-        yield from (one for one in self._minding.get(ref.namespace, ()) if one != ref)
+        """Yield the objects whose placement may depend on this one."""
+        yield from (one for one in self._with_affinity.get(ref.namespace, ()) if one != ref)
 
-    def look(
+    def evaluate(
         self, ref: Ref, template: Object, policy: PropagationPolicy
     ) -> tuple[frozenset[str] | None, frozenset[str]]:
-        """Clusters that have others of its group (None: there are none), and clusters that it has to avoid."""
+        """Return the clusters that run the rest of its group (None if there are none), and the clusters to avoid."""
         if not (policy.together_by or policy.apart_by) or pod_template(template) is None:
             self.forget(ref)
             return None, frozenset()
-        self._minding.setdefault(ref.namespace, set()).add(ref)
+        self._with_affinity.setdefault(ref.namespace, set()).add(ref)
         together = frozenset(self._clusters(ref, template, policy.together_by))
         return together or None, frozenset(self._clusters(ref, template, policy.apart_by))
 
     def decided(self, ref: Ref, clusters: frozenset[str]) -> None:
-        if ref in self._minding.get(ref.namespace, ()):
+        if ref in self._with_affinity.get(ref.namespace, ()):
             self._decided[ref] = clusters
 
     def forget(self, ref: Ref) -> None:
         self._decided.pop(ref, None)
-        minding = self._minding.get(ref.namespace)
-        if minding is not None:
-            minding.discard(ref)
-            if not minding:
-                del self._minding[ref.namespace]
+        with_affinity = self._with_affinity.get(ref.namespace)
+        if with_affinity is not None:
+            with_affinity.discard(ref)
+            if not with_affinity:
+                del self._with_affinity[ref.namespace]
 
     def _clusters(self, ref: Ref, template: Object, key: str) -> Iterator[str]:
-        """A look at the whole namespace: those who ask are few."""
+        """Yield the clusters of workloads with the same label value. Scans the namespace, as few objects need this."""
         value = (template["metadata"].get("labels") or {}).get(key) if key else None
         if value is None:
             return

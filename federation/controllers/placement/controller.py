@@ -1,13 +1,12 @@
 """
-The placer: for every template, which members shall have it. It alone writes what Placements say.
+The placement controller: assigns every resource template to member clusters. The only writer of Placement specs.
 
-    placer = PlacementController(client, Sources(…))
-    tasks.create_task(placer.run())
+     placer = PlacementController(client, PlacerSources(…))
+     tasks.create_task(placer.run())
 
-Woken for a template, a policy, a member, an autoscaler or what members report, it plans and writes where the plan is
-another one. What it may have forgotten when it dies it reads again: Placements hold everything.
-Not here    who gets what (planning), how templates end (tombstones), who is woken (triggers). Nothing
-here talks to members.
+It replans when a template, policy, member, autoscaler or member status changes, and writes if the plan differs. Its
+state is rebuilt from Placements after a restart. It never contacts members. See planning.py for scheduling,
+tombstones.py for deletion and triggers.py for event handling.
 """
 
 import asyncio
@@ -36,7 +35,7 @@ from federation.controllers.placement.related_objects import RelatedObjects
 from federation.controllers.placement.replica_ownership import replicas_to_keep, scaled_by
 from federation.controllers.placement.reports import NO_REPORT, is_ready, reports_of
 from federation.controllers.placement.reservations import Reservations
-from federation.controllers.placement.store import OLD_NEWS, PlacementStore
+from federation.controllers.placement.store import STALE_REPORT_SECONDS, PlacementStore
 from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.placement.tombstones import Tombstones
 from federation.controllers.placement.triggers import Triggers
@@ -55,10 +54,10 @@ log = logging.getLogger(__name__)
 
 WORKERS = 16
 BASE_BACKOFF, MAX_BACKOFF = 0.01, 30.0  # seconds
-ISOLATION_LOOK = 1.0  # seconds
-DEAF = 0.2
-"""Seconds between looks at what is new while policies are not heard of: one of them may keep it from a cluster."""
-RESYNC = 900.0  # seconds between looks at everything without a reason
+ISOLATION_POLL_SECONDS = 1.0  # seconds
+POLICY_WATCH_RETRY = 0.2
+"""Seconds between retries of a new template while the policy watch is down. An unseen policy may restrict it."""
+RESYNC = 900.0  # seconds between full resyncs
 
 
 def utc_now() -> dt.datetime:
@@ -67,7 +66,7 @@ def utc_now() -> dt.datetime:
 
 @dataclass(frozen=True, slots=True)
 class PlacerSources:
-    """What the placer reads; whoever makes these runs them."""
+    """The inputs of the placement controller, run by the caller."""
 
     templates: Templates
     placements: Informer
@@ -79,11 +78,11 @@ class PlacerSources:
 
 class PlacementController:
     """
-    `run` in a task. Owned by one event loop.
+    Reconciles Placements. Call `run` in a task. Not thread-safe.
 
     Args:
-        isolated: whether the federation takes itself to be cut off from its members.
-        now: the wall clock, which Placements and Clusters go by.
+         isolated: returns whether the federation considers itself cut off from its members.
+         now: the wall clock, used for timestamps in Placements and Clusters.
     """
 
     def __init__(
@@ -125,30 +124,30 @@ class PlacementController:
             self.store,
             self.dependencies,
             self.related,
-            at_once=self.queue.add,
-            in_turn=self.queue.add_slow,
-            asked_for=self.tombstones.asked_for.add,
+            enqueue=self.queue.add,
+            enqueue_slow=self.queue.add_slow,
+            observed_deletions=self.tombstones.observed_deletions.add,
             changed=self.policies.template_changed,
-            minds=self.unready_pods.minds,
+            depends_on_status=self.unready_pods.depends_on_status,
             colocation=self.colocation.of,
         )
         self._isolated = isolated
         self._started = False
-        sources.placements.add_handler(None, self._reported)
+        sources.placements.add_handler(None, self._on_status_update)
 
     @property
     def idle(self) -> bool:
-        """Whether everything that is known is decided and written; what waits for time to pass aside."""
+        """Whether all known changes are processed, not counting delayed work."""
         return self._started and not len(self.queue) and not self.queue.working
 
     async def run(self) -> None:
-        """Work until cancelled; nothing is decided before everything is known."""
+        """Wait for all informers to sync, then reconcile until cancelled."""
         await self._sources.templates.wait_synced()
         await self.store.wait_synced()
         for informer in (self._sources.clusters, *self._sources.policies.all()):
             await informer.wait_synced()
         await self._sources.rules.wait_synced()
-        self._learn()
+        self._restore_state()
         self.triggers.start(self.fleet, self.index)
         self._sources.rules.listen(self.triggers.kind_changed)
         self.fleet.on_limits(self.queue.add_slow)
@@ -156,12 +155,12 @@ class PlacementController:
         metrics.TOMBSTONES.set_function(lambda: self._sum(lambda spec: len(spec.get("tombstones") or ())))
         metrics.UNPLACED.set_function(lambda: self._sum(lambda spec: spec.get("unplaced") or 0))
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(run_workers("placer", self.queue, self._once, workers=WORKERS), name="placer")
-            tasks.create_task(self._mind_isolation(), name="placer, isolation")
-            tasks.create_task(self._look_again(), name="placer, resync")
+            tasks.create_task(run_workers("placer", self.queue, self._process, workers=WORKERS), name="placer")
+            tasks.create_task(self._watch_isolation(), name="placer, isolation")
+            tasks.create_task(self._resync(), name="placer, resync")
 
-    def _learn(self) -> None:
-        """What stored Placements say, before anything is decided: who needs whom, and what members still owe."""
+    def _restore_state(self) -> None:
+        """Rebuild dependencies and capacity reservations from the stored Placements before planning."""
         for placement in self.store.all():
             ref, record = ref_of_template(placement), record_of(placement)
             template = self.template(ref)
@@ -174,58 +173,58 @@ class PlacementController:
             lacking = [
                 one for one in record.clusters if not is_ready(ref, one, reports.get(one.cluster, NO_REPORT), rule)
             ]
-            self.reservations.promise(ref, (), lacking, demand_of(read_as(template, rule)))
+            self.reservations.reserve(ref, (), lacking, demand_of(read_as(template, rule)))
 
-    def _reported(self, old: Object, placement: Object) -> None:
-        """A member that runs what it was given will soon say so in its facts, too."""
+    def _on_status_update(self, old: Object, placement: Object) -> None:
+        """Handle a status update. Replicas that are ready will soon appear in the member's facts too."""
         ref = ref_of_template(placement)
         target = self.related.scaled_by(ref)
         if target is not None and scaled_by(reports_of(old)) != scaled_by(reports_of(placement)):
             self.queue.add_slow(target)
-        if not self.reservations.owed(ref):
+        if not self.reservations.has_reservation(ref):
             return
         reports, rule = reports_of(placement), self._sources.rules.of(ref.group, ref.kind)
         for one in record_of(placement).clusters:
             if is_ready(ref, one, reports.get(one.cluster, NO_REPORT), rule):
                 self.reservations.kept(ref, one.cluster, self._clock())
 
-    async def _look_again(self) -> None:
-        """Whatever happened that we did not hear of."""
+    async def _resync(self) -> None:
+        """Resync periodically, in case an event was missed."""
         while True:
             await asyncio.sleep(RESYNC)
             self.triggers.everything()
 
-    async def _mind_isolation(self) -> None:
-        """Nobody is lost while the federation is cut off, and nothing says when that ends but a look."""
+    async def _watch_isolation(self) -> None:
+        """Poll for the end of isolation, which has no event, and then replan objects on unreachable members."""
         while True:
-            if self.fleet.answered_isolated and not self._isolated():
-                self.fleet.answered_isolated = False
+            if self.fleet.planned_while_isolated and not self._isolated():
+                self.fleet.planned_while_isolated = False
                 self.triggers.holders_of(UNREACHABLE, self.fleet)
-            await asyncio.sleep(ISOLATION_LOOK)
+            await asyncio.sleep(ISOLATION_POLL_SECONDS)
 
     def _sum(self, value: Callable[[Object], int]) -> float:
         return float(sum(value(placement["spec"]) for placement in self.store.all()))
 
-    async def _once(self, ref: Ref) -> Requeue | None:
+    async def _process(self, ref: Ref) -> Requeue | None:
         changes = self.fleet.changes
         again = await self.reconcile(ref)
         if self.fleet.changes != changes:
-            self.queue.add_slow(ref)  # whoever was woken for the member was found by what was stored before
-        if self.store.doubts(ref):
-            self.queue.add_after(ref, OLD_NEWS + 1.0)
+            self.queue.add_slow(ref)  # the member's trigger used the previously stored Placement
+        if self.store.has_stale_reports(ref):
+            self.queue.add_after(ref, STALE_REPORT_SECONDS + 1.0)
         return Requeue(again) if again is not None else None
 
-    # --- one object ----------------------------------------------------------------------------------------
+    # Reconciling one object.
 
     def template(self, ref: Ref) -> Object | None:
-        """What is to be placed; None also for what is left alone with its namespace."""
+        """Return the template to place, or None if it or its namespace is not propagated."""
         found = self._sources.templates.get(ref)
         if found is None or ref.namespace in ("", "default"):
             return found
         return found if self.tombstones.namespace_of(ref) is not None else None
 
     async def reconcile(self, ref: Ref) -> float | None:
-        """Bring one Placement to what it has to be. Returns seconds after which time alone may change that."""
+        """Reconcile one Placement. Return the seconds until it must be replanned even without an event."""
         template = self.template(ref)
         if template is None or template["metadata"].get("deletionTimestamp"):
             ending = self.tombstones.gone(ref) if template is None else self.tombstones.deleting(ref, template)
@@ -233,20 +232,20 @@ class PlacementController:
             if template is None:
                 self._forget(ref, record)
             policy = self.policies.of(ref, template, record) if template is not None else None
-            self._note(ref, template, policy, record)
+            self._update_dependencies(ref, template, policy, record)
             return again
-        self.tombstones.asked_for.discard(ref)
+        self.tombstones.observed_deletions.discard(ref)
         stored, moved = self.store.get(ref), self.store.outliving(ref)
         if stored is None and not self.index.is_current:
-            return DEAF
+            return POLICY_WATCH_RETRY
         known = before = record_of(stored) if stored is not None else None
         if moved is not None:
             before = self._with_moved(before, template, moved)
         reports = self.store.reports(stored) if stored is not None else {}
         policy = self.policies.of(ref, template, before)
         keep = None if self.related.is_autoscaled(ref) else replicas_to_keep(template, before, reports, policy)
-        if keep is not None and await self._keep(ref, template, stored, before, keep):
-            return None  # it is looked at again as it is then
+        if keep is not None and await self._keep_replicas(ref, template, stored, before, keep):
+            return None  # the template update triggers another reconcile
         started = time.perf_counter()
         rule = self._sources.rules.of(ref.group, ref.kind)
         info = TemplateInfo(ref, read_as(template, rule), before, policy, reports, rule)
@@ -261,32 +260,32 @@ class PlacementController:
         self.policies.placed(ref)
         if moved is not None:
             await self.store.delete(moved)
-        self._note(ref, template, policy, record)
+        self._update_dependencies(ref, template, policy, record)
         return decision.again
 
-    async def _keep(
+    async def _keep_replicas(
         self, ref: Ref, template: Object, stored: Object | None, before: Record | None, replicas: int
     ) -> bool:
-        """Whether the template has so many now. Its Placement tells first. Raises Conflict: somebody was faster."""
+        """Write an autoscaled replica count to the Placement, then the template. Return success. Raises Conflict."""
         resource = self._sources.templates.resource_of(ref)
         if resource is None or stored is None or before is None:
             return False
-        told = before.kept_replicas
-        if told is None or told.replicas != replicas:
-            told = KeptReplicas(replicas, replicas_of(template), format_time(self._now()))
-            await self.store.write(placement_key(ref), ref, stored, replace(before, kept_replicas=told))
+        kept = before.kept_replicas
+        if kept is None or kept.replicas != replicas:
+            kept = KeptReplicas(replicas, replicas_of(template), format_time(self._now()))
+            await self.store.write(placement_key(ref), ref, stored, replace(before, kept_replicas=kept))
         version = {"resourceVersion": template["metadata"]["resourceVersion"]}
         body = {"metadata": version, "spec": {"replicas": replicas}}
         await self._client.patch(resource, ref.name, body, namespace=ref.namespace, patch_type="merge")
-        log.info("%s keeps its %d replicas, its autoscaler is gone", ref, replicas)
+        log.info("%s keeps its %d replicas after its autoscaler was deleted", ref, replicas)
         return True
 
     def _with_moved(self, before: Record | None, template: Object, moved: Object) -> Record:
-        """The namespace is back, and with it the place of what its end left to be done."""
+        """Merge back the tombstones that were moved out of a namespace that has since been recreated."""
         known = before or Record(template["apiVersion"], template["metadata"]["uid"])
         return replace(known, tombstones=merged(known.tombstones, record_of(moved).tombstones))
 
-    # --- afterwards ----------------------------------------------------------------------------------------
+    # Bookkeeping.
 
     def _forget(self, ref: Ref, record: Record | None) -> None:
         self.reservations.forget(ref)
@@ -294,10 +293,12 @@ class PlacementController:
         self.unready_pods.forget(ref)
         self.colocation.forget(ref)
         if record is None or not (record.clusters or record.evicting):
-            self.tombstones.asked_for.discard(ref)
+            self.tombstones.observed_deletions.discard(ref)
 
-    def _note(self, ref: Ref, template: Object | None, policy: PropagationPolicy | None, record: Record | None) -> None:
-        """Who has to be where this object is now."""
+    def _update_dependencies(
+        self, ref: Ref, template: Object | None, policy: PropagationPolicy | None, record: Record | None
+    ) -> None:
+        """Update the object's dependencies and enqueue those whose clusters changed."""
         needed = self.dependencies.needed_by(ref) if template is None else None
         if not needed:
             needed = self.related.needed(ref, template, policy)

@@ -1,7 +1,8 @@
 """
-Who has to be where whom: a namespace with its objects, a definition with its resources, a ConfigMap with its workload.
+Tracks the clusters where an object is needed by others: a namespace by its objects, a CRD by its resources, a ConfigMap
+by its workload.
 
-Counted, so that the thousandth object of a namespace costs what the first does. Pure bookkeeping.
+Reference counts make each update independent of the number of dependents. No I/O.
 """
 
 from collections.abc import Iterable, Iterator
@@ -14,12 +15,12 @@ _NOTHING: frozenset[str] = frozenset()
 
 @dataclass(slots=True)
 class _Needed:
-    """Of one object that others need."""
+    """The dependents of one object."""
 
     by_cluster: dict[str, int]
-    """How many of them are in a cluster."""
+    """Number of dependents in each cluster."""
     dependents: dict[Ref, None]
-    """In the order in which they came."""
+    """Dependents in insertion order."""
 
 
 class Dependencies:
@@ -28,7 +29,7 @@ class Dependencies:
         self._needed: dict[Ref, _Needed] = {}
 
     def put(self, ref: Ref, needed: Iterable[Ref], clusters: Iterable[str]) -> list[Ref]:
-        """What an object needs, and where it is. Returns what has to be looked at: it is needed elsewhere now."""
+        """Record an object's dependencies and clusters. Return the dependencies whose required clusters changed."""
         new_needed, new_clusters = frozenset(needed), frozenset(clusters)
         old_needed, old_clusters = self._of.get(ref, (frozenset[Ref](), _NOTHING))
         if new_needed == old_needed and new_clusters == old_clusters:
@@ -47,11 +48,11 @@ class Dependencies:
         return changed
 
     def needed_by(self, ref: Ref) -> frozenset[Ref]:
-        """What an object was last said to need."""
+        """Return the last recorded dependencies of an object."""
         return self._of.get(ref, (frozenset[Ref](), _NOTHING))[0]
 
     def clusters(self, ref: Ref) -> Iterator[str]:
-        """Where others need it."""
+        """Yield the clusters where other objects need this one."""
         found = self._needed.get(ref)
         if found is not None:
             yield from found.by_cluster

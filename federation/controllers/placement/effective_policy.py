@@ -1,8 +1,8 @@
 """
-Which policy an object is placed by: not always the one that a newcomer would get.
+Selects the policy that applies to an already placed object, which may differ from the one for a new object.
 
-A policy that does not preempt leaves alone what another one has placed. A lazy one, or a change of it, waits until the
-object itself changes; until then what placed it goes on counting, as its Placement keeps it.
+A policy with `preemption: Never` does not take over objects from another policy. A lazy policy, or a change to it,
+applies only when the object changes. Until then the policy recorded in the Placement applies.
 """
 
 from collections.abc import Iterable
@@ -14,15 +14,15 @@ from federation.placement.policies import DEFAULT_POLICY, PropagationPolicy, pro
 from federation.placement.record import Record
 
 REBALANCE = "federation.hanse.io/rebalance"
-"""Annotation of a template; with every new value it is placed once as if it was new."""
-_LONGEST = 1024
+"""Template annotation. Each new value reschedules the template once, as if it were new."""
+_MAX_REQUEST_LENGTH = 1024
 
 
 class EffectivePolicies:
     def __init__(self, index: PolicyIndex) -> None:
         self._index = index
         self._changed: set[Ref] = set()
-        """Templates that changed, and are not placed since."""
+        """Templates that changed since they were last placed."""
 
     def template_changed(self, ref: Ref) -> None:
         self._changed.add(ref)
@@ -31,7 +31,7 @@ class EffectivePolicies:
         self._changed.discard(ref)
 
     def of(self, ref: Ref, template: Object, before: Record | None) -> PropagationPolicy:
-        """`before`: the Placement as it is stored."""
+        """Return the effective policy. `before` is the stored Placement."""
         metadata = template["metadata"]
         if before is None or before.uid != metadata.get("uid"):
             return self._index.policy_for(template)
@@ -42,7 +42,7 @@ class EffectivePolicies:
         return self._as_placed(before) or found
 
     def strongest_overwrites(self, templates: Iterable[Object]) -> bool:
-        """Whether the strongest of these objects' policies has members' own objects overwritten."""
+        """Return whether the highest-ranking policy of these objects overwrites conflicting objects in members."""
         found = [policy for policy in map(self._index.policy_for, templates) if policy.key]
         decisive = min(
             found, key=lambda one: (-one.priority, not one.namespace, one.created, one.name), default=DEFAULT_POLICY
@@ -50,7 +50,7 @@ class EffectivePolicies:
         return decisive.overwrite
 
     def _as_placed(self, before: Record) -> PropagationPolicy | None:
-        """None where the policy that placed it is gone."""
+        """Return the policy as it was when the object was placed, or None if it has been deleted."""
         if not before.policy:
             return DEFAULT_POLICY
         known = self._index.get(before.policy)
@@ -61,6 +61,6 @@ class EffectivePolicies:
         return propagation_policy_of({"kind": known.kind, "metadata": metadata, "spec": before.lazy_policy})
 
 
-def wish_to_rebalance(template: Object) -> str:
-    """Empty where there is none."""
-    return str((template["metadata"].get("annotations") or {}).get(REBALANCE) or "")[:_LONGEST]
+def rebalance_request(template: Object) -> str:
+    """Return the value of the rebalance annotation, or an empty string."""
+    return str((template["metadata"].get("annotations") or {}).get(REBALANCE) or "")[:_MAX_REQUEST_LENGTH]

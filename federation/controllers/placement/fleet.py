@@ -1,4 +1,4 @@
-"""The members as the planner sees them, and since when one of them is lost. Reads Cluster objects; writes nothing."""
+"""The planner's view of the member clusters, including how long each has been unreachable. Read-only."""
 
 import datetime as dt
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -15,12 +15,12 @@ from federation.placement.policies import PropagationPolicy
 
 LEAVING = "Leaving"
 LIMIT_HOLDS = dt.timedelta(minutes=5)
-DOUBT = dt.timedelta(seconds=60)
-"""Longer than a cluster takes to miss a node that is gone."""
-FIRST_WORD = dt.timedelta(seconds=10)
-"""For so long new workloads wait for what a new member can run, where others have told."""
-WITHOUT_NODES = dt.timedelta(seconds=30)
-"""As long as a cluster that does not answer is tolerated."""
+RECOVERY_DISTRUST = dt.timedelta(seconds=60)
+"""How long a recovered cluster's Pod status is distrusted. Longer than it takes to detect a lost node."""
+CAPACITY_WAIT = dt.timedelta(seconds=10)
+"""How long new workloads wait for a new member to report its capacity, if others have reported theirs."""
+NO_NODES_TOLERATION = dt.timedelta(seconds=30)
+"""How long a cluster without ready nodes is tolerated. Equals the default toleration for an unreachable one."""
 Clock = Callable[[], dt.datetime]
 
 
@@ -28,36 +28,33 @@ Clock = Callable[[], dt.datetime]
 class _Limit:
     replicas: int
     until: dt.datetime | None = None
-    """None: Pods are waiting now."""
+    """When the limit expires. None while Pods are still pending."""
 
 
 class Fleet:
-    """
-    Args:
-        isolated: whether the federation takes itself to be cut off: nobody is lost then.
-    """
+    """Tracks members from the Cluster informer. No member counts as lost while `isolated` returns True."""
 
     def __init__(self, clusters: Informer, isolated: Callable[[], bool], clock: Clock) -> None:
         self._isolated, self._clock = isolated, clock
         self.members: dict[str, Member] = {}
         self.changes = 0
-        """How often a member came, went or became another."""
-        self.answered_isolated = False
-        """Somebody was told that nobody is lost, because nothing can be said: that has to be asked again."""
-        self._gone_since: dict[str, dt.datetime] = {}
-        self._back_since: dict[str, dt.datetime] = {}
-        self._idle_since: dict[str, dt.datetime] = {}
-        """Members that answer and have no node that is ready."""
-        self._silent_since: dict[str, dt.datetime] = {}
-        """Members that are ready and have not told yet what they can run."""
+        """Number of times that a member was added, removed or changed."""
+        self.planned_while_isolated = False
+        """A plan was computed during isolation and must be recomputed when isolation ends."""
+        self._unreachable_since: dict[str, dt.datetime] = {}
+        self._recovered_since: dict[str, dt.datetime] = {}
+        self._no_nodes_since: dict[str, dt.datetime] = {}
+        """Reachable members that have no ready node."""
+        self._capacity_unknown_since: dict[str, dt.datetime] = {}
+        """Ready members that have not reported their capacity yet."""
         self._tainted_since: dict[str, list[tuple[Object, dt.datetime]]] = {}
         self._limits: dict[Ref, dict[str, _Limit]] = {}
         self._on_limits: Callable[[Ref], None] = lambda _: None
         self._listeners: list[Callable[[Member | None, Member | None], None]] = []
-        clusters.add_handler(self._take, lambda _, new: self._take(new), self._drop)
+        clusters.add_handler(self._on_update, lambda _, new: self._on_update(new), self._on_delete)
 
     def listen(self, listener: Callable[[Member | None, Member | None], None]) -> None:
-        """Called with what a member was and what it is; None: it was not, or is not, there."""
+        """Register a callback that receives the old and new member. None means that it does not exist."""
         self._listeners.append(listener)
 
     @property
@@ -65,17 +62,17 @@ class Fleet:
         return frozenset(name for name, member in self.members.items() if member.phase == LEAVING)
 
     def isolated(self) -> bool:
-        """Whoever is told so is woken when it is over."""
+        """Return whether the federation is isolated. If so, affected objects are replanned when that ends."""
         found = self._isolated()
-        self.answered_isolated = self.answered_isolated or found
+        self.planned_while_isolated = self.planned_while_isolated or found
         return found
 
     def on_limits(self, listener: Callable[[Ref], None]) -> None:
-        """Be told of every workload that some member can run less of, or more again."""
+        """Register a callback for each workload whose replica limit in a member changes."""
         self._on_limits = listener
 
     def limits(self, ref: Ref) -> dict[str, int]:
-        """Cluster -> replicas of a workload that it is able to run, where Pods of it cannot be scheduled."""
+        """Return the maximum replicas of a workload in each cluster where its Pods are unschedulable."""
         known = self._limits.get(ref)
         if not known:
             return {}
@@ -87,47 +84,57 @@ class Fleet:
         return {name: one.replicas for name, one in known.items()}
 
     def note_limit(self, ref: Ref, name: str, replicas: int) -> None:
-        """A member is seen to run no more of a workload than this. Holds for as long as other limits that ended."""
+        """Record that a member can run at most this many replicas of a workload, for `LIMIT_HOLDS`."""
         self._limits.setdefault(ref, {})[name] = _Limit(replicas, self._clock() + LIMIT_HOLDS)
 
-    def doubted(self, names: Iterable[str]) -> tuple[frozenset[str], float | None]:
+    def unconfirmed(self, names: Iterable[str]) -> tuple[frozenset[str], float | None]:
         """
-        Which of these clusters do not answer or are only just back, and seconds until the last of those is not.
+        Return the clusters that are not ready or have just recovered, and the seconds until the last is trusted.
 
-        They still say of their Pods what they said when they went down, until they have heard of their nodes.
+        A recovered cluster reports its old Pod status until it has heard from its nodes.
         """
         names = [name for name in names if name in self.members]
         away = frozenset(name for name in names if not self.members[name].ready)
         now = self._clock()
-        ends = {name: self._back_since[name] + DOUBT for name in names if name in self._back_since}
+        ends = {
+            name: self._recovered_since[name] + RECOVERY_DISTRUST for name in names if name in self._recovered_since
+        }
         left = {name: (end - now).total_seconds() for name, end in ends.items() if end > now}
         return away | left.keys(), max(left.values(), default=None)
 
     def idle(self, names: Iterable[str]) -> tuple[frozenset[str], float | None]:
-        """Which of these clusters can run nothing, for want of nodes; and seconds until the next of them counts so."""
+        """
+        Return the clusters that have had no ready nodes for too long, and the seconds until the next one qualifies.
+        """
         now = self._clock()
-        ends = {name: self._idle_since[name] + WITHOUT_NODES for name in names if name in self._idle_since}
+        ends = {
+            name: self._no_nodes_since[name] + NO_NODES_TOLERATION for name in names if name in self._no_nodes_since
+        }
         left = [(end - now).total_seconds() for end in ends.values() if end > now]
         return frozenset(name for name, end in ends.items() if end <= now), min(left, default=None)
 
-    def first_words(self, policy: PropagationPolicy) -> float | None:
+    def seconds_until_capacity_known(self, policy: PropagationPolicy) -> float | None:
         """
-        Seconds to wait for what new members can run that a policy means; None: no need.
+        Return how long to wait for the policy's new members to report capacity, or None if there is no need.
 
-        Whoever is known first would get everything, and keep it. While nobody has told, all are alike.
+        Otherwise the first member to report would get and keep all replicas. If none has reported, all are equal.
         """
-        if not self._silent_since:
+        if not self._capacity_unknown_since:
             return None
         ready = (one for one in self.members.values() if one.ready)
-        meant = [one for one in ready if any(group.matches(one) for group in policy.affinities)]
-        ends = [self._silent_since[one.name] + FIRST_WORD for one in meant if one.capacity.nodes is None]
-        if not ends or len(ends) == len(meant):
+        selected = [one for one in ready if any(group.matches(one) for group in policy.affinities)]
+        ends = [
+            self._capacity_unknown_since[one.name] + CAPACITY_WAIT for one in selected if one.capacity.nodes is None
+        ]
+        if not ends or len(ends) == len(selected):
             return None
         left = (max(ends) - self._clock()).total_seconds()
         return left if left > 0 else None
 
     def lost(self, policy: PropagationPolicy, held: Collection[str]) -> tuple[frozenset[str], float | None]:
-        """Which of these clusters are lost, as far as this policy minds, and seconds until the next of them may be."""
+        """
+        Return the clusters whose toleration has expired under this policy, and the seconds until the next expires.
+        """
         if self.isolated():
             return frozenset(), None
         found, again = set(), None
@@ -142,43 +149,43 @@ class Fleet:
         return frozenset(found), again
 
     def _seconds_left(self, name: str, policy: PropagationPolicy) -> float | None:
-        """Until the toleration ends; None where nothing is to be tolerated, or for ever."""
+        """Return the seconds until the toleration expires, or None if none applies or it is unlimited."""
         member = self.members.get(name)
         if member is None:
             return None
         now, ends = self._clock(), []
-        if member.phase == UNREACHABLE and name in self._gone_since:
-            ends.append(self._gone_since[name] + dt.timedelta(seconds=policy.failover.toleration_seconds))
+        if member.phase == UNREACHABLE and name in self._unreachable_since:
+            ends.append(self._unreachable_since[name] + dt.timedelta(seconds=policy.failover.toleration_seconds))
         for taint, since in self._tainted_since.get(name, ()):
             seconds = tolerated_seconds(policy.tolerations, taint)
             if seconds is not None:
                 ends.append(since + dt.timedelta(seconds=seconds))
         return min((end - now).total_seconds() for end in ends) if ends else None
 
-    def _take(self, cluster: Object) -> None:
+    def _on_update(self, cluster: Object) -> None:
         new = member_of(cluster)
         old = self.members.get(new.name)
         self.members[new.name] = new
         if old is not None and old.phase == UNREACHABLE and new.reachable:
-            self._back_since[new.name] = self._clock()
+            self._recovered_since[new.name] = self._clock()
         if new.ready and new.capacity.nodes is None:
-            self._silent_since.setdefault(new.name, self._clock())
+            self._capacity_unknown_since.setdefault(new.name, self._clock())
         else:
-            self._silent_since.pop(new.name, None)
+            self._capacity_unknown_since.pop(new.name, None)
         if new.ready and new.capacity.nodes == 0:
-            self._idle_since.setdefault(new.name, self._clock())
+            self._no_nodes_since.setdefault(new.name, self._clock())
         else:
-            self._idle_since.pop(new.name, None)
+            self._no_nodes_since.pop(new.name, None)
         self._note_since(new, cluster)
         self._note_limits(new.name, shortages_of(cluster))
         if old != new:
-            self._tell(old, new)
+            self._notify(old, new)
 
     def _note_since(self, member: Member, cluster: Object) -> None:
         now = self._clock()
-        self._gone_since.pop(member.name, None)
+        self._unreachable_since.pop(member.name, None)
         if member.phase == UNREACHABLE:
-            self._gone_since[member.name] = _offline_since(cluster) or now
+            self._unreachable_since[member.name] = _offline_since(cluster) or now
         before = self._tainted_since.pop(member.name, [])
         noted = []
         for taint in member.taints:
@@ -190,7 +197,7 @@ class Fleet:
             self._tainted_since[member.name] = noted
 
     def _note_limits(self, name: str, short: Mapping[Ref, int]) -> None:
-        """One that ends is kept for a while: what moved away would else come back, and find no room again."""
+        """Update a member's limits. Resolved ones are kept for a while, so that moved replicas do not bounce back."""
         for ref, known in self._limits.items():
             limit = known.get(name)
             if limit is not None and limit.until is None and ref not in short:
@@ -201,33 +208,33 @@ class Fleet:
             if before is None or before.replicas != replicas:
                 self._on_limits(ref)
 
-    def _drop(self, cluster: Object) -> None:
+    def _on_delete(self, cluster: Object) -> None:
         name = cluster["metadata"]["name"]
         old = self.members.pop(name, None)
-        self._gone_since.pop(name, None)
-        self._back_since.pop(name, None)
-        self._silent_since.pop(name, None)
-        self._idle_since.pop(name, None)
+        self._unreachable_since.pop(name, None)
+        self._recovered_since.pop(name, None)
+        self._capacity_unknown_since.pop(name, None)
+        self._no_nodes_since.pop(name, None)
         self._tainted_since.pop(name, None)
         for known in self._limits.values():
             known.pop(name, None)
         if old is not None:
-            self._tell(old, None)
+            self._notify(old, None)
 
-    def _tell(self, old: Member | None, new: Member | None) -> None:
+    def _notify(self, old: Member | None, new: Member | None) -> None:
         self.changes += 1
         for listener in self._listeners:
             listener(old, new)
 
 
 def tolerated_seconds(tolerations: Sequence[Object], taint: Object) -> int | None:
-    """The shortest time for which a NoExecute taint is tolerated; None: not at all, or for ever. Pure."""
+    """Return the shortest tolerationSeconds for a NoExecute taint, or None if it is untolerated or unlimited."""
     fitting = [one["tolerationSeconds"] for one in tolerations if tolerates(one, taint) and "tolerationSeconds" in one]
     return min(fitting, default=None)
 
 
 def with_kind(members: Mapping[str, Member], ref: Ref, api_version: str, going_to: Collection[str]) -> list[Member]:
-    """The members, those among them that get the kind's definition as if they served it already."""
+    """Return the members, treating those that will receive the kind's CRD as already serving the kind."""
     return [
         replace(one, kinds={**(one.kinds or {}), api_version: frozenset({*one.kinds.get(api_version, ()), ref.kind})})
         if name in going_to and one.kinds is not None and not one.serves(api_version, ref.kind)

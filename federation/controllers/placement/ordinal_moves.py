@@ -1,8 +1,8 @@
 """
-Pods of a StatefulSet on their way from one cluster to another. Pure.
+Moves StatefulSet Pods between clusters. Pure.
 
-An ordinal is an identity, and there is one of each: it ends in one cluster before it begins in another. Its volumes
-do not go with it.
+Each ordinal is a unique identity, so it must terminate in one cluster before it starts in another. Its volumes do not
+move.
 """
 
 from collections.abc import Collection, Mapping
@@ -14,34 +14,34 @@ from federation.placement.plans import Assignment
 from federation.placement.record import LeftVolumes, Record
 from federation.placement.workloads import replicas_of
 
-AGAIN = 2.0
-"""Seconds until it is looked whether Pods have ended."""
+RECHECK_SECONDS = 2.0
+"""Seconds between checks of whether Pods have terminated."""
 
 
-def is_in_order(assigned: Collection[Assignment]) -> bool:
-    """Whether clusters have ranges of ordinals, and not all of them each, or what their autoscalers decide."""
+def has_ordinal_ranges(assigned: Collection[Assignment]) -> bool:
+    """Return whether each cluster has its own ordinal range, as opposed to duplicated or autoscaled replicas."""
     return bool(assigned) and all(one.replicas is not None and one.ordinal_start is not None for one in assigned)
 
 
-def ends_first(
+def without_running_ordinals(
     before: Record,
     going: Collection[str],
     assigned: tuple[Assignment, ...],
     reports: Mapping[str, Report],
-    silent: Collection[str],
+    unreachable: Collection[str],
 ) -> tuple[Assignment, ...]:
     """
-    What clusters are to have now: nothing that another one may still run, as far as the number of its Pods tells.
+    Return the current assignments, excluding ordinals that another cluster may still run according to its Pod count.
 
     Args:
-        going: clusters whose copies are being deleted.
-        silent: clusters that cannot be told to end anything, and are not waited for.
+         going: clusters whose copies are being deleted.
+         unreachable: clusters that cannot be contacted and are not waited for.
     """
     evicting = [Assignment(one.cluster, one.replicas, ordinal_start=one.ordinal_start) for one in before.evicting]
     had, wanted = _ranges([*before.clusters, *evicting]), _ranges(assigned)
     kept = {name: _common(one, wanted.get(name, range(0))) for name, one in had.items()}
     ending = {name for name, one in had.items() if max(len(one), _pods(reports, name)) > len(kept[name])}
-    if not (ending | set(going)) - set(silent):
+    if not (ending | set(going)) - set(unreachable):
         return assigned
     return tuple(
         replace(one, replicas=len(kept[one.cluster]), ordinal_start=kept[one.cluster].start)
@@ -53,7 +53,7 @@ def ends_first(
 def left_volumes(
     before: Record, planned: Collection[Assignment], template: Object, members: Collection[str], now: str
 ) -> tuple[LeftVolumes, ...]:
-    """Where volumes of Pods are that run in other clusters by now; until they are used again."""
+    """Return the volumes left behind by Pods that moved to other clusters, until they are used again."""
     spec = template.get("spec") or {}
     if not spec.get("volumeClaimTemplates"):
         return ()
@@ -92,7 +92,7 @@ def _common(one: range, other: range) -> range:
 
 
 def _pods(reports: Mapping[str, Report], cluster: str) -> int:
-    """Those that there are, also those that are ending."""
+    """Return the number of Pods in a cluster, including terminating ones."""
     report = reports.get(cluster, NO_REPORT)
     count = (report.status or {}).get("replicas") if report.state == APPLIED else 0
     return count if isinstance(count, int) else 0

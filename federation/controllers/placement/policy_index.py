@@ -1,4 +1,4 @@
-"""All policies of the federation, parsed once: which one decides for an object, and what differs between clusters."""
+"""An index of all parsed policies: finds the propagation policy and the overrides for an object."""
 
 import hashlib
 from collections.abc import Callable, Iterable
@@ -24,7 +24,7 @@ P = TypeVar("P", PropagationPolicy, OverridePolicy)
 
 @dataclass(frozen=True, slots=True)
 class PolicyInformers:
-    """Informers at the federation's apiserver; whoever makes them runs them."""
+    """Policy informers on the federation API server, run by the caller."""
 
     propagation: Informer
     cluster_propagation: Informer
@@ -35,15 +35,15 @@ class PolicyInformers:
         return (self.propagation, self.cluster_propagation, self.overrides, self.cluster_overrides)
 
 
-class _Shelf(Generic[P]):
-    """Policies of one sort, by namespace; "" for those of all."""
+class _PolicyStore(Generic[P]):
+    """Policies of one type by namespace. Cluster-scoped policies are under ""."""
 
-    def __init__(self, parse: Callable[[Object], P], told: Callable[[P], None]) -> None:
+    def __init__(self, parse: Callable[[Object], P], on_change: Callable[[P], None]) -> None:
         self._parse: Callable[[Object], P] = parse
-        self._told: Callable[[P], None] = told
+        self._on_change: Callable[[P], None] = on_change
         self.by_namespace: dict[str, dict[str, P]] = {}
         self.digests: dict[tuple[str, str], str] = {}
-        """Of what the policy says, by namespace and name."""
+        """Digest of each policy's spec, by namespace and name."""
 
     def fill_from(self, informer: Informer) -> None:
         informer.add_handler(self._put, self._replace, self._remove)
@@ -60,14 +60,14 @@ class _Shelf(Generic[P]):
         self.by_namespace.setdefault(namespace, {})[name] = parsed
         said = orjson.dumps(policy.get("spec"), option=orjson.OPT_SORT_KEYS)
         self.digests[namespace, name] = hashlib.blake2b(said, digest_size=16).hexdigest()
-        self._told(parsed)
+        self._on_change(parsed)
 
     def _replace(self, old: Object, new: Object) -> None:
         if old.get("spec") == new.get("spec") and old["metadata"]["uid"] == new["metadata"]["uid"]:
             return
         before = self._parse(old)
         self._put(new)
-        self._told(before)
+        self._on_change(before)
 
     def _remove(self, policy: Object) -> None:
         metadata = policy["metadata"]
@@ -75,17 +75,17 @@ class _Shelf(Generic[P]):
         found = self.by_namespace.get(namespace, {}).pop(name, None)
         self.digests.pop((namespace, name), None)
         if found is not None:
-            self._told(found)
+            self._on_change(found)
 
 
 class PolicyIndex:
-    """`listen` is told of every policy that is new, changed (as it was and as it is) or gone."""
+    """Indexes policies. Listeners receive each added or deleted policy, and both versions of a changed one."""
 
     def __init__(self, informers: PolicyInformers) -> None:
         self._informers = informers
         self._listeners: list[Callable[[Policy], None]] = []
-        self._propagation = _Shelf(propagation_policy_of, self._tell)
-        self._overrides = _Shelf(override_policy_of, self._tell)
+        self._propagation = _PolicyStore(propagation_policy_of, self._notify)
+        self._overrides = _PolicyStore(override_policy_of, self._notify)
         self._propagation.fill_from(informers.propagation)
         self._propagation.fill_from(informers.cluster_propagation)
         self._overrides.fill_from(informers.overrides)
@@ -93,30 +93,30 @@ class PolicyIndex:
 
     @property
     def is_current(self) -> bool:
-        """Whether policies are heard of as they come."""
+        """Whether all policy watches are connected."""
         return all(one.is_watching for one in self._informers.all())
 
     def listen(self, listener: Callable[[Policy], None]) -> None:
         self._listeners.append(listener)
 
     def policy_for(self, template: Object, incumbent: str = "") -> PropagationPolicy:
-        """`incumbent`: the key of the policy that placed it."""
+        """Return the best policy for a template. `incumbent` is the key of the policy that placed it."""
         namespace = template["metadata"].get("namespace") or ""
         return policy_for(template, self._propagation.for_namespace(namespace), incumbent)
 
     def get(self, key: str) -> PropagationPolicy | None:
-        """By what Placement.spec.policy holds."""
+        """Return a policy by its key in Placement.spec.policy."""
         namespace, _, name = key.rpartition("/")
         return self._propagation.by_namespace.get(namespace, {}).get(name)
 
     def overrides_hash(self, template: Object) -> str:
-        """Changes with any rule that applies to the object; empty where none does."""
+        """Return a hash of the override policies that apply to the object, or an empty string if none do."""
         found = overrides_for(template, self._overrides.for_namespace(template["metadata"].get("namespace") or ""))
         if not found:
             return ""
         digests = [[one.namespace, one.name, self._overrides.digests[one.namespace, one.name]] for one in found]
         return hashlib.blake2b(orjson.dumps(digests), digest_size=16).hexdigest()
 
-    def _tell(self, policy: Policy) -> None:
+    def _notify(self, policy: Policy) -> None:
         for listener in self._listeners:
             listener(policy)

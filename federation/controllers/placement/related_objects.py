@@ -1,4 +1,4 @@
-"""How templates belong together: who needs whom, who is scaled by whom, what a policy selects. Reads templates."""
+"""Relationships between templates: dependencies, autoscaler targets and the objects that a policy selects."""
 
 import logging
 from collections.abc import Callable, Iterator
@@ -25,20 +25,20 @@ class RelatedObjects:
     def __init__(self, templates: Templates, rules: KindRuleIndex) -> None:
         self._templates, self._rules = templates, rules
         self._definitions: dict[tuple[str, str], Ref] = {}
-        """By group and kind of the resources that they define."""
+        """CRD templates by the group and kind that they define."""
         self._targets: dict[Ref, Ref] = {}
-        """Autoscaler -> what it scales."""
+        """The target of each autoscaler."""
         self._scaled: dict[Ref, int] = {}
-        """How many autoscalers an object has."""
+        """Number of autoscalers for each object."""
         self.on_scaling: Callable[[Ref], None] = lambda _: None
-        """Called for a workload that got an autoscaler or lost one."""
-        templates.listen(self._learn)
+        """Called for a workload that gains or loses an autoscaler."""
+        templates.listen(self._on_template_change)
 
     def needed(self, ref: Ref, template: Object | None, policy: PropagationPolicy | None) -> frozenset[Ref]:
         """
-        What has to be wherever this object is: its namespace, its definition, and what its Pods name.
+        Return the object's dependencies: its namespace, its CRD and the objects that its Pods reference.
 
-        Without the template what its name alone says.
+        Without the template, only the namespace and CRD are returned.
         """
         found = set()
         if ref.namespace not in ("", "default"):
@@ -58,14 +58,14 @@ class RelatedObjects:
         try:
             yield from dependencies_by(rule, template)
         except RuleError as error:
-            log.warning("what %s needs is not known, KindRule %s: %s", ref, rule.name, error)
+            log.warning("cannot determine the dependencies of %s with KindRule %s: %s", ref, rule.name, error)
 
     def definition_of(self, ref: Ref) -> Ref | None:
-        """The template of the definition of a custom resource."""
+        """Return the CRD template of a custom resource."""
         return self._definitions.get((ref.group, ref.kind))
 
     def defined_by(self, definition: Ref) -> Iterator[Ref]:
-        """Custom resources whose definition this is."""
+        """Yield the custom resources that this CRD defines."""
         for (group, kind), ref in self._definitions.items():
             if ref == definition:
                 yield from (ref_of(one) for one in self._templates.list_kind(group, kind))
@@ -77,11 +77,11 @@ class RelatedObjects:
         return [one for one, target in self._targets.items() if target == ref] if ref in self._scaled else []
 
     def scaled_by(self, autoscaler: Ref) -> Ref | None:
-        """What an autoscaler scales; None where the object is none."""
+        """Return an autoscaler's target, or None if the object is not an autoscaler."""
         return self._targets.get(autoscaler)
 
     def priority_of(self, ref: Ref) -> int:
-        """Of its Pods; whoever names no PriorityClass, or one that nobody knows, has 0."""
+        """Return the priority of the object's Pods. It is 0 if the PriorityClass is unset or unknown."""
         template = self._templates.get(ref)
         pod = pod_template(template) if template is not None else None
         name = ((pod or {}).get("spec") or {}).get("priorityClassName")
@@ -91,11 +91,11 @@ class RelatedObjects:
 
     def why_needed(self, ref: Ref, dependents: Iterator[Ref]) -> str:
         if (ref.group, ref.kind) == NAMESPACE:
-            return "objects in it are there"
+            return "it contains objects placed there"
         if (ref.group, ref.kind) == DEFINITION:
-            return "its resources are there"
+            return "its custom resources are placed there"
         first = min(dependents, default=None)
-        return f"{first.kind} {first.name} names it" if first is not None else "it is named there"
+        return f"{first.kind} {first.name} references it" if first is not None else "it is referenced there"
 
     def selected_by(self, policy: PropagationPolicy | OverridePolicy) -> Iterator[Ref]:
         if isinstance(policy, OverridePolicy) and not policy.selectors:
@@ -106,16 +106,16 @@ class RelatedObjects:
                 if selector.specificity(one) is not None:
                     yield ref_of(one)
 
-    def _learn(self, ref: Ref, _change: Change) -> None:
+    def _on_template_change(self, ref: Ref, _change: Change) -> None:
         match ref.group, ref.kind:
             case kind if kind == DEFINITION:
-                self._learn_definition(ref)
+                self._index_definition(ref)
             case kind if kind == AUTOSCALER:
-                self._learn_autoscaler(ref)
+                self._index_autoscaler(ref)
             case _:
                 pass
 
-    def _learn_definition(self, ref: Ref) -> None:
+    def _index_definition(self, ref: Ref) -> None:
         for kind in [kind for kind, one in self._definitions.items() if one == ref]:
             del self._definitions[kind]
         definition = self._templates.get(ref)
@@ -123,7 +123,7 @@ class RelatedObjects:
             spec = definition["spec"]
             self._definitions[spec["group"], spec["names"]["kind"]] = ref
 
-    def _learn_autoscaler(self, ref: Ref) -> None:
+    def _index_autoscaler(self, ref: Ref) -> None:
         autoscaler = self._templates.get(ref)
         target = _target_of(autoscaler) if autoscaler is not None else None
         before = self._targets.pop(ref, None)

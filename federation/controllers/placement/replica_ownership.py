@@ -1,4 +1,4 @@
-"""Whose the number of a workload's replicas is: members' autoscalers take it over, and leave it behind. Pure."""
+"""Transfers ownership of a workload's replica count to and from the autoscalers in member clusters. Pure."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -16,10 +16,10 @@ def replicas_to_keep(
     template: Object, before: Record | None, reports: Mapping[str, Report], policy: PropagationPolicy
 ) -> int | None:
     """
-    The number that the template should have: what autoscalers decided, as in one cluster whose autoscaler goes.
+    Return the replica count to write to the template after its autoscaler is deleted, as in a single cluster.
 
-    Where every cluster gets all of them, the most that one has. None where the template has that, where no autoscaler
-    has decided anything, where its user has written something meanwhile, and where members have not told yet.
+    This is the sum over clusters, or the maximum if replicas are duplicated. Return None if the template already has
+    that count, no autoscaler has scaled it, the user has changed it since, or members have not reported yet.
     """
     metadata = template["metadata"]
     if before is None or not is_divided(template) or not before.clusters:
@@ -31,17 +31,17 @@ def replicas_to_keep(
     if all(one.initial is not None for one in before.clusters):
         if all(one.scaled is None for one in before.clusters):
             return None
-    else:  # placed by a release that did not note what autoscalers decide
+    else:  # placed by a release that did not record autoscaler decisions
         told = [reports.get(one.cluster, NO_REPORT) for one in before.clusters]
         if any(one.state != APPLIED or one.status is None for one in told):
             return None
-    counts = [one.replicas or 0 for one in as_they_run(before.clusters, reports)]
+    counts = [one.replicas or 0 for one in with_running_replicas(before.clusters, reports)]
     running = sum(counts) if with_annotations(policy, template).division.mode == DIVIDED else max(counts)
     return running if running and running != replicas_of(template) else None
 
 
-def as_they_run(held: tuple[Assignment, ...], reports: Mapping[str, Report]) -> tuple[Assignment, ...]:
-    """What members have, with the numbers that they set themselves until now."""
+def with_running_replicas(held: tuple[Assignment, ...], reports: Mapping[str, Report]) -> tuple[Assignment, ...]:
+    """Return the assignments with the replica counts that the members' autoscalers had set."""
     return tuple(
         one if one.replicas is not None else replace(one, replicas=_running(one, reports), initial=None, scaled=None)
         for one in held
@@ -52,9 +52,9 @@ def as_autoscaled(
     held: tuple[Assignment, ...], reports: Mapping[str, Report], scaled: Mapping[str, int]
 ) -> tuple[Assignment, ...]:
     """
-    What members have, once the numbers are theirs: each starts from what it has now.
+    Return the assignments for an autoscaled workload. Each cluster starts from its current count.
 
-    `scaled`: cluster -> what its autoscaler decided last.
+    `scaled` has the latest autoscaler decision for each cluster.
     """
     return tuple(
         replace(
@@ -69,7 +69,7 @@ def as_autoscaled(
 
 
 def scaled_by(reports: Mapping[str, Report]) -> dict[str, int]:
-    """Cluster -> the replicas that its copy of an autoscaler decided; without those that have not changed any yet."""
+    """Return the desired replicas of each cluster's autoscaler, omitting those that have never scaled."""
     return {
         cluster: wanted
         for cluster, report in reports.items()
@@ -79,15 +79,15 @@ def scaled_by(reports: Mapping[str, Report]) -> dict[str, int]:
     }
 
 
-def runs_by_itself(one: Assignment, reports: Mapping[str, Report]) -> int:
-    """Replicas that a cluster has now of a workload that it scales itself."""
+def autoscaled_replicas(one: Assignment, reports: Mapping[str, Report]) -> int:
+    """Return the current replicas of a workload that the cluster autoscales."""
     value = (reports.get(one.cluster, NO_REPORT).status or {}).get("replicas")
     return value if isinstance(value, int) else _decided(one)
 
 
 def _running(one: Assignment, reports: Mapping[str, Report]) -> int:
-    """What was decided, of which it may not have made all yet; or what it was brought to since."""
-    return max(_decided(one), runs_by_itself(one, reports))
+    """Return the greater of the autoscaler's decision and the current replica count."""
+    return max(_decided(one), autoscaled_replicas(one, reports))
 
 
 def _decided(one: Assignment) -> int:

@@ -1,4 +1,4 @@
-"""What a Placement's status says that members have. Pure."""
+"""Interprets the member reports in a Placement's status. Pure."""
 
 import logging
 from collections.abc import Iterable, Mapping
@@ -19,14 +19,14 @@ _COUNTED = {"Deployment", "ReplicaSet", "StatefulSet", "ReplicationController"}
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """One cluster's word."""
+    """The status entry of one cluster."""
 
     state: str = ""
     uid: str = ""
-    """Of the template that a tombstone is about, where the state is Gone."""
+    """UID of the template. In the Gone state, that of the tombstone."""
     message: str = ""
     status: Object | None = None
-    """Of the copy."""
+    """Status of the copy."""
     observed: int | None = None
     """Generation of the template that the copy was written from."""
 
@@ -51,12 +51,12 @@ def reports_of(placement: Object) -> dict[str, Report]:
 def are_ready(
     ref: Ref, assignments: Iterable[Assignment], reports: Mapping[str, Report], rule: KindRule = NO_RULE
 ) -> bool:
-    """Whether every cluster has what it was given and says that it runs. True also when nobody was given anything."""
+    """Return whether every cluster reports its assignment as ready. True if there are no assignments."""
     return all(is_ready(ref, one, reports.get(one.cluster, NO_REPORT), rule) for one in assignments)
 
 
 def is_ready(ref: Ref, assignment: Assignment, report: Report, rule: KindRule = NO_RULE) -> bool:
-    """Whether a cluster has what it was given and says that it runs, in the words of its kind or of the kind's rule."""
+    """Return whether a cluster reports its assignment as ready, according to the kind or its KindRule."""
     if report.state != APPLIED:
         return False
     if rule.health:
@@ -64,7 +64,7 @@ def is_ready(ref: Ref, assignment: Assignment, report: Report, rule: KindRule = 
             return is_healthy(rule, report.status, assignment.replicas)
         except RuleError as error:
             log.debug("%s in %s: KindRule %s: %s", ref, assignment.cluster, rule.name, error)
-            return False  # that it runs is not known
+            return False  # unknown health counts as not ready
     status = report.status or {}
     if ref.kind in _COUNTED:
         wanted = assignment.replicas
@@ -77,7 +77,7 @@ def is_ready(ref: Ref, assignment: Assignment, report: Report, rule: KindRule = 
 
 
 def ready_replicas(ref: Ref, assignment: Assignment, report: Report, rule: KindRule = NO_RULE) -> int:
-    """How many replicas are ready in a cluster, of those that it is to run; of those that it has where it decides."""
+    """Return the ready replicas in a cluster, capped at its assignment or, if autoscaled, its current count."""
     wanted = assignment.running
     if wanted is None:
         wanted = _number(report.status or {}, "replicas")
@@ -87,14 +87,14 @@ def ready_replicas(ref: Ref, assignment: Assignment, report: Report, rule: KindR
 
 
 def is_complete(template: Object, report: Report) -> bool:
-    """Whether a cluster has completed its part of a Job, and not of an earlier one by that name."""
+    """Return whether a cluster completed its part of this Job, rather than of an earlier Job with the same name."""
     if group_kind(template) != JOB or report.uid != template["metadata"].get("uid"):
         return False
     return is_true(report.status, "Complete")
 
 
 def pods_refused(report: Report) -> int | None:
-    """How many Pods there are where the member lets no more be made (a quota, say); None where it does."""
+    """Return the Pod count if the member rejects new Pods, for example because of a quota. Otherwise None."""
     status = report.status or {}
     for one in status.get("conditions") or ():
         if one.get("type") == "ReplicaFailure" and one.get("status") == "True" and one.get("reason") == "FailedCreate":

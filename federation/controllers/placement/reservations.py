@@ -1,8 +1,8 @@
 """
-What members were promised and cannot be seen in their facts yet, so that a burst does not promise the same room twice.
+Reserves capacity that is assigned but not yet visible in member facts, so that a burst cannot overcommit a member.
 
-A promise counts from the plan on. It ends when the member has what was promised and has looked at its Pods since:
-facts are collected every thirty seconds. Pure; the clock is an argument.
+A reservation starts with the plan. It ends when the member runs the replicas and has collected its facts again, which
+happens every thirty seconds. Pure; the time is passed in.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,28 +14,28 @@ from federation.placement.members import NO_DEMAND, Demand, Member
 from federation.placement.plans import Assignment
 
 SEEN_AFTER = 60.0
-"""Seconds after which the facts of a member hold what it said it runs: two collections."""
+"""Seconds after which a member's facts include the replicas that it reported ready: two collection periods."""
 
 
 @dataclass(slots=True)
-class _Promise:
+class _Reservation:
     seen: int
-    """Replicas that the member's facts are taken to hold already."""
+    """Replicas assumed to be included in the member's facts."""
     target: int
     demand: Demand
     kept: float | None = None
-    """When the member said that it runs them all."""
+    """When the member reported all replicas ready."""
 
 
 class Reservations:
     def __init__(self) -> None:
-        self._by_cluster: dict[str, dict[Ref, _Promise]] = {}
+        self._by_cluster: dict[str, dict[Ref, _Reservation]] = {}
 
     def less(self, members: Iterable[Member], now: float) -> list[Member]:
-        """The members without the room that is promised."""
+        """Return the members with reserved capacity subtracted."""
         return [self._less(member, now) for member in members]
 
-    def promise(
+    def reserve(
         self,
         ref: Ref,
         before: Iterable[Assignment],
@@ -44,9 +44,9 @@ class Reservations:
         beyond: Mapping[str, int] = MappingProxyType({}),
     ) -> None:
         """
-        What an object has and gets by a new plan. A smaller one gives room back when the facts say so.
+        Reserve capacity for a new plan. After a scale-down, capacity is freed only when the facts show it.
 
-        `beyond`: cluster -> replicas that it still runs beyond what it had.
+        `beyond` has the replicas that each cluster still runs in excess of its previous assignment.
         """
         had = {one.cluster: one.replicas or 0 for one in before}
         for cluster, more in beyond.items():
@@ -59,10 +59,10 @@ class Reservations:
             if target <= seen:
                 reservations.pop(ref, None)
             elif known is None or known.target != target or known.demand != demand:
-                reservations[ref] = _Promise(seen, target, demand)
+                reservations[ref] = _Reservation(seen, target, demand)
 
     def kept(self, ref: Ref, cluster: str, now: float) -> None:
-        """The member says that it runs what it was given."""
+        """Record that the member reports its assignment as ready."""
         known = self._by_cluster.get(cluster, {}).get(ref)
         if known is not None and known.kept is None:
             known.kept = now
@@ -71,7 +71,7 @@ class Reservations:
         for reservations in self._by_cluster.values():
             reservations.pop(ref, None)
 
-    def owed(self, ref: Ref) -> bool:
+    def has_reservation(self, ref: Ref) -> bool:
         return any(ref in reservations for reservations in self._by_cluster.values())
 
     def _less(self, member: Member, now: float) -> Member:

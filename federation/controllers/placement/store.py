@@ -1,8 +1,7 @@
 """
-Placements as they are stored, our own last writes included, and the only hand that writes their specs.
+Reads Placements, including the controller's own recent writes, and is the only writer of their specs.
 
-A spec is written only over the one that was read: its generation is tested by the server. Statuses, which others
-write, do not come in between.
+Each spec update is conditional on the generation that was read, so concurrent status updates do not conflict with it.
 """
 
 import time
@@ -19,12 +18,12 @@ from federation.controllers.placement.metrics import WRITTEN
 from federation.controllers.placement.reports import GONE, NO_REPORT, Report, reports_of
 from federation.placement.record import Record, record_of, spec_of
 
-OLD_NEWS = 30.0
-"""Seconds for which a Gone that is older than its tombstone is not believed; then the member will have looked again."""
+STALE_REPORT_SECONDS = 30.0
+"""Seconds to ignore a Gone report that predates its tombstone. By then the member will have rechecked."""
 
 
 class PlacementStore:
-    """Informers of Placements and ClusterPlacements; whoever makes them runs them."""
+    """A write-through cache over the Placement and ClusterPlacement informers, which the caller runs."""
 
     def __init__(
         self,
@@ -36,13 +35,13 @@ class PlacementStore:
         self._client, self._clock = client, clock
         self.placements, self.cluster_placements = placements, cluster_placements
         self._newest: dict[Key, Object] = {}
-        """What our last write was answered, until the informer has it."""
+        """Response to the last write, kept until the informer catches up."""
         self._deleted: dict[Key, str] = {}
-        """uid of what we deleted, until the informer has heard of it."""
-        self._old_news: dict[Key, dict[tuple[str, str], float]] = {}
-        """By cluster and uid: Gone that was said before the tombstone, and until when nobody believes it."""
+        """UIDs of deleted Placements, kept until the informer catches up."""
+        self._stale_reports: dict[Key, dict[tuple[str, str], float]] = {}
+        """Gone reports that predate their tombstone, by cluster and UID, with the time until which they are ignored."""
         self._decided: dict[Key, Object] = {}
-        """The specs that we wrote last, until they are told back."""
+        """The last written specs, kept until their watch event arrives."""
         for informer in (placements, cluster_placements):
             informer.add_handler(self._seen, lambda _, new: self._seen(new), self._gone)
 
@@ -58,7 +57,7 @@ class PlacementStore:
         return self._at(placement_key(ref))
 
     def outliving(self, ref: Ref) -> Object | None:
-        """The ClusterPlacement with tombstones of an object whose namespace ended."""
+        """Return the ClusterPlacement with the tombstones of an object whose namespace was deleted."""
         return self._at(outliving_key(ref)) if ref.namespace else None
 
     def all(self) -> list[Object]:
@@ -69,23 +68,23 @@ class PlacementStore:
         return [one for key in keys if (one := self._at(key)) is not None]
 
     def reports(self, stored: Object) -> dict[str, Report]:
-        """What members say, without what they said of an earlier tombstone of the same copy."""
-        found, old_news = reports_of(stored), self._old_news.get(key_of(stored))
-        if not old_news:
+        """Return the member reports, omitting Gone reports about an earlier tombstone for the same copy."""
+        found, stale = reports_of(stored), self._stale_reports.get(key_of(stored))
+        if not stale:
             return found
         now = self._clock()
         return {
             cluster: report
             for cluster, report in found.items()
-            if report.state != GONE or old_news.get((cluster, report.uid), 0.0) < now
+            if report.state != GONE or stale.get((cluster, report.uid), 0.0) < now
         }
 
-    def doubts(self, ref: Ref) -> bool:
-        """Whether something is not believed yet that will be when time has passed."""
-        return placement_key(ref) in self._old_news
+    def has_stale_reports(self, ref: Ref) -> bool:
+        """Return whether a report is being ignored temporarily."""
+        return placement_key(ref) in self._stale_reports
 
     def is_echo(self, placement: Object) -> bool:
-        """Whether an informer only tells what we wrote ourselves; true once. The answer to the write may come later."""
+        """Return True, once, if an event only reflects the controller's own write. It may precede the response."""
         key = key_of(placement)
         if self._decided.get(key) != placement["spec"]:
             return False
@@ -93,7 +92,7 @@ class PlacementStore:
         return True
 
     async def write(self, key: Key, ref: Ref, stored: Object | None, record: Record) -> Object:
-        """Raises Conflict where it is not as it was read any more."""
+        """Create or update the Placement's spec. Raises Conflict if it changed since it was read."""
         spec = self._decided[key] = spec_of(ref, record)
         resource = _resource(key)
         if stored is None:
@@ -102,11 +101,11 @@ class PlacementStore:
             try:
                 answer = await self._client.create(resource, obj)
             except AlreadyExists as there:
-                raise Conflict(f"Placement {key} is there already, and not read yet: {there}") from None
+                raise Conflict(f"Placement {key} already exists but is not cached yet: {there}") from None
             WRITTEN.inc("create")
         else:
             answer = await self._replace(resource, key, stored, spec)
-            self._note_old_news(key, stored, record)
+            self._record_stale_reports(key, stored, record)
             WRITTEN.inc("update")
         cached = self._cached(key)
         if cached is None or _version(cached) < _version(answer):
@@ -114,7 +113,7 @@ class PlacementStore:
         return answer
 
     async def delete(self, stored: Object) -> None:
-        """Raises Conflict where it is not as it was read any more."""
+        """Delete the Placement. Raises Conflict if it changed since it was read."""
         key, metadata = key_of(stored), stored["metadata"]
         conditions = {"uid": metadata["uid"], "resourceVersion": metadata["resourceVersion"]}
         try:
@@ -122,7 +121,7 @@ class PlacementStore:
                 _resource(key), key.name, namespace=key.namespace, options={"preconditions": conditions}
             )
         except NotFound:
-            return  # somebody was faster
+            return  # already deleted
         self._newest.pop(key, None)
         cached = self._cached(key)
         if cached is not None and cached["metadata"]["uid"] == metadata["uid"]:
@@ -140,11 +139,11 @@ class PlacementStore:
             return await self._client.patch(resource, key.name, patch, namespace=key.namespace, patch_type="json")
         except Invalid as refused:
             if (refused.details or {}).get("causes"):
-                raise  # the spec itself, not the test
-            raise Conflict(f"Placement {key} was changed by somebody else: {refused}") from None
+                raise  # the spec is invalid, as opposed to a failed test operation
+            raise Conflict(f"Placement {key} was changed by another client: {refused}") from None
         except NotFound:
             self._newest.pop(key, None)
-            raise Conflict(f"Placement {key} was deleted by somebody else") from None
+            raise Conflict(f"Placement {key} was deleted by another client") from None
 
     def _at(self, key: Key) -> Object | None:
         cached = self._cached(key)
@@ -158,35 +157,35 @@ class PlacementStore:
     def _cached(self, key: Key) -> Object | None:
         return (self.placements if key.namespace else self.cluster_placements).get(key)
 
-    def _note_old_news(self, key: Key, stored: Object, record: Record) -> None:
-        """A copy went, came back and shall go again, and the word of the first time still stands in the status."""
+    def _record_stale_reports(self, key: Key, stored: Object, record: Record) -> None:
+        """Detect a leftover Gone report for a copy that was deleted, recreated and is now deleted again."""
         before = {(one.cluster, one.uid) for one in record_of(stored).tombstones}
         reports = reports_of(stored)
         for one in record.tombstones:
             report = reports.get(one.cluster, NO_REPORT)
             if (one.cluster, one.uid) not in before and (report.state, report.uid) == (GONE, one.uid):
-                self._old_news.setdefault(key, {})[one.cluster, one.uid] = self._clock() + OLD_NEWS
+                self._stale_reports.setdefault(key, {})[one.cluster, one.uid] = self._clock() + STALE_REPORT_SECONDS
 
-    def _forget_old_news(self, key: Key, placement: Object) -> None:
-        old_news, reports = self._old_news[key], reports_of(placement)
-        for cluster, uid in list(old_news):
+    def _clear_stale_reports(self, key: Key, placement: Object) -> None:
+        stale, reports = self._stale_reports[key], reports_of(placement)
+        for cluster, uid in list(stale):
             report = reports.get(cluster, NO_REPORT)
             if (report.state, report.uid) != (GONE, uid):
-                del old_news[cluster, uid]
-        if not old_news:
-            del self._old_news[key]
+                del stale[cluster, uid]
+        if not stale:
+            del self._stale_reports[key]
 
     def _seen(self, placement: Object) -> None:
         key = key_of(placement)
-        if key in self._old_news:
-            self._forget_old_news(key, placement)
+        if key in self._stale_reports:
+            self._clear_stale_reports(key, placement)
         newest = self._newest.get(key)
         if newest is not None and _version(newest) <= _version(placement):
             del self._newest[key]
 
     def _gone(self, placement: Object) -> None:
         key = key_of(placement)
-        self._old_news.pop(key, None)
+        self._stale_reports.pop(key, None)
         self._decided.pop(key, None)
         if self._deleted.get(key) == placement["metadata"]["uid"]:
             del self._deleted[key]
@@ -200,5 +199,5 @@ def _resource(key: Key) -> Resource:
 
 
 def _version(obj: Object) -> int:
-    """Of an object of our own apiserver, whose versions are numbers."""
+    """Return the resourceVersion, which is numeric on the federation API server."""
     return int(obj["metadata"]["resourceVersion"])

@@ -1,15 +1,15 @@
 """
-Replicas that stay where they are until those that take their place are ready. Pure.
+Keeps replicas running in their old cluster until their replacements are ready. Pure.
 
-A plan says what clusters are to have in the end. On the way there a cluster that gives replicas to others keeps ready
-ones as its surge, whatever moved them: a member that is back, another policy, a wish to rebalance.
+A plan gives the final distribution. During the transition, a cluster that gives up replicas keeps its ready ones as
+surge, whether the cause is a failback, a policy change or a rebalance.
 """
 
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from federation.api.refs import Ref
-from federation.controllers.placement.replica_ownership import runs_by_itself
+from federation.controllers.placement.replica_ownership import autoscaled_replicas
 from federation.controllers.placement.reports import NO_REPORT, Report, ready_replicas
 from federation.placement.kind_rules import NO_RULE, KindRule
 from federation.placement.plans import Assignment
@@ -24,15 +24,14 @@ def with_surge(
     reports: Mapping[str, Report],
     rule: KindRule = NO_RULE,
     *,
-    doubted: Collection[str] = (),
+    unconfirmed: Collection[str] = (),
     unplaced: int = 0,
 ) -> tuple[Assignment, ...]:
     """
-    What clusters are to have now: as many stay ready as are wanted together, where as many were.
+    Return the assignments with enough surge to keep the desired number of replicas ready, if that many were ready.
 
-    What `doubted` clusters say of their Pods replaces nobody's yet. `unplaced`: replicas that no cluster gets.
-
-    Pods of a StatefulSet exist once, and a Job's parts do not move: those have no surge.
+    Pods in `unconfirmed` clusters do not count as replacements yet. `unplaced` is the number of unassigned replicas.
+    StatefulSets and Jobs have no surge, because their Pods are unique and their parts do not move.
     """
     if (ref.group, ref.kind) in (JOB, STATEFUL_SET) or any(one.replicas is None for one in assigned):
         return assigned
@@ -43,24 +42,24 @@ def with_surge(
         ready[one.cluster] = ready_replicas(ref, had.get(one.cluster, one), report, rule)
         there[one.cluster] = max(ready[one.cluster], ready_replicas(ref, Assignment(one.cluster), report, rule))
     lacking = unplaced + sum(
-        max(0, (one.replicas or 0) - (one.cluster not in doubted) * ready[one.cluster]) for one in assigned
+        max(0, (one.replicas or 0) - (one.cluster not in unconfirmed) * ready[one.cluster]) for one in assigned
     )
     left, found = lacking, []
     for one in assigned:
         more = max(0, ready[one.cluster] - (one.replicas or 0))
-        if one.cluster in doubted:
-            found.append(replace(one, surge=min(lacking, more)))  # it may be nothing, and makes up for nobody's
+        if one.cluster in unconfirmed:
+            found.append(replace(one, surge=min(lacking, more)))  # these Pods may not exist, so they cover no shortfall
             continue
         found.append(replace(one, surge=min(left, more)))
         left -= min(left, more)
-    # What a cluster was to end already may be there still, and may not: it makes up for nobody's, either.
+    # Replicas that a cluster was already scaling down may or may not still exist, so they cover no shortfall either.
     return tuple(
         replace(one, surge=max(one.surge, min(left + one.surge, there[one.cluster] - (one.replicas or 0))))
         for one in found
     )
 
 
-def with_stand_ins(
+def with_replacement_replicas(
     ref: Ref,
     before: Collection[Assignment],
     evicting: Mapping[str, int],
@@ -68,10 +67,10 @@ def with_stand_ins(
     reports: Mapping[str, Report],
 ) -> tuple[Assignment, ...]:
     """
-    Of an autoscaled workload: what clusters are brought to before copies in others go.
+    Scale up the remaining clusters of an autoscaled workload before the copies in other clusters are deleted.
 
-    Their autoscalers look at what is in their own cluster alone, and would learn of the rest when it is gone. What they
-    decide afterwards is theirs. `evicting`: clusters whose copies wait already, with their replicas.
+    Each autoscaler sees only its own cluster and would react only after the other copies are gone. It takes over again
+    afterwards. `evicting` has the replicas of the clusters that are already evicting.
     """
     names = {one.cluster for one in assigned}
     if not assigned or any(one.replicas is not None or one.initial is None for one in assigned):
@@ -81,9 +80,9 @@ def with_stand_ins(
     if not going and not waiting:
         return tuple(replace(one, least=None) for one in assigned)
     known = {one.cluster: one for one in before}
-    total = sum(max(runs_by_itself(one, reports), one.least or 0) for one in going)
+    total = sum(max(autoscaled_replicas(one, reports), one.least or 0) for one in going)
     if not any(one.least for one in before if one.cluster in names):
-        total += sum(waiting.values())  # nobody has reckoned with them yet
+        total += sum(waiting.values())  # not accounted for yet
     more = in_proportion(total, dict.fromkeys(names, 1), key=str(ref))
     found = []
     for one in assigned:
@@ -92,9 +91,9 @@ def with_stand_ins(
         if had is not None:
             least = had.least
         if more[one.cluster]:
-            # What it is to begin with may not have reached it yet.
+            # The initial count may not have reached the cluster yet.
             begins = 0 if one.scaled else (had or one).initial or 0
-            least = least or (max(runs_by_itself(had or one, reports), begins) if there else 0)
+            least = least or (max(autoscaled_replicas(had or one, reports), begins) if there else 0)
             least = max(least + more[one.cluster], 0 if one.scaled else one.initial or 0)
         initial = one.initial if there else max(one.initial or 0, least or 0)
         found.append(replace(one, least=least, initial=initial))

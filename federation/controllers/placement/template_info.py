@@ -1,4 +1,4 @@
-"""One template whose place is to be decided, and what is known of it at that moment."""
+"""A resource template to be placed, with its current context."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -15,16 +15,16 @@ from federation.placement.record import Record
 class TemplateInfo:
     ref: Ref
     template: Object
-    """As the rule of its kind reads it."""
+    """The template as interpreted by its KindRule."""
     stored: Record | None
-    """Its Placement, perhaps that of an earlier template of this name."""
+    """The stored Placement, which may belong to an earlier template with the same name."""
     policy: PropagationPolicy
     reports: Mapping[str, Report] = field(default_factory=dict)
-    """What clusters say of it."""
+    """The member reports by cluster."""
     rule: KindRule = NO_RULE
 
     @property
     def before(self) -> Record | None:
-        """What was decided for this very template last time."""
+        """The previous placement of this template, or None if the stored one has a different UID."""
         same = self.stored is not None and self.stored.uid == self.template["metadata"]["uid"]
         return self.stored if same else None

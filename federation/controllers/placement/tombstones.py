@@ -1,8 +1,8 @@
 """
-When a template ends: its copies become tombstones, and its Placement goes with the last of them.
+Handles deleted templates: turns their copies into tombstones, and deletes the Placement with the last one.
 
-Gone is only what a list of its kind does not hold and a GET does not find. Finalizers of deletions with `orphan` and
-`foregroundDeletion` are carried out here, because no garbage collector works on templates.
+A template counts as deleted only if both the cache and a live GET miss it. The `orphan` and `foregroundDeletion`
+finalizers are processed here, because no garbage collector runs on templates.
 """
 
 import datetime as dt
@@ -18,7 +18,7 @@ from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import NotFound, ServiceUnavailable
 from cluster.machinery.timestamps import parse_time
 from federation.api.refs import Ref, outliving_key, placement_key
-from federation.controllers.placement.decide import Circumstances, end, merged, standing
+from federation.controllers.placement.decide import TransitionInput, merged, pending_tombstones, tombstone_all
 from federation.controllers.placement.fleet import Fleet
 from federation.controllers.placement.store import PlacementStore
 from federation.controllers.templates import Templates
@@ -28,19 +28,19 @@ from federation.placement.record import DELETED, FOREGROUND, MISSING, NOT_SELECT
 log = logging.getLogger(__name__)
 
 ORPHAN_FINALIZER, FOREGROUND_FINALIZER = "orphan", "foregroundDeletion"
-LOOK_AGAIN = 1.0  # seconds, while our copy of a kind is behind what a GET says
-PATIENCE = 5.0
-"""Seconds that a namespace that ends waits for members that answer, before its tombstones move."""
+RECHECK_SECONDS = 1.0  # seconds between checks while the cache lags behind a live GET
+NAMESPACE_WAIT_SECONDS = 5.0
+"""Seconds that a terminating namespace waits for reachable members before its tombstones are moved."""
 
 
-class Standing(Enum):
-    """What a live look at a template says."""
+class TemplateState(Enum):
+    """The result of a live read of a template."""
 
     GONE = "gone"
-    LEFT_ALONE = "left alone"
-    """It is there, and labelled so that it is no template any more."""
-    THERE = "there"
-    """And our copy of its kind will say so soon."""
+    NOT_PROPAGATED = "left alone"
+    """The object exists but is labelled as local."""
+    EXISTS = "there"
+    """The object exists, and the cache will catch up soon."""
 
 
 class Tombstones:
@@ -53,24 +53,24 @@ class Tombstones:
         clock: Callable[[], dt.datetime],
     ) -> None:
         self._client, self._templates, self._store, self._fleet, self._clock = client, templates, store, fleet, clock
-        self.asked_for: set[Ref] = set()
-        """Templates that were deleted before our eyes, until their Placement says so."""
+        self.observed_deletions: set[Ref] = set()
+        """Templates whose deletion was observed, kept until their Placement records it."""
 
     def namespace_of(self, ref: Ref) -> Object | None:
         return self._templates.get(Ref("", "Namespace", "", ref.namespace)) if ref.namespace else None
 
-    def is_ending(self, ref: Ref) -> bool:
-        """Whether the namespace is being deleted."""
+    def is_namespace_terminating(self, ref: Ref) -> bool:
+        """Return whether the object's namespace is terminating."""
         namespace = self.namespace_of(ref)
         return namespace is not None and bool(namespace["metadata"].get("deletionTimestamp"))
 
-    # --- a template that is gone ---------------------------------------------------------------------------
+    # Deleted templates.
 
     async def gone(self, ref: Ref) -> tuple[Record | None, float | None]:
         """
-        Bring the Placement of what is no template (any more) one step on.
+        Advance the Placement of an object that is no longer a template.
 
-        Returns what it is now, None when it is no more, and seconds until the next look.
+        Return the resulting record (None if deleted) and the seconds until the next check.
         """
         stored, moved = self._store.get(ref), self._store.outliving(ref)
         if stored is None:
@@ -78,44 +78,44 @@ class Tombstones:
         before = record_of(stored)
         after = before
         if before.clusters or before.evicting:
-            found = await self._look(ref, before)
-            if found is Standing.THERE:
-                return before, LOOK_AGAIN
-            why = NOT_SELECTED if found is Standing.LEFT_ALONE else self._why(ref)
-            after = end(before, why, self._clock())
-        record = await self._settle(ref, stored, before, after)
-        if record is not None and record.tombstones and self.is_ending(ref):
+            found = await self._read_live(ref, before)
+            if found is TemplateState.EXISTS:
+                return before, RECHECK_SECONDS
+            why = NOT_SELECTED if found is TemplateState.NOT_PROPAGATED else self._why(ref)
+            after = tombstone_all(before, why, self._clock())
+        record = await self._store_or_delete(ref, stored, before, after)
+        if record is not None and record.tombstones and self.is_namespace_terminating(ref):
             return await self._move(ref, stored, record)
         return record, None
 
     def _why(self, ref: Ref) -> str:
-        return DELETED if ref in self.asked_for or self.is_ending(ref) else MISSING
+        return DELETED if ref in self.observed_deletions or self.is_namespace_terminating(ref) else MISSING
 
-    async def _look(self, ref: Ref, before: Record) -> Standing:
-        """Raises ApiError where nobody can say."""
+    async def _read_live(self, ref: Ref, before: Record) -> TemplateState:
+        """Read the template from the API server. Raises ApiError if its existence cannot be determined."""
         resource = self._templates.resource_of(ref) or await self._find_kind(ref)
         if resource is None:
-            return Standing.GONE  # the kind went, and with it every object
+            return TemplateState.GONE  # the kind was removed with all its objects
         try:
             found = await self._client.get(resource, ref.name, namespace=ref.namespace)
         except NotFound:
-            return Standing.GONE
+            return TemplateState.GONE
         found = {**found, "apiVersion": resource.api_version, "kind": resource.kind}
         namespace = self.namespace_of(ref)
         if not is_propagated(found) or (ref.namespace not in ("", "default") and namespace is None):
-            return Standing.LEFT_ALONE
-        return Standing.GONE if found["metadata"]["uid"] != before.uid else Standing.THERE
+            return TemplateState.NOT_PROPAGATED
+        return TemplateState.GONE if found["metadata"]["uid"] != before.uid else TemplateState.EXISTS
 
     async def _find_kind(self, ref: Ref) -> Resource | None:
         found, missing = await preferred_resources(self._client)
         if any(one.rpartition("/")[0] == ref.group for one in missing):
-            raise ServiceUnavailable(f"whether {ref} is gone cannot be said: its group does not answer")
+            raise ServiceUnavailable(f"cannot determine whether {ref} exists: its API group is unavailable")
         return next((one for one in found if (one.group, one.kind) == (ref.group, ref.kind)), None)
 
-    async def _settle(self, ref: Ref, stored: Object, before: Record, after: Record) -> Record | None:
-        """Write it without what is carried out; delete it when nothing is left."""
-        around = Circumstances(now=self._clock(), members=self._fleet.members, reports=self._store.reports(stored))
-        after = replace(after, tombstones=standing(after, around))
+    async def _store_or_delete(self, ref: Ref, stored: Object, before: Record, after: Record) -> Record | None:
+        """Store the Placement without completed tombstones, or delete it if nothing remains."""
+        inputs = TransitionInput(now=self._clock(), members=self._fleet.members, reports=self._store.reports(stored))
+        after = replace(after, tombstones=pending_tombstones(after, inputs))
         if after.empty:
             await self._store.delete(stored)
             return None
@@ -123,15 +123,15 @@ class Tombstones:
             await self._store.write(key_of(stored), ref, stored, after)
         return after
 
-    # --- a namespace that ends -----------------------------------------------------------------------------
+    # Terminating namespaces.
 
     async def _move(self, ref: Ref, stored: Object, record: Record) -> tuple[Record | None, float | None]:
-        """Tombstones that keep their namespace from ending go where they can outlive it."""
+        """Move tombstones that block a namespace's deletion to a ClusterPlacement."""
         now = self._clock()
         waited = min((now - parse_time(one.since)).total_seconds() for one in record.tombstones)
-        answering = any(self._answers(one.cluster) for one in record.tombstones)
-        if answering and waited < PATIENCE:
-            return record, PATIENCE - waited
+        answering = any(self._is_ready(one.cluster) for one in record.tombstones)
+        if answering and waited < NAMESPACE_WAIT_SECONDS:
+            return record, NAMESPACE_WAIT_SECONDS - waited
         moved = self._store.outliving(ref)
         known = record_of(moved).tombstones if moved is not None else ()
         outliving = replace(record, tombstones=merged(known, record.tombstones))
@@ -142,28 +142,28 @@ class Tombstones:
             await self._store.delete(newest)
         return outliving, None
 
-    def _answers(self, cluster: str) -> bool:
+    def _is_ready(self, cluster: str) -> bool:
         member = self._fleet.members.get(cluster)
         return member is not None and member.ready
 
     async def _prune(self, ref: Ref, moved: Object) -> Record | None:
         record = record_of(moved)
-        return await self._settle(ref, moved, record, record)
+        return await self._store_or_delete(ref, moved, record, record)
 
-    # --- a template that is being deleted ------------------------------------------------------------------
+    # Terminating templates.
 
     async def deleting(self, ref: Ref, template: Object) -> tuple[Record | None, float | None]:
-        """Carry out what its finalizers ask of us; others are somebody else's, and until then nothing changes."""
+        """Process the orphan and foregroundDeletion finalizers. With only other finalizers, nothing changes."""
         finalizers = template["metadata"].get("finalizers") or ()
         stored = self._store.get(ref)
         if ORPHAN_FINALIZER in finalizers:
             record = await self._end(ref, stored, ORPHAN)
-            await self._release(ref, template, ORPHAN_FINALIZER)
+            await self._remove_finalizer(ref, template, ORPHAN_FINALIZER)
             return record, None
         if FOREGROUND_FINALIZER in finalizers:
             record = await self._end(ref, stored, FOREGROUND)
             if record is None or not any(self._reachable(one.cluster) for one in record.tombstones):
-                await self._release(ref, template, FOREGROUND_FINALIZER)
+                await self._remove_finalizer(ref, template, FOREGROUND_FINALIZER)
             return record, None
         return (record_of(stored) if stored is not None else None), None
 
@@ -171,9 +171,9 @@ class Tombstones:
         if stored is None:
             return None
         before = record_of(stored)
-        after = end(before, DELETED, self._clock(), propagation)
-        around = Circumstances(now=self._clock(), members=self._fleet.members, reports=self._store.reports(stored))
-        after = replace(after, tombstones=standing(after, around))
+        after = tombstone_all(before, DELETED, self._clock(), propagation)
+        inputs = TransitionInput(now=self._clock(), members=self._fleet.members, reports=self._store.reports(stored))
+        after = replace(after, tombstones=pending_tombstones(after, inputs))
         if after != before:
             await self._store.write(placement_key(ref), ref, stored, after)
         return after
@@ -182,8 +182,8 @@ class Tombstones:
         member = self._fleet.members.get(cluster)
         return member is not None and member.reachable
 
-    async def _release(self, ref: Ref, template: Object, finalizer: str) -> None:
-        """Take a finalizer away; with the last one the template goes."""
+    async def _remove_finalizer(self, ref: Ref, template: Object, finalizer: str) -> None:
+        """Remove a finalizer. Removing the last one deletes the template."""
         resource = self._templates.resource_of(ref)
         if resource is None:
             return
@@ -193,4 +193,4 @@ class Tombstones:
         try:
             await self._client.patch(resource, ref.name, change, namespace=ref.namespace)
         except NotFound:
-            log.debug("%s is gone already", ref)
+            log.debug("%s was already deleted", ref)

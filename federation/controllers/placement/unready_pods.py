@@ -1,7 +1,7 @@
 """
-Copies whose Pods are not ready for longer than their policy tolerates, although their cluster is well.
+Detects copies in healthy clusters whose Pods stay unready for longer than the policy tolerates.
 
-Kept in memory alone: who starts anew begins to count anew.
+The timers are in memory only and restart with the controller.
 """
 
 import datetime as dt
@@ -16,20 +16,20 @@ from federation.placement.kind_rules import KindRule
 from federation.placement.plans import Assignment
 from federation.placement.workloads import pod_template
 
-HOLDS = dt.timedelta(minutes=10)
-"""For so long a cluster gets nothing new of what did not get ready there."""
+EXCLUSION_PERIOD = dt.timedelta(minutes=10)
+"""How long a cluster is excluded for a workload that did not become ready there."""
 
 
 class UnreadyPods:
     def __init__(self, fleet: Fleet, clock: Callable[[], dt.datetime]) -> None:
         self._fleet, self._clock = fleet, clock
         self._since: dict[Ref, dict[str, dt.datetime]] = {}
-        """Of every object whose policy minds, clusters where it is not ready."""
+        """For each object with `unreadySeconds`, when it became unready in each cluster."""
         self._until: dict[Ref, dict[str, dt.datetime]] = {}
-        """Where it was given up."""
+        """For each object, the excluded clusters and when their exclusion ends."""
 
-    def minds(self, placement: Object) -> bool:
-        """Whether what members say of an object may change where it is to be."""
+    def depends_on_status(self, placement: Object) -> bool:
+        """Return whether member reports can change the object's placement."""
         if ref_of_template(placement) in self._since:
             return True
         return any(pods_refused(one) is not None for one in reports_of(placement).values())
@@ -38,8 +38,10 @@ class UnreadyPods:
         self._since.pop(ref, None)
         self._until.pop(ref, None)
 
-    def look(self, info: TemplateInfo) -> tuple[frozenset[str], float | None]:
-        """Clusters that shall not have it, and seconds until there may be another; those that refuse Pods are noted."""
+    def evaluate(self, info: TemplateInfo) -> tuple[frozenset[str], float | None]:
+        """
+        Return the clusters to exclude and the seconds until a recheck. Also records limits where Pods are rejected.
+        """
         ref, reports = info.ref, info.reports
         held = info.before.clusters if info.before is not None else ()
         for one in held:
@@ -57,7 +59,7 @@ class UnreadyPods:
         unready_pods = {
             one.cluster
             for one in held
-            if self._is_well(one.cluster) and _is_unready(ref, one, reports.get(one.cluster, NO_REPORT), info.rule)
+            if self._is_ready(one.cluster) and _is_unready(ref, one, reports.get(one.cluster, NO_REPORT), info.rule)
         }
         for name in [name for name in since if name not in unready_pods]:
             del since[name]
@@ -65,14 +67,14 @@ class UnreadyPods:
         for name in unready_pods:
             left = tolerated - (now - since.setdefault(name, now)).total_seconds()
             if left <= 0:
-                given_up[name] = now + HOLDS
+                given_up[name] = now + EXCLUSION_PERIOD
             else:
                 again = left if again is None else min(again, left)
         for name in [name for name, until in given_up.items() if until <= now]:
             del given_up[name]
         return frozenset(given_up), again
 
-    def _is_well(self, name: str) -> bool:
+    def _is_ready(self, name: str) -> bool:
         member = self._fleet.members.get(name)
         return member is not None and member.ready
 

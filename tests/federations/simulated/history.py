@@ -105,7 +105,7 @@ async def _history(seed: int, *, wider: bool) -> list[str]:
     world = World(seed, chance, SimulatedApi(chance), wider)
     sources = sources_of(world.api)
     client: ApiClient = world.api  # type: ignore[assignment]
-    with mock.patch.object(controller, "ISOLATION_LOOK", 600.0):
+    with mock.patch.object(controller, "ISOLATION_POLL_SECONDS", 600.0):
         placing = controller.PlacementController(client, sources, now=now, clock=loop.time)
         for name in NAMES[: chance.choice((2, 3, 3))]:
             world.members[name] = SimulatedMember(

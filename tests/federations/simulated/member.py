@@ -15,7 +15,7 @@ from cluster.machinery.objects import Object
 from federation.api.refs import Ref, placement_key, placement_resource
 from federation.api.resources import CLUSTERS, PLACEMENTS
 from federation.controllers.assignments import APPLIED, GONE, cluster_assignment
-from federation.controllers.member_sync.reports import Found
+from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.member_sync.status_reporter import status_with
 from federation.placement.record import EVICTED
 from tests.federations.simulated.api import SimulatedApi
@@ -233,7 +233,7 @@ class SimulatedMember:
     def _said(self, ref: Ref) -> int:
         return self._stale.get(ref, self.ready(ref))
 
-    def _say(self, ref: Ref, found: Found | None = None) -> None:
+    def _say(self, ref: Ref, found: MemberStatus | None = None) -> None:
         """In the Placement's status."""
         home = placement_key(ref)
         placement = self._api.of(placement_resource(ref)).stored.get(home)
@@ -241,7 +241,7 @@ class SimulatedMember:
             return
         copy = self.copies.get(ref)
         if found is None and copy is not None:
-            found = Found(APPLIED, copy.uid, "", copy.generation, copy.observed, status=self._status(ref, copy))
+            found = MemberStatus(APPLIED, copy.uid, "", copy.generation, copy.observed, status=self._status(ref, copy))
         status = status_with(placement, {self.name: found}, self._now())
         if status != placement.get("status"):
             self._api.put(placement_resource(ref), {**placement, "status": status})
@@ -293,7 +293,7 @@ class SimulatedMember:
                 copy = None
                 self._judge(ref, f"{self.name} deletes its copy: {one.why}")
                 self._fill()
-            self._say(ref, Found(GONE, one.uid))
+            self._say(ref, MemberStatus(GONE, one.uid))
         if part.assignment is None:
             return
         given = part.assignment

@@ -28,13 +28,13 @@ from federation.api.resources import (
     PROPAGATION_POLICIES,
     SCALING_SCHEDULES,
 )
-from federation.controllers.end_namespaces import EndNamespaces
-from federation.controllers.expire_jobs import ExpireJobs
-from federation.controllers.keep_remedies import KeepRemedies
+from federation.controllers.end_namespaces import NamespaceDeletionController
+from federation.controllers.expire_jobs import JobTtlController
+from federation.controllers.keep_remedies import ClusterRemedyController
 from federation.controllers.kind_rule_index import KindRuleIndex
 from federation.controllers.placement.controller import PlacementController, PlacerSources
 from federation.controllers.placement.policy_index import PolicyInformers
-from federation.controllers.scale_on_schedule import ScaleOnSchedule
+from federation.controllers.scale_on_schedule import ScalingScheduleController
 from federation.controllers.status.controller import StatusController
 from federation.controllers.status.kind_rules import KindRuleStatuses
 from federation.controllers.templates import Templates
@@ -151,11 +151,11 @@ class Federation:
         self.placer = PlacementController(self.client, sources, isolated=lambda: self.isolated, **options)
         namespaces = Informer(self.client, resources.NAMESPACES)
         schedules = Informer(self.client, SCALING_SCHEDULES)
-        ending = EndNamespaces(self.client, namespaces)
+        ending = NamespaceDeletionController(self.client, namespaces)
         statuses = StatusController(
             self.client, self.templates, made["placements"], made["cluster_placements"], made["clusters"], rules
         )
-        expiring = ExpireJobs(self.client, self.templates, statuses.template)
+        expiring = JobTtlController(self.client, self.templates, statuses.template)
         statuses.listen(expiring.changed)
         runs = [
             self.templates.run(),
@@ -164,11 +164,11 @@ class Federation:
             *(one.run() for one in made.values()),
             self.placer.run(),
             schedules.run(),
-            ScaleOnSchedule(self.client, self.templates, schedules).run(),
+            ScalingScheduleController(self.client, self.templates, schedules).run(),
             statuses.run(),
             expiring.run(),
             KindRuleStatuses(self.client, made["rules"], rules).run(),
-            KeepRemedies(self.client, made["clusters"], isolated=lambda: self.isolated).run(),
+            ClusterRemedyController(self.client, made["clusters"], isolated=lambda: self.isolated).run(),
         ]
         self._tasks = [asyncio.create_task(one) for one in runs]
 

@@ -451,7 +451,7 @@ async def test_a_member_that_hangs_delays_nobody_else(
     endpoint: Endpoint, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """By order, not by time: everything is in the one while what the other was asked first is still open."""
-    monkeypatch.setattr("federation.controllers.member_sync.member_api.PATIENCE", 600.0)
+    monkeypatch.setattr("federation.controllers.member_sync.member_api.REQUEST_TIMEOUT", 600.0)
 
     async def unanswered() -> list[object]:
         return [one for one in east.held if "/configmaps/" in one.path]
@@ -480,7 +480,7 @@ async def test_a_member_that_hangs_delays_nobody_else(
 async def test_who_edits_an_object_does_not_wait_for_all_that_a_new_member_gets(
     endpoint: Endpoint, east: FakeMember, west: FakeMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("federation.controllers.member_sync.sources.AWAITED", 0.5)
+    monkeypatch.setattr("federation.controllers.member_sync.sources.PRIORITY_SECONDS", 0.5)
     async with linked(endpoint, east, west) as links:
         made = [await links.federation.create(CONFIG_MAPS, config_map(fresh_name("many"))) for _ in range(150)]
         await asyncio.gather(*(links.place(one, west.name) for one in made))

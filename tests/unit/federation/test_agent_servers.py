@@ -9,7 +9,7 @@ import pytest
 from cluster.pki.authority import make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from federation.agent.credentials import credentials_of
-from federation.agent.discovery import DiscoveryError, read_announced
+from federation.agent.discovery import DiscoveryError, parse_cluster_info
 
 NOW = dt.datetime.now(dt.UTC)
 SERVERS = ("https://192.0.2.1:6443", "https://192.0.2.2:6443")
@@ -25,11 +25,11 @@ def test_all_servers_are_announced_beside_the_one_for_everybody() -> None:
     authority = base64.b64encode(b"PEM").decode()
     more = [{"name": "hanse.io/servers", "extension": {"servers": SERVERS}}]
     info = {"server": "https://192.0.2.9:6443", "certificate-authority-data": authority}
-    assert read_announced(announced(**info)).servers == ("https://192.0.2.9:6443",)  # kubeadm's form
-    found = read_announced(announced(**info, extensions=more))
+    assert parse_cluster_info(announced(**info)).servers == ("https://192.0.2.9:6443",)  # kubeadm's form
+    found = parse_cluster_info(announced(**info, extensions=more))
     assert (found.authority, found.servers) == (b"PEM", ("https://192.0.2.9:6443", *SERVERS))
     with pytest.raises(DiscoveryError, match="cannot be read"):
-        read_announced(b"{}")
+        parse_cluster_info(b"{}")
 
 
 def test_the_server_of_the_invitation_is_asked_first() -> None:

@@ -11,20 +11,20 @@ from federation.controllers.member_sync.decide import (
     Apply,
     Create,
     Delete,
-    Ending,
+    DeletionAction,
     Fail,
-    Going,
+    Fetch,
     Gone,
-    Look,
+    Missing,
     Nothing,
-    Nowhere,
     Release,
     Rendered,
-    Settled,
+    SyncedState,
+    Terminating,
     Verify,
     Wait,
     decide,
-    decide_ending,
+    decide_deletion,
 )
 from federation.placement.plans import Assignment
 from federation.placement.rendering.render import seal
@@ -69,15 +69,15 @@ def known(**metadata: object) -> Copy:
     return copy_of(live(**metadata))  # type: ignore[arg-type]
 
 
-def settled(copy: Copy, hash_: str = WANTED.hash) -> Settled:
-    return Settled(copy.uid, hash_, copy.print)
+def settled(copy: Copy, hash_: str = WANTED.hash) -> SyncedState:
+    return SyncedState(copy.uid, hash_, copy.fingerprint)
 
 
 @pytest.mark.parametrize(
     ("part", "wanted", "found", "remembered", "action"),
     [
-        (PART, WANTED, Nowhere.UNSEEN, None, Look()),
-        (PART, WANTED, Nowhere.ABSENT, None, Create()),
+        (PART, WANTED, Missing.UNSEEN, None, Fetch()),
+        (PART, WANTED, Missing.ABSENT, None, Create()),
         (PART, WANTED, known(), None, Nothing()),
         (PART, WANTED, known(), settled(known()), Nothing()),
         (PART, rendered(replicas=3), known(), settled(known()), Apply()),
@@ -89,7 +89,11 @@ def settled(copy: Copy, hash_: str = WANTED.hash) -> Settled:
     ],
 )
 def test_decision(
-    part: ClusterAssignment, wanted: Rendered | None, found: Copy | Nowhere, remembered: Settled | None, action: Action
+    part: ClusterAssignment,
+    wanted: Rendered | None,
+    found: Copy | Missing,
+    remembered: SyncedState | None,
+    action: Action,
 ) -> None:
     assert decide(part, wanted, found, remembered) == action
 
@@ -121,22 +125,22 @@ def test_a_value_in_another_spelling_is_left_to_the_server() -> None:
 
 def test_nothing_is_applied_before_the_tombstone_of_the_same_template_is_taken_away() -> None:
     part = ClusterAssignment(PART.home, "u1", 3, PART.assignment, tombstones=(PendingDeletion("u1"),))
-    assert decide(part, WANTED, Nowhere.ABSENT, None) == Wait()
+    assert decide(part, WANTED, Missing.ABSENT, None) == Wait()
     other = ClusterAssignment(PART.home, "u1", 3, PART.assignment, tombstones=(PendingDeletion("u0"),))
-    assert decide(other, WANTED, Nowhere.ABSENT, None) == Create()
+    assert decide(other, WANTED, Missing.ABSENT, None) == Create()
 
 
 @pytest.mark.parametrize(
     ("tombstone", "found", "kind", "ending"),
     [
-        (PendingDeletion("u1"), Nowhere.UNSEEN, DEPLOYMENT, Look()),
-        (PendingDeletion("u1"), Nowhere.ABSENT, DEPLOYMENT, Gone()),
+        (PendingDeletion("u1"), Missing.UNSEEN, DEPLOYMENT, Fetch()),
+        (PendingDeletion("u1"), Missing.ABSENT, DEPLOYMENT, Gone()),
         (PendingDeletion("u1"), known(), DEPLOYMENT, Delete("c1", "Background")),
         (PendingDeletion("u1", "Foreground"), known(), DEPLOYMENT, Delete("c1", "Foreground")),
         (PendingDeletion("u0"), known(), DEPLOYMENT, Gone()),
         (PendingDeletion("u1"), known(labels={}), DEPLOYMENT, Gone()),
         (PendingDeletion("u1", "Orphan"), known(), DEPLOYMENT, Release()),
-        (PendingDeletion("u1"), known(deletionTimestamp="2026-01-01T00:00:00Z"), DEPLOYMENT, Going()),
+        (PendingDeletion("u1"), known(deletionTimestamp="2026-01-01T00:00:00Z"), DEPLOYMENT, Terminating()),
         (
             PendingDeletion("u1"),
             known(annotations={ADOPTED: "true", "federation.hanse.io/template-uid": "u1"}),
@@ -145,8 +149,10 @@ def test_nothing_is_applied_before_the_tombstone_of_the_same_template_is_taken_a
         ),
     ],
 )
-def test_ending(tombstone: PendingDeletion, found: Copy | Nowhere, kind: tuple[str, str], ending: Ending) -> None:
-    assert decide_ending(tombstone, found, kind) == ending
+def test_ending(
+    tombstone: PendingDeletion, found: Copy | Missing, kind: tuple[str, str], ending: DeletionAction
+) -> None:
+    assert decide_deletion(tombstone, found, kind) == ending
 
 
 def test_who_took_a_field_is_named() -> None:

@@ -9,9 +9,9 @@ from federation.api.refs import Ref
 from federation.controllers.assignments import APPLIED, GONE, PENDING
 from federation.controllers.member_sync.deletion_brake import Brake
 from federation.controllers.member_sync.deletion_order import DeletionOrder
-from federation.controllers.member_sync.drift_backoff import FREE, corrected
-from federation.controllers.member_sync.rendering import without_us
-from federation.controllers.member_sync.reports import Found
+from federation.controllers.member_sync.drift_backoff import IMMEDIATE_CORRECTIONS, corrected
+from federation.controllers.member_sync.rendering import release_patch
+from federation.controllers.member_sync.reports import MemberStatus
 from federation.controllers.member_sync.status_reporter import status_with
 from federation.controllers.member_sync.three_way_patch import three_way_patch
 from federation.controllers.member_sync.write_budget import Budget
@@ -90,24 +90,24 @@ def test_a_brake_counts_what_was_deleted_lately() -> None:
             done += 1
     assert done == 20
     assert "of the 100 objects" in brake.why
-    assert not brake.used_up()
+    assert not brake.confirmation_consumed()
     brake.confirmed = True
     assert brake.why == ""
     for ref in refs:
         assert not brake.holds(ref, 80)
         brake.settle(ref, sent=True)
-    assert brake.used_up()
-    assert not brake.used_up()
+    assert brake.confirmation_consumed()
+    assert not brake.confirmation_consumed()
 
 
 def test_who_changes_a_field_again_and_again_is_answered_more_and_more_seldom() -> None:
     fight, now = None, 0.0
     pauses = []
-    for _ in range(FREE + 2):
+    for _ in range(IMMEDIATE_CORRECTIONS + 2):
         fight = corrected(fight, "spec.replicas", now)
         pauses.append(fight.until - now)
         now = fight.until
-    assert pauses == [0.0] * (FREE - 1) + [2.0, 4.0, 8.0]
+    assert pauses == [0.0] * (IMMEDIATE_CORRECTIONS - 1) + [2.0, 4.0, 8.0]
     assert corrected(fight, "spec.paused", now).corrections == 1
     assert corrected(fight, "spec.replicas", now + 1000).corrections == 1
 
@@ -143,7 +143,7 @@ def test_an_object_is_let_go_without_a_trace(others: bool) -> None:
         "labels": {"federation.hanse.io/managed": "true", "app": "web"},
         "managedFields": [{"manager": "federation", "operation": "Apply"}, *theirs],
     }
-    assert without_us({"metadata": metadata}) == {
+    assert release_patch({"metadata": metadata}) == {
         "metadata": {
             "uid": "c1",
             "resourceVersion": "7",
@@ -162,9 +162,9 @@ def test_a_placements_status_is_written_for_the_clusters_that_it_names() -> None
     gone = {"name": "south", "state": GONE}
     placement = {"metadata": {"generation": 5}, "spec": spec, "status": {"clusters": [gone]}}
     found = {
-        "east": Found(APPLIED, "u1", "h", 1, 2, status={"replicas": 1}),
-        "west": Found(PENDING, "u1", message="its namespace is not there yet"),
-        "north": Found(GONE, "u0"),
+        "east": MemberStatus(APPLIED, "u1", "h", 1, 2, status={"replicas": 1}),
+        "west": MemberStatus(PENDING, "u1", message="its namespace is not there yet"),
+        "north": MemberStatus(GONE, "u0"),
     }
     status = status_with(placement, found, "t1")
     assert [(one["name"], one["state"]) for one in status["clusters"]] == [
@@ -177,7 +177,7 @@ def test_a_placements_status_is_written_for_the_clusters_that_it_names() -> None
     assert status["observedGeneration"] == 5
     again = {**placement, "status": status}
     assert status_with(again, found, "t2") == status
-    status = status_with(again, {"west": Found(APPLIED, "u1", "h", 1, 2)}, "t3")
+    status = status_with(again, {"west": MemberStatus(APPLIED, "u1", "h", 1, 2)}, "t3")
     assert status["conditions"][0] | {"message": ""} == {
         "type": "Applied",
         "status": "True",

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from federation.api.refs import Ref
-from federation.controllers.placement.decide import Circumstances, decide, end, merged
+from federation.controllers.placement.decide import TransitionInput, decide, merged, tombstone_all
 from federation.controllers.placement.reports import Report, are_ready
 from federation.placement.plans import Assignment, Displaced, Eviction, Plan
 from federation.placement.policies import DEFAULT_POLICY, Failover
@@ -25,7 +25,7 @@ WEB = Ref("apps", "Deployment", "shop", "web")
 SETTINGS = Ref("", "ConfigMap", "shop", "settings")
 NOW = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC)
 THEN = "2026-01-02T03:04:05Z"
-AROUND = Circumstances(now=NOW, members={"east", "west", "north"})
+AROUND = TransitionInput(now=NOW, members={"east", "west", "north"})
 EAST, WEST = Assignment("east", 2, why="2 of 4"), Assignment("west", 2, why="2 of 4")
 MINUTE = Failover(grace_period_seconds=60)
 NOT_MEANT = Eviction("west", 2, "NotSelected")
@@ -223,14 +223,14 @@ def test_the_end_makes_tombstones_of_everything_and_keeps_those_there_are() -> N
     before = held(
         EAST, evicting=(Evicting("west", 2, THEN, "x"),), tombstones=(Tombstone("north", "u0", "Deleted", "t"),)
     )
-    found = end(before, "Missing", NOW)
+    found = tombstone_all(before, "Missing", NOW)
     assert {(one.cluster, one.why) for one in found.tombstones} == {
         ("north", "Deleted"),
         ("east", "Missing"),
         ("west", "Missing"),
     }
     assert (found.clusters, found.evicting) == ((), ())
-    assert end(found, "Deleted", NOW) == found
+    assert tombstone_all(found, "Deleted", NOW) == found
 
 
 def test_a_deletion_goes_before_letting_go() -> None:

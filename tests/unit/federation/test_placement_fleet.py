@@ -38,31 +38,34 @@ def clusters() -> Clusters:
 def test_a_member_is_only_just_back_for_a_minute_after_it_was_lost(clusters: Clusters) -> None:
     for phase in ("Ready", "Suspect", "Ready"):
         clusters.tell("west", phase)
-    assert clusters.fleet.doubted(["west"]) == (frozenset(), None)
+    assert clusters.fleet.unconfirmed(["west"]) == (frozenset(), None)
     for phase in ("Unreachable", "Ready"):
         clusters.tell("west", phase)
-    assert clusters.fleet.doubted(["east", "west"]) == (frozenset({"west"}), 60.0)
+    assert clusters.fleet.unconfirmed(["east", "west"]) == (frozenset({"west"}), 60.0)
     clusters.wait(61)
-    assert clusters.fleet.doubted(["west"]) == (frozenset(), None)
+    assert clusters.fleet.unconfirmed(["west"]) == (frozenset(), None)
 
 
 def test_new_workloads_wait_for_what_a_new_member_can_run_and_not_for_long(clusters: Clusters) -> None:
     fleet, only_east = clusters.fleet, replace(DEFAULT_POLICY, affinities=(Affinity(frozenset({"east"})),))
     for name in ("east", "west"):
         clusters.tell(name)
-    assert fleet.first_words(DEFAULT_POLICY) is None  # nobody has told: all are alike
+    assert fleet.seconds_until_capacity_known(DEFAULT_POLICY) is None  # nobody has told: all are alike
     clusters.wait(2)
     clusters.tell("east", nodes={"total": 0, "ready": 0})
-    assert (fleet.first_words(DEFAULT_POLICY), fleet.first_words(only_east)) == (8.0, None)
+    assert (fleet.seconds_until_capacity_known(DEFAULT_POLICY), fleet.seconds_until_capacity_known(only_east)) == (
+        8.0,
+        None,
+    )
     clusters.tell("west", "Suspect")
-    assert fleet.first_words(DEFAULT_POLICY) is None
+    assert fleet.seconds_until_capacity_known(DEFAULT_POLICY) is None
     clusters.tell("west")
-    assert fleet.first_words(DEFAULT_POLICY) == 10.0
+    assert fleet.seconds_until_capacity_known(DEFAULT_POLICY) == 10.0
     clusters.tell("west", nodes={"total": 1, "ready": 1})
-    assert fleet.first_words(DEFAULT_POLICY) is None
+    assert fleet.seconds_until_capacity_known(DEFAULT_POLICY) is None
     clusters.tell("north")
     clusters.wait(10)
-    assert fleet.first_words(DEFAULT_POLICY) is None
+    assert fleet.seconds_until_capacity_known(DEFAULT_POLICY) is None
 
 
 def test_a_cluster_without_nodes_can_run_nothing_after_half_a_minute(clusters: Clusters) -> None:

@@ -35,24 +35,24 @@ def room(reservations: Reservations, now: float = 0.0) -> int | None:
 
 def test_a_promise_counts_until_the_member_runs_it_and_had_time_to_say_so() -> None:
     reservations, web = Reservations(), Ref("apps", "Deployment", "shop", "web")
-    reservations.promise(web, [], [Assignment("east", 4)], ONE)
-    reservations.promise(web, [], [Assignment("east", 4)], ONE)  # the write failed, it is planned again
+    reservations.reserve(web, [], [Assignment("east", 4)], ONE)
+    reservations.reserve(web, [], [Assignment("east", 4)], ONE)  # the write failed, it is planned again
     assert room(reservations) == 6
-    reservations.promise(web, [Assignment("east", 4)], [Assignment("east", 6)], ONE)
+    reservations.reserve(web, [Assignment("east", 4)], [Assignment("east", 6)], ONE)
     assert room(reservations) == 4
     reservations.kept(web, "east", 100.0)
     assert room(reservations, 100.0 + SEEN_AFTER - 1) == 4
     assert room(reservations, 100.0 + SEEN_AFTER + 1) == 10
-    assert not reservations.owed(web)
+    assert not reservations.has_reservation(web)
 
 
 def test_only_what_is_more_is_promised_and_what_is_gone_is_not() -> None:
     reservations, web = Reservations(), Ref("apps", "Deployment", "shop", "web")
-    reservations.promise(web, [Assignment("east", 4)], [Assignment("east", 5)], ONE)
+    reservations.reserve(web, [Assignment("east", 4)], [Assignment("east", 5)], ONE)
     assert room(reservations) == 9
-    reservations.promise(web, [Assignment("east", 5)], [Assignment("east", 3)], ONE)
+    reservations.reserve(web, [Assignment("east", 5)], [Assignment("east", 3)], ONE)
     assert room(reservations) == 10
-    reservations.promise(web, [], [Assignment("east", 2)], ONE)
+    reservations.reserve(web, [], [Assignment("east", 2)], ONE)
     reservations.forget(web)
     assert room(reservations) == 10
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from federation.api.refs import Ref
-from federation.controllers.placement.decide import Circumstances, decide
+from federation.controllers.placement.decide import TransitionInput, decide
 from federation.controllers.placement.reports import Report
 from federation.placement.members import Member
 from federation.placement.plan import plan
@@ -19,7 +19,7 @@ DB = Ref("apps", "StatefulSet", "shop", "db")
 NOW = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC)
 THEN = "2026-01-02T03:04:05Z"
 NAMES = ("east", "north", "west")
-AROUND = Circumstances(now=NOW, members=NAMES)
+AROUND = TransitionInput(now=NOW, members=NAMES)
 
 
 def template(replicas: int = 4, **spec: Any) -> dict[str, Any]:
@@ -50,7 +50,7 @@ def test_pods_begin_in_a_cluster_when_they_have_ended_in_the_other() -> None:
 
 def test_who_cannot_be_told_is_not_waited_for() -> None:
     before = Record("apps/v1", "u1", 1, clusters=(part("east", 0, 2), part("west", 2, 2)))
-    wanted, around = Plan((part("east", 0, 4),)), replace(AROUND, reports={"east": runs(2)}, silent={"west"})
+    wanted, around = Plan((part("east", 0, 4),)), replace(AROUND, reports={"east": runs(2)}, unreachable={"west"})
     found = decide(DB, template(), before, wanted, DEFAULT_POLICY, around).record
     assert found.clusters == wanted.assignments
     assert [one.cluster for one in found.evicting] == ["west"]

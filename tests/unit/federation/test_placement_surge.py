@@ -6,7 +6,7 @@ import pytest
 
 from federation.api.refs import Ref
 from federation.controllers.placement.reports import Report, are_ready
-from federation.controllers.placement.surge import with_stand_ins, with_surge
+from federation.controllers.placement.surge import with_replacement_replicas, with_surge
 from federation.placement.plans import Assignment
 
 WEB = Ref("apps", "Deployment", "shop", "web")
@@ -37,7 +37,7 @@ def test_a_member_that_is_back_gets_its_replicas_before_the_others_give_theirs_u
 
 def test_a_member_that_is_only_just_back_is_not_believed_yet() -> None:
     now, told = shares(east=4), ready(east=4, west=2)  # as it was before its machines lost power
-    back = with_surge(WEB, now, shares(east=2, west=2), told, doubted={"west"})
+    back = with_surge(WEB, now, shares(east=2, west=2), told, unconfirmed={"west"})
     assert running(back) == {"east": 4, "west": 2}
     assert running(with_surge(WEB, back, shares(east=2, west=2), told)) == {"east": 2, "west": 2}
 
@@ -101,12 +101,12 @@ def test_autoscaled_clusters_stand_in_for_those_whose_copies_are_to_go() -> None
 
     told = {name: Report("Applied", status={"replicas": 3, "readyReplicas": 3}) for name in NAMES}
     before, after = scaled(east=3, north=3, west=3), scaled(east=3, west=3)
-    moving = with_stand_ins(WEB, before, {}, after, told)
+    moving = with_replacement_replicas(WEB, before, {}, after, told)
     assert sum(one.least or 0 for one in moving) == 9
     assert not are_ready(WEB, moving, told)
-    assert with_stand_ins(WEB, moving, {"north": 3}, after, told) == moving  # once, however long it takes
-    assert with_stand_ins(WEB, moving, {}, after, told) == after
-    [fresh] = with_stand_ins(WEB, scaled(east=3), {}, scaled(west=1), told)
+    assert with_replacement_replicas(WEB, moving, {"north": 3}, after, told) == moving  # once, however long it takes
+    assert with_replacement_replicas(WEB, moving, {}, after, told) == after
+    [fresh] = with_replacement_replicas(WEB, scaled(east=3), {}, scaled(west=1), told)
     assert (fresh.initial, fresh.least) == (3, 3)
 
 
@@ -114,7 +114,7 @@ def test_who_stands_in_counts_what_it_is_to_begin_with_and_has_not_heard_of() ->
     """East had no power when its user asked for more."""
     told = {name: Report("Applied", status={"replicas": count}) for name, count in (("east", 3), ("north", 4))}
     before = Assignment("east", initial=4), Assignment("north", initial=4)
-    [left] = with_stand_ins(WEB, before, {}, before[:1], told)
+    [left] = with_replacement_replicas(WEB, before, {}, before[:1], told)
     assert left.least == 8
-    [decided] = with_stand_ins(WEB, before, {}, (Assignment("east", initial=4, scaled=3),), told)
+    [decided] = with_replacement_replicas(WEB, before, {}, (Assignment("east", initial=4, scaled=3),), told)
     assert decided.least == 7

@@ -5,7 +5,12 @@ from typing import Any
 
 import pytest
 
-from federation.controllers.placement.replica_ownership import as_autoscaled, as_they_run, replicas_to_keep, scaled_by
+from federation.controllers.placement.replica_ownership import (
+    as_autoscaled,
+    replicas_to_keep,
+    scaled_by,
+    with_running_replicas,
+)
 from federation.controllers.placement.reports import Report
 from federation.placement.members import Member
 from federation.placement.plan import plan
@@ -26,7 +31,7 @@ def template(replicas: int = 3, generation: int = 3) -> dict[str, Any]:
 def test_it_is_what_runs_together_or_of_copies_the_most() -> None:
     assert replicas_to_keep(template(), BEFORE, TOLD, DEFAULT_POLICY) == 20
     assert replicas_to_keep(template(), BEFORE, TOLD, EVERYWHERE) == 15
-    assert [one.replicas for one in as_they_run(BEFORE.clusters, TOLD)] == [15, 5]
+    assert [one.replicas for one in with_running_replicas(BEFORE.clusters, TOLD)] == [15, 5]
 
 
 @pytest.mark.parametrize(
@@ -77,10 +82,10 @@ def test_the_template_stays_as_it_is_until_an_autoscaler_has_decided() -> None:
     starting = {"east": Report("Applied", status={"replicas": 1}), "west": Report("Applied", status={"replicas": 1})}
     begun = (Assignment("east", initial=2), Assignment("west", initial=1))
     assert replicas_to_keep(template(), replace(BEFORE, clusters=begun), starting, DEFAULT_POLICY) is None
-    assert [one.replicas for one in as_they_run(begun, starting)] == [2, 1]
+    assert [one.replicas for one in with_running_replicas(begun, starting)] == [2, 1]
     decided = (replace(begun[0], scaled=7), begun[1])
     assert replicas_to_keep(template(), replace(BEFORE, clusters=decided), starting, DEFAULT_POLICY) == 8
-    assert [(one.replicas, one.initial, one.scaled) for one in as_they_run(decided, starting)] == [
+    assert [(one.replicas, one.initial, one.scaled) for one in with_running_replicas(decided, starting)] == [
         (7, None, None),
         (1, None, None),
     ]

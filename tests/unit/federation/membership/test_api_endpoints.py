@@ -9,7 +9,7 @@ import pytest
 from cluster.client.kubeconfig import ClientConfig, parse_kubeconfig
 from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
-from federation.agent import second_opinions
+from federation.agent import peer_probes
 from federation.membership import probe as probing
 from federation.membership.api_endpoints import MAX_SERVERS, with_endpoints
 from federation.membership.tokens import kubeconfig_with
@@ -65,7 +65,7 @@ async def test_a_master_that_says_nothing_is_passed_over(monkeypatch: pytest.Mon
         writer.close()
 
     monkeypatch.setattr(probing, "PROBE_INTERVAL", 0.3)
-    monkeypatch.setattr(second_opinions, "PROBE_INTERVAL", 0.3)
+    monkeypatch.setattr(peer_probes, "PROBE_INTERVAL", 0.3)
     gone = await asyncio.start_server(silent, "127.0.0.1", 0)
     server = f"http://127.0.0.1:{gone.sockets[0].getsockname()[1]}"
     async with gone, FakeMember() as member:
@@ -74,6 +74,6 @@ async def test_a_master_that_says_nothing_is_passed_over(monkeypatch: pytest.Mon
             assert await probing.probe(client) == ""
         addresses = [{"serverAddress": one} for one in (server, member.url)]
         seen = {"spec": {"serverAddressByClientCIDRs": addresses, "caBundle": base64.b64encode(b"").decode()}}
-        assert await second_opinions._answers(seen)
+        assert await peer_probes._cluster_responds(seen)
         seen["spec"]["serverAddressByClientCIDRs"] = addresses[:1]
-        assert not await second_opinions._answers(seen)
+        assert not await peer_probes._cluster_responds(seen)

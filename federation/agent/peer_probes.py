@@ -1,7 +1,7 @@
 """
-Look at members that the federation is in doubt about, and say whether they answer.
+Probes members that the federation suspects are down, and reports whether they respond.
 
-Nothing is asked but /readyz, without a login: a server that turns us away is there, too.
+Only /readyz is requested, without credentials. A server that rejects the request still counts as reachable.
 """
 
 import asyncio
@@ -24,19 +24,19 @@ from federation.membership.second_opinions import updated, wanted
 
 log = logging.getLogger(__name__)
 
-TURNED_AWAY = frozenset({401, 403, 404, 429})
+REJECTION_CODES = frozenset({401, 403, 404, 429})
 
 
 async def observe(federation: ApiClient, cluster: str, clusters: Informer) -> None:
-    """Until cancelled. `clusters` is somebody else's informer, which runs."""
+    """Probe suspect members until cancelled. The caller runs the `clusters` informer."""
     changed = asyncio.Event()
     clusters.add_handler(lambda _: changed.set(), lambda _old, _new: changed.set())
     await clusters.wait_synced()
     while True:
         changed.clear()
-        doubted = wanted(clusters.list(), cluster)
-        answers = await asyncio.gather(*(_answers(one) for one in doubted))
-        seen = {one["metadata"]["name"]: answer for one, answer in zip(doubted, answers, strict=True)}
+        suspects = wanted(clusters.list(), cluster)
+        answers = await asyncio.gather(*(_cluster_responds(one) for one in suspects))
+        seen = {one["metadata"]["name"]: answer for one, answer in zip(suspects, answers, strict=True)}
         own = (clusters.get(Key("", cluster)) or {}).get("status") or {}
         before = own.get("sightings") or []
         now = updated(before, seen, format_time(dt.datetime.now(dt.UTC)))
@@ -44,24 +44,24 @@ async def observe(federation: ApiClient, cluster: str, clusters: Informer) -> No
             try:
                 await federation.patch(CLUSTERS, cluster, {"status": {"sightings": now}}, subresource="status")
             except ApiError as error:
-                log.warning("what is seen of other members is not told: %s", error)
-        if doubted or now:
+                log.warning("cannot report probe results for other members: %s", error)
+        if suspects or now:
             await asyncio.sleep(PROBE_INTERVAL)
         else:
             await changed.wait()
 
 
-async def _answers(cluster: Object) -> bool:
-    """Whether any of its masters does; all are asked at once, because one that is gone says nothing."""
+async def _cluster_responds(cluster: Object) -> bool:
+    """Return whether any API server of the cluster responds. They are probed concurrently, as a dead one hangs."""
     try:
         authority = from_base64(cluster["spec"]["caBundle"])
     except ValueError:
         return False
     servers = servers_of(cluster["spec"])
-    return any(await asyncio.gather(*(_is_there(server, authority) for server in servers)))
+    return any(await asyncio.gather(*(_server_responds(server, authority) for server in servers)))
 
 
-async def _is_there(server: str, authority: bytes) -> bool:
+async def _server_responds(server: str, authority: bytes) -> bool:
     config = ClientConfig(servers=(server,), ca_data=authority).behind_proxy(os.environ)
     async with ApiClient(config, user_agent=USER_AGENT, connections=1) as client:
         try:
@@ -70,5 +70,5 @@ async def _is_there(server: str, authority: bytes) -> bool:
         except TimeoutError:
             return False
         except ApiError as error:
-            return error.http_code in TURNED_AWAY
+            return error.http_code in REJECTION_CODES
     return True
