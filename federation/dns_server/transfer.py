@@ -9,9 +9,28 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import NamedTuple
 
-from cluster.dns.wire import HEADER, OPT_ANSWER, BadQuery, Rcode, Record, Type, encode_records, read_question
+import dns.exception
+import dns.flags
+import dns.message
+import dns.name
+import dns.rdata
+import dns.rdataclass
+import dns.rdatatype
+import dns.renderer
+import dns.rrset
+from dns.rdtypes.ANY.SOA import SOA
+
+from cluster.dns.wire import (
+    HEADER,
+    MAX_UDP_EDNS,
+    OPT_ANSWER,
+    BadQuery,
+    Rcode,
+    Record,
+    Type,
+    read_question,
+)
 from federation.dns_server.history import Change, is_newer
-from federation.dns_server.sections import skip_name
 
 MAX_BODY = 12_000  # bytes of records a message: names can be pointed to in its first 16 KiB only
 _RECORD = 16  # bytes of a record, beside its name and data, at most
@@ -46,20 +65,20 @@ def read_transfer(data: bytes) -> TransferRequest | None:
     answers, authority, extra = struct.unpack_from("!HHH", data, 6)
     if answers or authority != (rtype == Type.IXFR):
         raise BadQuery(Rcode.FORMERR, b"", question)
-    serial = _serial(data, end + 4) if authority else None
+    serial = _serial(data) if authority else None
     opt = OPT_ANSWER if extra else b""
     return TransferRequest(data[:2], question, question[:-4].lower(), serial, opt)
 
 
-def _serial(data: bytes, offset: int) -> int:
-    """Of the SOA record that starts there."""
-    offset = skip_name(data, offset)
-    if len(data) < offset + 10 or data[offset : offset + 2] != bytes((0, Type.SOA)):
+def _serial(data: bytes) -> int:
+    """Return the serial of the SOA record in the authority section of an IXFR request. Raises BadQuery."""
+    try:
+        (soa,) = dns.message.from_wire(data).authority[0]
+    except (dns.exception.DNSException, IndexError, ValueError):
+        raise BadQuery(Rcode.FORMERR) from None
+    if not isinstance(soa, SOA):
         raise BadQuery(Rcode.FORMERR)
-    offset = skip_name(data, skip_name(data, offset + 10))
-    if len(data) < offset + 20:
-        raise BadQuery(Rcode.FORMERR)
-    return int.from_bytes(data[offset : offset + 4], "big")
+    return int(soa.serial)
 
 
 def is_current(request: TransferRequest, serial: int) -> bool:
@@ -91,6 +110,13 @@ def messages(request: TransferRequest, records: Iterable[Record]) -> Iterator[by
 
 
 def _message(request: TransferRequest, records: list[Record]) -> bytes:
-    counts = struct.pack("!HHHH", 1, len(records), 0, bool(request.opt))
-    body = encode_records(request.question[:-4].lower(), records)
-    return b"".join((request.identity, b"\x84\0", counts, request.question, body, request.opt))
+    renderer = dns.renderer.Renderer(int.from_bytes(request.identity, "big"), dns.flags.QR | dns.flags.AA)
+    zone, length = dns.name.from_wire(request.question, 0)
+    renderer.add_question(zone, int.from_bytes(request.question[length : length + 2], "big"))
+    for owner, rtype, ttl, rdata in records:
+        encoded = dns.rdata.GenericRdata(dns.rdataclass.IN, dns.rdatatype.RdataType(rtype), rdata)
+        renderer.add_rrset(dns.renderer.ANSWER, dns.rrset.from_rdata(dns.name.from_wire(owner, 0)[0], ttl, encoded))
+    if request.opt:
+        renderer.add_edns(0, 0, MAX_UDP_EDNS)
+    renderer.write_header()
+    return bytes(renderer.get_wire())

@@ -1,32 +1,37 @@
 """
-Signatures on messages (TSIG): who may ask for the whole zone is proved by a shared key, once.
+TSIG authentication of DNS messages, with replay protection. dnspython encodes the records and computes the MACs.
 
-A signature is taken one time only. Whoever copies a signed request and sends it again inside its time window is
-refused: signatures are remembered for as long as they would be good, and what was signed before the start, which
-nobody remembers, is refused too.
-Called by   federation.dns_server.responder (requests, answers) and .notify (the other way round).
-Source: RFC 8945 (§5.2 order of the checks, §5.3 errors and streams).
+Each signature is accepted only once. Signatures are remembered for as long as they are valid, and requests signed
+before this process started are rejected.
+Source: RFC 8945 (§5.2 order of the checks, §5.3 errors and multi-message responses).
 """
 
-import hashlib
 import hmac
+import io
 import struct
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from cluster.dns.names import encode_name
+import dns.exception
+import dns.name
+import dns.rdata
+import dns.rdataclass
+import dns.rdatatype
+import dns.rrset
+import dns.tsig
+import dns.wire
+from dns.rdtypes.ANY.TSIG import TSIG
+
 from cluster.dns.wire import HEADER, BadQuery, Rcode, Type, read_question
-from federation.dns.key_files import ALGORITHMS, TsigSecret
+from federation.dns.key_files import TsigSecret
 from federation.dns_server.sections import record_starts, record_type
 
-FUDGE = 300  # seconds that clocks may differ
+FUDGE = 300  # allowed clock skew in seconds
 MAX_REMEMBERED = 20_000
-"""Signatures a key; more requests than that in a window raise the time before which all are refused."""
-CLASS_ANY = 255
-_RR = struct.Struct("!HHIH")
+"""Signatures remembered per key. When older ones are dropped, requests as old as those are rejected."""
 
 
 class TsigError(IntEnum):
@@ -36,50 +41,39 @@ class TsigError(IntEnum):
     BADTRUNC = 22
 
 
-class Key(NamedTuple):
-    name: bytes
-    """Wire form, lower case; so is the algorithm's name."""
-    algorithm: bytes
-    digest: Callable[[bytes], bytes]
-
+class Key(dns.tsig.Key):
     def __repr__(self) -> str:
-        return f"Key({self.name!r})"
+        """Omit the secret, which dnspython would include."""
+        return f"Key({self.name})"
 
 
 def key_of(secret: TsigSecret) -> Key:
-    """Raises ValueError for a name that is no domain name."""
-    raw, hashed = secret.secret, getattr(hashlib, ALGORITHMS[secret.algorithm])
-    return Key(encode_name(secret.name), encode_name(secret.algorithm), lambda data: hmac.digest(raw, data, hashed))
+    """Raises ValueError if the key's name is not a valid domain name."""
+    try:
+        return Key(secret.name, secret.secret, secret.algorithm)
+    except dns.exception.DNSException as error:
+        raise ValueError(f"invalid TSIG key name {secret.name!r}: {error}") from None
 
 
-class Tsig(NamedTuple):
-    """A TSIG record as it was read, names in lower case."""
-
-    name: bytes
-    algorithm: bytes
-    signed: int
-    """Seconds since 1970."""
-    fudge: int
-    mac: bytes
-    identity: bytes
-    error: int
-    other: bytes
+class _SignedMessage(NamedTuple):
+    message: bytes
+    """The message as it was before it was signed."""
+    key_name: dns.name.Name
+    tsig: TSIG
 
 
 @dataclass(frozen=True, slots=True)
 class Verified:
-    """A message whose signature is right, and what is needed to sign the answer."""
+    """A message with a valid signature, and the values needed to sign the response."""
 
     message: bytes
-    """Without the signature."""
+    """The message without its TSIG record."""
     key: Key
     mac: bytes
 
 
 class Refused(Exception):
-    """
-    The signature is not accepted. `response` goes back, with the code NOTAUTH; to a forger it carries no signature.
-    """
+    """The signature was rejected. `response` is the NOTAUTH response, signed only if the sender has the key."""
 
     def __init__(self, error: TsigError, response: bytes) -> None:
         super().__init__(error.name)
@@ -88,14 +82,14 @@ class Refused(Exception):
 
 
 class KeyRing:
-    """The keys that are accepted, and what was signed with them lately."""
+    """The accepted keys and their recently seen signatures."""
 
     def __init__(self, secrets: Iterable[TsigSecret], clock: Callable[[], float] = time.time) -> None:
         self._keys = {key.name: key for key in map(key_of, secrets)}
         self._clock = clock
-        self._seen: dict[bytes, dict[bytes, int]] = {name: {} for name in self._keys}
+        self._seen: dict[dns.name.Name, dict[bytes, int]] = {name: {} for name in self._keys}
         self._floor = dict.fromkeys(self._keys, int(clock()))
-        """Signed at or before this, a request may be one that was accepted and forgotten."""
+        """A request signed at or before this time may be a replay of one that is no longer remembered."""
 
     @property
     def first(self) -> Key | None:
@@ -103,52 +97,78 @@ class KeyRing:
 
     def verify(self, data: bytes, at: int) -> Verified:
         """
-        Check a request whose TSIG record starts at `at` (see `find_tsig`), and never accept it again.
+        Verify a request whose TSIG record starts at offset `at` (see `find_tsig`), and remember its signature.
 
         Raises:
-            Refused: with what to answer.
-            BadQuery: FORMERR, for a record that lies about its lengths.
+            Refused: The key, the MAC or the time is wrong, or the request is a replay.
+            BadQuery: The record is malformed.
         """
-        tsig = read_tsig(data, at)
-        now = int(self._clock())
-        key = self._keys.get(tsig.name)
+        request = _split(data, at)
+        tsig, now = request.tsig, int(self._clock())
+        key = self._keys.get(request.key_name)
         if key is None or key.algorithm != tsig.algorithm:
-            raise Refused(TsigError.BADKEY, _error(data, tsig, TsigError.BADKEY, now))
-        bare = unsigned(data, at, tsig)
-        right = key.digest(bare + variables(tsig))
-        if len(tsig.mac) < max(10, len(right) // 2) or len(tsig.mac) > len(right):
+            raise _refusal(request, TsigError.BADKEY, now)
+        # dns.tsig.validate cannot tell a truncated MAC from a wrong one, and it trusts the sender's fudge.
+        expected = _sign(request.message, key, tsig)[0].mac
+        if not max(10, len(expected) // 2) <= len(tsig.mac) <= len(expected):
             raise BadQuery(Rcode.FORMERR)
-        if not hmac.compare_digest(tsig.mac, right[: len(tsig.mac)]):
-            raise Refused(TsigError.BADSIG, _error(data, tsig, TsigError.BADSIG, now))
-        if len(tsig.mac) < len(right):
-            raise Refused(TsigError.BADTRUNC, _error(data, tsig, TsigError.BADTRUNC, now, key))
-        if abs(now - tsig.signed) > min(tsig.fudge, FUDGE) or not self._is_new(key.name, tsig, now):
-            raise Refused(TsigError.BADTIME, _error(data, tsig, TsigError.BADTIME, now, key))
-        return Verified(bare, key, tsig.mac)
+        if not hmac.compare_digest(tsig.mac, expected[: len(tsig.mac)]):
+            raise _refusal(request, TsigError.BADSIG, now)
+        if len(tsig.mac) < len(expected):
+            raise _refusal(request, TsigError.BADTRUNC, now, key)
+        if not _is_timely(tsig, now) or not self._is_new(key.name, tsig, now):
+            raise _refusal(request, TsigError.BADTIME, now, key)
+        return Verified(request.message, key, tsig.mac)
 
     def signer(self, verified: Verified) -> "Signer":
-        """For the messages that answer it."""
+        """Return a signer for the response to a request."""
         return Signer(verified.key, verified.mac, self._clock)
 
-    def _is_new(self, name: bytes, tsig: Tsig, now: int) -> bool:
+    def _is_new(self, name: dns.name.Name, tsig: TSIG, now: int) -> bool:
         seen = self._seen[name]
-        if tsig.signed <= self._floor[name] or tsig.mac in seen:
+        if tsig.time_signed <= self._floor[name] or tsig.mac in seen:
             return False
         while seen:
             oldest = next(iter(seen))
             if len(seen) < MAX_REMEMBERED and seen[oldest] >= now - FUDGE:
                 break
             self._floor[name] = max(self._floor[name], seen.pop(oldest))
-        seen[tsig.mac] = tsig.signed
+        seen[tsig.mac] = tsig.time_signed
         return True
+
+
+class Signer:
+    """Signs a request (without `request_mac`) or the consecutive messages of one response."""
+
+    def __init__(self, key: Key, request_mac: bytes = b"", clock: Callable[[], float] = time.time) -> None:
+        self._key = key
+        self._request_mac = request_mac
+        self._context = None
+        self._clock = clock
+        self.mac = b""
+        """The MAC of the last message."""
+
+    @property
+    def size(self) -> int:
+        """The number of bytes that a signature adds to a message."""
+        key = self._key
+        return (
+            len(key.name.to_digestable()) + len(key.algorithm.to_digestable()) + 26 + dns.tsig.mac_sizes[key.algorithm]
+        )
+
+    def sign(self, message: bytes) -> bytes:
+        blank = _new_tsig(message, self._key.algorithm, int(self._clock()))
+        tsig, self._context = _sign(message, self._key, blank, self._request_mac, self._context)
+        self.mac = tsig.mac
+        return _append(message, self._key.name, tsig)
 
 
 def find_tsig(data: bytes) -> int | None:
     """
-    Where the last record starts, if that is a TSIG.
+    Return the offset of the message's TSIG record, or None. Unsigned queries stay cheap because nothing is decoded.
 
     Raises:
-        BadQuery: FORMERR: the message is not what its counts say, or has a TSIG in the wrong place.
+        BadQuery: The record counts are wrong, or a TSIG record is not the last record.
     """
     if len(data) < HEADER or data[10:12] == b"\0\0":
         return None
@@ -158,109 +178,67 @@ def find_tsig(data: bytes) -> int | None:
     return last if record_type(data, last) == Type.TSIG else None
 
 
-def read_tsig(data: bytes, at: int) -> Tsig:
-    """Raises BadQuery: FORMERR. Its names may not be compressed (RFC 8945 §4.2)."""
-    end = read_question(data, at)
-    _, rclass, ttl, length = _RR.unpack_from(data, end)
-    start = end + 10
-    if rclass != CLASS_ANY or ttl or start + length != len(data):
-        raise BadQuery(Rcode.FORMERR)
-    offset = read_question(data, start)
-    algorithm = data[start:offset].lower()
-    if offset + 10 > len(data):
-        raise BadQuery(Rcode.FORMERR)
-    high, low, fudge, size = struct.unpack_from("!HIHH", data, offset)
-    offset += 10
-    if offset + size + 6 > len(data):
-        raise BadQuery(Rcode.FORMERR)
-    mac = data[offset : offset + size]
-    offset += size
-    error, rest = struct.unpack_from("!HH", data, offset + 2)
-    if offset + 6 + rest != len(data):
-        raise BadQuery(Rcode.FORMERR)
-    identity = data[offset : offset + 2]
-    return Tsig(data[at:end].lower(), algorithm, high << 32 | low, fudge, mac, identity, error, data[offset + 6 :])
-
-
-def unsigned(data: bytes, at: int, tsig: Tsig) -> bytes:
-    """The message as it was before it was signed."""
-    extra = int.from_bytes(data[10:12], "big") - 1
-    return tsig.identity + data[2:10] + extra.to_bytes(2, "big") + data[HEADER:at]
-
-
-def variables(tsig: Tsig) -> bytes:
-    """What of the record itself is signed."""
-    head = tsig.name + struct.pack("!HI", CLASS_ANY, 0) + tsig.algorithm
-    return head + timers(tsig.signed, tsig.fudge) + struct.pack("!HH", tsig.error, len(tsig.other)) + tsig.other
-
-
-def timers(signed: int, fudge: int) -> bytes:
-    return struct.pack("!HIH", signed >> 32, signed & 0xFFFFFFFF, fudge)
-
-
-class Signer:
-    """Signs a request (no `request_mac`), or the messages of one answer, each by way of the one before."""
-
-    def __init__(self, key: Key, request_mac: bytes = b"", clock: Callable[[], float] = time.time) -> None:
-        self._key = key
-        self._before = request_mac
-        self._first = True
-        self._clock = clock
-        self.mac = b""
-        """Of the last message."""
-
-    @property
-    def size(self) -> int:
-        """Bytes that a signature adds to a message."""
-        return len(self._key.name) + len(self._key.algorithm) + 26 + len(self._key.digest(b""))
-
-    def sign(self, message: bytes) -> bytes:
-        tsig = Tsig(self._key.name, self._key.algorithm, int(self._clock()), FUDGE, b"", message[:2], 0, b"")
-        before = len(self._before).to_bytes(2, "big") + self._before if self._before else b""
-        rest = variables(tsig) if self._first else timers(tsig.signed, tsig.fudge)
-        self.mac = self._before = self._key.digest(before + message + rest)
-        self._first = False
-        return append(message, tsig._replace(mac=self.mac))
-
-
-def append(message: bytes, tsig: Tsig) -> bytes:
-    rdata = b"".join(
-        (
-            tsig.algorithm,
-            timers(tsig.signed, tsig.fudge),
-            len(tsig.mac).to_bytes(2, "big"),
-            tsig.mac,
-            tsig.identity,
-            struct.pack("!HH", tsig.error, len(tsig.other)),
-            tsig.other,
-        )
-    )
-    extra = int.from_bytes(message[10:12], "big") + 1
-    record = tsig.name + _RR.pack(Type.TSIG, CLASS_ANY, 0, len(rdata)) + rdata
-    return message[:10] + extra.to_bytes(2, "big") + message[HEADER:] + record
-
-
 def answers_request(data: bytes, key: Key, request_mac: bytes, now: float) -> bool:
-    """Whether a message is signed with the key as the answer to our request. Raises BadQuery for garbage."""
+    """Return whether a message is the signed response to a request. Raises BadQuery if it is malformed."""
     at = find_tsig(data)
     if at is None:
         return False
-    tsig = read_tsig(data, at)
-    if (tsig.name, tsig.algorithm) != (key.name, key.algorithm) or abs(int(now) - tsig.signed) > min(tsig.fudge, FUDGE):
+    message, key_name, tsig = _split(data, at)
+    if (key_name, tsig.algorithm) != (key.name, key.algorithm) or not _is_timely(tsig, int(now)):
         return False
-    before = len(request_mac).to_bytes(2, "big") + request_mac
-    return hmac.compare_digest(tsig.mac, key.digest(before + unsigned(data, at, tsig) + variables(tsig)))
+    return hmac.compare_digest(tsig.mac, _sign(message, key, tsig, request_mac)[0].mac)
 
 
-def _error(data: bytes, tsig: Tsig, error: TsigError, now: int, key: Key | None = None) -> bytes:
-    """The answer to a request that is not accepted; with the key when whoever asks has proved to have it."""
+def _is_timely(tsig: TSIG, now: int) -> bool:
+    return bool(abs(now - tsig.time_signed) <= min(tsig.fudge, FUDGE))
+
+
+def _split(data: bytes, at: int) -> _SignedMessage:
+    """Separate a message from its TSIG record. Raises BadQuery."""
+    parser = dns.wire.Parser(data, at)
+    try:
+        key_name = parser.get_name()
+        rdtype, rdclass, ttl, length = parser.get_struct("!HHIH")
+        if rdclass != dns.rdataclass.ANY or ttl:
+            raise BadQuery(Rcode.FORMERR)
+        with parser.restrict_to(length):
+            tsig = dns.rdata.from_wire_parser(rdclass, rdtype, parser)
+    except dns.exception.DNSException:
+        raise BadQuery(Rcode.FORMERR) from None
+    assert isinstance(tsig, TSIG)  # noqa: S101 - find_tsig checked the type
+    message = tsig.original_id.to_bytes(2, "big") + _count_additional(data[:at], -1)[2:]
+    return _SignedMessage(message, key_name, tsig)
+
+
+def _new_tsig(message: bytes, algorithm: dns.name.Name, signed: int, error: int = 0, other: bytes = b"") -> TSIG:
+    original_id = int.from_bytes(message[:2], "big")
+    return TSIG(dns.rdataclass.ANY, dns.rdatatype.TSIG, algorithm, signed, FUDGE, b"", original_id, error, other)
+
+
+def _sign(message: bytes, key: Key, tsig: TSIG, request_mac: bytes = b"", context: Any = None) -> tuple[TSIG, Any]:
+    """Return the record with its MAC, and the context for the next message of the same response."""
+    signed, context = dns.tsig.sign(message, key, tsig, tsig.time_signed, request_mac, context, multi=True)
+    return signed, context
+
+
+def _append(message: bytes, key_name: dns.name.Name, tsig: TSIG) -> bytes:
+    record = io.BytesIO()
+    dns.rrset.from_rdata(key_name, 0, tsig).to_wire(record)
+    return _count_additional(message, +1) + record.getvalue()
+
+
+def _count_additional(message: bytes, change: int) -> bytes:
+    return message[:10] + (int.from_bytes(message[10:12], "big") + change).to_bytes(2, "big") + message[HEADER:]
+
+
+def _refusal(request: _SignedMessage, error: TsigError, now: int, key: Key | None = None) -> Refused:
+    """Build the NOTAUTH response. Pass `key` only if the sender has proved that it has the key."""
+    data = request.message
     questions = 1 if data[4:6] == b"\0\1" else 0
     question = data[HEADER : read_question(data, HEADER) + 4] if questions else b""
-    head = bytes((0x80 | data[2] & 0x79, Rcode.NOTAUTH)) + struct.pack("!HHHH", questions, 0, 0, 0)
-    message = tsig.identity + head + question
-    other = struct.pack("!HI", now >> 32, now & 0xFFFFFFFF) if error is TsigError.BADTIME else b""
-    told = tsig._replace(fudge=FUDGE, mac=b"", error=error, other=other)
-    if key is None:
-        return append(message, told)
-    before = len(tsig.mac).to_bytes(2, "big") + tsig.mac
-    return append(message, told._replace(mac=key.digest(before + message + variables(told))))
+    response = data[:2] + struct.pack("!BBHHHH", 0x80 | data[2] & 0x79, Rcode.NOTAUTH, questions, 0, 0, 0) + question
+    server_time = now.to_bytes(6, "big") if error is TsigError.BADTIME else b""
+    tsig = _new_tsig(response, request.tsig.algorithm, request.tsig.time_signed, error, server_time)
+    if key is not None:
+        tsig = _sign(response, key, tsig, request.tsig.mac)[0]
+    return Refused(error, _append(response, request.key_name, tsig))

@@ -326,3 +326,7 @@ def test_a_secret_may_look_like_a_comment(tmp_path: Path) -> None:
     secret = "QUJDREVG//9JSktMTU5PUA=="
     path.write_text(f'/* ours,\n until spring */ key "a" {{ algorithm hmac-sha256; // ok\n secret "{secret}"; }};')
     assert [key.secret for key in read_key_file(path)] == [base64.b64decode(secret)]
+
+
+def test_the_repr_of_a_key_omits_its_secret() -> None:
+    assert repr(tsig.key_of(TsigSecret("fed", "hmac-sha256", SECRET))) == "Key(fed.)"
