@@ -3,6 +3,8 @@
 import time
 from bisect import bisect_left
 
+from cluster import prometheus_text
+
 _BUCKETS = (0.001, 0.01, 0.1, 1.0, 10.0)
 
 
@@ -10,7 +12,7 @@ class QueueMetrics:
     """Metrics for a queue with at most one item, which signals pending work."""
 
     def __init__(self, name: str) -> None:
-        self._label = f'name="{name}"'
+        self._labels = {"name": name}
         self._since = 0.0
         """The time when the pending item was added; 0 if the queue is empty."""
         self._adds = 0
@@ -29,18 +31,11 @@ class QueueMetrics:
             self._waited += waited
 
     def lines(self) -> list[str]:
-        """Return the metrics in the Prometheus text format."""
-        name, total, buckets = "workqueue_queue_duration_seconds", 0, []
-        for bound, count in zip((*(f"{one:g}" for one in _BUCKETS), "+Inf"), self._waits, strict=True):
-            total += count
-            buckets.append(f'{name}_bucket{{{self._label},le="{bound}"}} {total}')
+        """Return the lines for /metrics."""
+        adds, depth, duration = "workqueue_adds_total", "workqueue_depth", "workqueue_queue_duration_seconds"
+        buckets = prometheus_text.histogram(duration, self._labels, _BUCKETS, self._waits, self._waited)
         return [
-            "# TYPE workqueue_adds_total counter",
-            f"workqueue_adds_total{{{self._label}}} {self._adds}",
-            "# TYPE workqueue_depth gauge",
-            f"workqueue_depth{{{self._label}}} {int(bool(self._since))}",
-            f"# TYPE {name} histogram",
-            *buckets,
-            f"{name}_sum{{{self._label}}} {self._waited:.6f}",
-            f"{name}_count{{{self._label}}} {total}",
+            *prometheus_text.family(adds, "counter", [prometheus_text.sample(adds, self._labels, self._adds)]),
+            *prometheus_text.family(depth, "gauge", [prometheus_text.sample(depth, self._labels, bool(self._since))]),
+            *prometheus_text.family(duration, "histogram", buckets),
         ]

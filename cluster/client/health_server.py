@@ -11,6 +11,7 @@ from pathlib import Path
 
 from aiohttp import web
 
+from cluster import prometheus_text
 from cluster.client.metrics import exposition
 from cluster.net.server_verification import verifying_context
 from cluster.process.serving_tls import RenewedContext
@@ -54,9 +55,7 @@ class HealthServer:
         if not await self._allow(request):
             return web.Response(status=403, text=f"Forbidden: not authorized to get {path}\n")
         if path == "/metrics":
-            return web.Response(
-                body=exposition().encode(), headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"}
-            )
+            return web.Response(body=exposition().encode(), headers={"Content-Type": prometheus_text.CONTENT_TYPE})
         if path in self._pages:
             page = self._pages[path]
             return web.Response(text=page if isinstance(page, str) else page())

@@ -8,12 +8,10 @@ import asyncio
 import bisect
 from collections.abc import Callable, Sequence
 
+from cluster import prometheus_text
+
 DEFAULT_BUCKETS = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # seconds
 _METRICS: "list[Metric]" = []
-
-
-def _escaped(value: str) -> str:
-    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
 
 
 class Metric:
@@ -23,9 +21,8 @@ class Metric:
         self.name, self.text, self.labels = name, text, tuple(labels)
         _METRICS.append(self)
 
-    def _labelled(self, values: Sequence[str], *more: tuple[str, str]) -> str:
-        pairs = [*zip(self.labels, values, strict=True), *more]
-        return "{" + ",".join(f'{key}="{_escaped(value)}"' for key, value in pairs) + "}" if pairs else ""
+    def _labelled(self, values: Sequence[str]) -> dict[str, str]:
+        return dict(zip(self.labels, values, strict=True))
 
     def samples(self) -> list[str]:
         raise NotImplementedError
@@ -45,7 +42,9 @@ class Counter(Metric):
         return self._values.get(labels, 0)
 
     def samples(self) -> list[str]:
-        return [f"{self.name}{self._labelled(labels)} {value:g}" for labels, value in self._values.items()]
+        return [
+            prometheus_text.sample(self.name, self._labelled(labels), value) for labels, value in self._values.items()
+        ]
 
 
 class Gauge(Counter):
@@ -101,14 +100,9 @@ class Histogram(Metric):
     def samples(self) -> list[str]:
         lines: list[str] = []
         for labels, counts in self._counts.items():
-            total = 0
-            for bound, count in zip((f"{b:g}" for b in self._buckets), counts, strict=False):
-                total += count
-                lines.append(f"{self.name}_bucket{self._labelled(labels, ('le', bound))} {total}")
-            total += counts[-1]
-            lines.append(f"{self.name}_bucket{self._labelled(labels, ('le', '+Inf'))} {total}")
-            lines.append(f"{self.name}_sum{self._labelled(labels)} {self._sums[labels]:g}")
-            lines.append(f"{self.name}_count{self._labelled(labels)} {total}")
+            lines += prometheus_text.histogram(
+                self.name, self._labelled(labels), self._buckets, counts, self._sums[labels]
+            )
         return lines
 
 
@@ -133,7 +127,7 @@ def _process_metrics() -> list[str]:
     return [
         line
         for name, kind, text, value in found
-        for line in (f"# HELP {name} {text}", f"# TYPE {name} {kind}", f"{name} {value}")
+        for line in prometheus_text.family(name, kind, [prometheus_text.sample(name, {}, value)], text)
     ]
 
 
@@ -141,5 +135,5 @@ def exposition() -> str:
     """Return all metrics of this process in the Prometheus text format 0.0.4."""
     lines = _process_metrics()
     for metric in _METRICS:
-        lines += [f"# HELP {metric.name} {metric.text}", f"# TYPE {metric.name} {metric.kind}", *metric.samples()]
-    return "\n".join(lines) + "\n"
+        lines += prometheus_text.family(metric.name, metric.kind, metric.samples(), metric.text)
+    return prometheus_text.page(lines)

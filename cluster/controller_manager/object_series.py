@@ -8,6 +8,7 @@ Source of names and labels: kubernetes/kube-state-metrics, docs/metrics.
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
+from cluster import prometheus_text
 from cluster.api import resources
 from cluster.controller_manager.context import SharedInformers
 from cluster.controller_manager.ownership import controller_of
@@ -248,11 +249,7 @@ class ObjectSeries:
                 for name, lines in found[1].items():
                     families.setdefault(name, []).extend(lines)
         self._cache = kept
-        page: list[str] = []
-        for name, lines in families.items():
-            kind = "counter" if name.endswith("_total") else "gauge"
-            page += (f"# HELP {name} {name.replace('_', ' ').capitalize()}.", f"# TYPE {name} {kind}", *lines)
-        return "\n".join([*page, ""])
+        return prometheus_text.page(prometheus_text.counters_and_gauges(families))
 
 
 def lines_of(qualified: str, obj: Object) -> dict[str, list[str]]:
@@ -264,10 +261,5 @@ def lines_of(qualified: str, obj: Object) -> dict[str, list[str]]:
         own["uid"] = metadata["uid"]
     found: dict[str, list[str]] = {}
     for name, labels, value in samples(obj):
-        told = ",".join(f'{key}="{_escaped(text)}"' for key, text in {**own, **labels}.items())
-        found.setdefault(f"kube_{name}", []).append(f"kube_{name}{{{told}}} {value:.16g}")
+        found.setdefault(f"kube_{name}", []).append(prometheus_text.sample(f"kube_{name}", {**own, **labels}, value))
     return found
-
-
-def _escaped(text: str) -> str:
-    return text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")

@@ -5,6 +5,7 @@ import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
+from cluster import prometheus_text
 from cluster.client.metrics import Counter, Gauge, exposition
 
 SENT = Counter("hanse_log_records_sent_total", "Messages that the receiver has taken.")
@@ -28,7 +29,7 @@ class _Pages(BaseHTTPRequestHandler):
         page = pages.get(self.path.partition("?")[0])
         text = (page() if page else "404 page not found\n").encode()
         self.send_response(200 if page else 404)
-        self.send_header("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+        self.send_header("Content-Type", prometheus_text.CONTENT_TYPE)
         self.send_header("Content-Length", str(len(text)))
         self.end_headers()
         self.wfile.write(text)

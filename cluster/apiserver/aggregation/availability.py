@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Mapping
 import aiohttp
 from aiohttp import web
 
+from cluster import prometheus_text
 from cluster.api import resources
 from cluster.apiserver.aggregation import documents
 from cluster.apiserver.aggregation.api_services import (
@@ -64,7 +65,7 @@ class ExtensionServer:
         self.remote = Remote(backend, options, resolver)
         self._registry = registry
         self._gauges = gauges
-        self._gauge = f'aggregator_unavailable_apiservice{{name="{self.name}"}}'
+        self._gauge = prometheus_text.series("aggregator_unavailable_apiservice", {"name": self.name})
         self._service_name = backend.service.encode()
         self._work = asyncio.Event()
         self._priorities = 0, 0

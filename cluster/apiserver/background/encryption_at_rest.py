@@ -3,6 +3,7 @@
 import hashlib
 from pathlib import Path
 
+from cluster import prometheus_text
 from cluster.apiserver.configuration.file_reload import FileChanges
 from cluster.apiserver.flags.options import Options
 from cluster.store import encryption_config
@@ -42,8 +43,8 @@ class EncryptionAtRest:
             return []
         options = self._options
         server = hashlib.sha256(f"{options.advertise_address}:{options.secure_port}".encode()).hexdigest()
-        labels = f'apiserver_id_hash="sha256:{server}",hash="sha256:{self._active_hash}"'
-        return [f"# TYPE {_METRIC} gauge", f"{_METRIC}{{{labels}}} 1"]
+        labels = {"apiserver_id_hash": f"sha256:{server}", "hash": f"sha256:{self._active_hash}"}
+        return prometheus_text.family(_METRIC, "gauge", [prometheus_text.sample(_METRIC, labels, 1)])
 
     def _read(self) -> dict[str, Chain]:
         path = self._options.encryption_provider_config

@@ -10,6 +10,7 @@ import hashlib
 import time
 from collections.abc import Callable
 
+from cluster import prometheus_text
 from cluster.apiserver.flow_control import limits, schemas
 from cluster.apiserver.flow_control.conditions import FLOW_SCHEMAS, PRIORITY_LEVELS
 from cluster.apiserver.flow_control.level import Level, Rejected, Seat
@@ -165,27 +166,20 @@ class FlowControl:
 
     def render(self) -> list[str]:
         """Return the lines for /metrics."""
-        rows: dict[str, list[str]] = {
-            "apiserver_flowcontrol_nominal_limit_seats gauge": [],
-            "apiserver_flowcontrol_current_limit_seats gauge": [],
-            "apiserver_flowcontrol_current_executing_seats gauge": [],
-            "apiserver_flowcontrol_current_inqueue_requests gauge": [],
-            "apiserver_flowcontrol_dispatched_requests_total counter": [],
-            "apiserver_flowcontrol_rejected_requests_total counter": [],
-        }
+        samples: dict[str, list[str]] = {}
+
+        def add(suffix: str, value: float, **labels: str) -> None:
+            metric = f"apiserver_flowcontrol_{suffix}"
+            samples.setdefault(metric, []).append(prometheus_text.sample(metric, labels, value))
+
         for name, level in self._levels.items():
-            nominal = self._seats[name].nominal if name in self._seats else 0
-            values = (nominal, level.limit, level.used, level.waiting, level.dispatched)
-            for row, value in zip(list(rows.values())[:5], values, strict=True):
-                row.append(f'{{priority_level="{name}"}} {value}')
+            add("nominal_limit_seats", self._seats[name].nominal if name in self._seats else 0, priority_level=name)
+            add("current_limit_seats", level.limit, priority_level=name)
+            add("current_executing_seats", level.used, priority_level=name)
+            add("current_inqueue_requests", level.waiting, priority_level=name)
+            add("dispatched_requests_total", level.dispatched, priority_level=name)
             for reason, times in level.rejected.items():
                 if times:
-                    rows["apiserver_flowcontrol_rejected_requests_total counter"].append(
-                        f'{{priority_level="{name}",reason="{reason}"}} {times}'
-                    )
-        lines = []
-        for title, values_of in rows.items():
-            lines.append(f"# TYPE {title}")
-            metric = title.partition(" ")[0]
-            lines += [f"{metric}{value}" for value in values_of]
-        return lines
+                    add("rejected_requests_total", times, priority_level=name, reason=reason)
+        samples.setdefault("apiserver_flowcontrol_rejected_requests_total", [])
+        return prometheus_text.counters_and_gauges(samples)

@@ -3,12 +3,13 @@
 import asyncio
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
+from cluster import prometheus_text
 from cluster.apiserver.router import Route
 
 _BUCKETS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0)
-_FEW_BUCKETS = frozenset({"0.1", "1", "5", "30", "+Inf"})
+_FEW_BUCKETS = frozenset({0.1, 1.0, 5.0, 30.0})
 """Fewer buckets for the histogram that dashboards rarely use. Each bucket is one series per resource and verb."""
 Labels = tuple[str, str, str, str, str, str]
 _VERBS = {"create": "POST", "update": "PUT"}
@@ -27,15 +28,6 @@ class Durations:
     def add(self, seconds: float) -> None:
         self.buckets[bisect_left(_BUCKETS, seconds)] += 1
         self.sum += seconds
-
-    def lines(self, name: str, label_text: str, bounds: Container[str] | None = None) -> list[str]:
-        """Render the histogram. `label_text` has the labels; `bounds` selects the buckets (default: all)."""
-        running, found = 0, []
-        for bound, number in zip((*(f"{one:g}" for one in _BUCKETS), "+Inf"), self.buckets, strict=True):
-            running += number
-            if bounds is None or bound in bounds:
-                found.append(f'{name}_bucket{{{label_text},le="{bound}"}} {running}')
-        return [*found, f"{name}_sum{{{label_text}}} {self.sum:.6f}", f"{name}_count{{{label_text}}} {running}"]
 
 
 class RequestMetrics:
@@ -78,23 +70,27 @@ class RequestMetrics:
         return count
 
     def render(self) -> str:
-        lines = [*_head("apiserver_request_total", "counter")]
-        for (labels, status), total in self._totals.items():
-            lines.append(f'apiserver_request_total{{{_format_labels(labels)},code="{status}"}} {total}')
-        # The second histogram is the one used for SLOs.
-        for name, bounds in (
+        import psutil  # imported lazily to keep startup fast
+
+        name = "apiserver_request_total"
+        totals = [
+            prometheus_text.sample(name, {**_named(labels), "code": str(status)}, total)
+            for (labels, status), total in self._totals.items()
+        ]
+        lines = prometheus_text.family(name, "counter", totals)
+        # Service level objectives are based on the second histogram.
+        for name, only in (
             ("apiserver_request_duration_seconds", _FEW_BUCKETS),
             ("apiserver_request_sli_duration_seconds", None),
         ):
-            lines += _head(name, "histogram")
+            lines += prometheus_text.family(name, "histogram", ())
             for labels, durations in self._durations.items():
-                lines += durations.lines(name, _format_labels(labels), bounds)
-        for other in self.others:
-            lines += _with_help(other())
-        import psutil  # imported lazily to keep startup fast
-
+                lines += prometheus_text.histogram(
+                    name, _named(labels), _BUCKETS, durations.buckets, durations.sum, only
+                )
         process = psutil.Process()
         times = process.cpu_times()
+        counters = {**(self.figures() if self.figures else {}), "process_cpu_seconds_total": times.user + times.system}
         gauges = {
             **self.gauges,
             **dict(sorted(self._more.items())),
@@ -103,32 +99,19 @@ class RequestMetrics:
             "process_open_fds": process.num_fds(),
             "go_goroutines": len(asyncio.all_tasks()),
         }
-        previous_name = ""
-        for name, value in (self.figures() if self.figures is not None else {}).items():
-            lines += [*_head(name, "counter"), f"{name} {value:g}"]
-        for name, value in gauges.items():
-            bare = name.partition("{")[0]
-            lines += [f"{name} {value}"] if bare == previous_name else [*_head(bare, "gauge"), f"{name} {value}"]
-            previous_name = bare
-        name = "process_cpu_seconds_total"
-        lines += [*_head(name, "counter"), f"{name} {times.user + times.system}"]
-        for more in self.lines:
-            lines += _with_help(more())
-        return "\n".join(lines) + "\n"
+        lines += [*_families(counters, "counter"), *_families(gauges, "gauge")]
+        for source in (*self.others, *self.lines):
+            lines += source()
+        return prometheus_text.page(lines)
 
 
-def _head(name: str, kind: str) -> tuple[str, str]:
-    return f"# HELP {name} {name.replace('_', ' ').capitalize()}.", f"# TYPE {name} {kind}"
-
-
-def _with_help(lines: Iterable[str]) -> Iterator[str]:
-    """Add a HELP line to each metric that lacks one, as Prometheus's linter requires."""
-    before = ""
-    for line in lines:
-        if line.startswith("# TYPE ") and not before.startswith("# HELP "):
-            yield _head(*line.split()[2:4])[0]
-        yield line
-        before = line
+def _families(values: Mapping[str, float], kind: str) -> Iterator[str]:
+    """Group values by metric name. The keys are series, that is, names that may include labels."""
+    samples: dict[str, list[str]] = {}
+    for series, value in values.items():
+        samples.setdefault(series.partition("{")[0], []).append(prometheus_text.sample(series, {}, value))
+    for name, lines in samples.items():
+        yield from prometheus_text.family(name, kind, lines)
 
 
 def _labels(found: Route) -> Labels:
@@ -140,6 +123,5 @@ def _labels(found: Route) -> Labels:
     return verb, found.group, found.version, found.resource, found.subresource, scope
 
 
-def _format_labels(labels: Labels) -> str:
-    names = ("verb", "group", "version", "resource", "subresource", "scope")
-    return ",".join(f'{name}="{value}"' for name, value in zip(names, labels, strict=True))
+def _named(labels: Labels) -> dict[str, str]:
+    return dict(zip(("verb", "group", "version", "resource", "subresource", "scope"), labels, strict=True))

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
-from cluster import settings
+from cluster import prometheus_text, settings
 from cluster.apiserver import responses
 from cluster.apiserver.aggregation.aggregator import Aggregator
 from cluster.apiserver.custom_resources.serving import CustomResources
@@ -89,9 +89,7 @@ class NonResourceHandler:
         if path in self._token_pages:
             return _token_page(request, path, self._token_pages[path])
         if path == "/metrics":
-            return responses.body(
-                self._metrics.render().encode(), content_type="text/plain; version=0.0.4; charset=utf-8"
-            )
+            return responses.body(self._metrics.render().encode(), content_type=prometheus_text.CONTENT_TYPE)
         answer = await self._health.serve(path, request.rel_url.raw_query_string)
         if answer is not None:
             return answer

@@ -7,6 +7,8 @@ Source: k8s.io/apiserver, pkg/admission/metrics/metrics.go.
 from collections import defaultdict
 from collections.abc import Iterable
 
+from cluster import prometheus_text
+
 _BUCKETS = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0)
 _PREFIX = "apiserver_admission_webhook"
 CALLING, INTERNAL, NO_ERROR = "calling_webhook_error", "apiserver_internal_error", "no_error"
@@ -42,17 +44,11 @@ class WebhookMetrics:
         self._excluded[name, form, operation] += 1
 
     def lines(self) -> list[str]:
-        found: list[str] = []
-        if self._durations:
-            found.append(f"# TYPE {_PREFIX}_admission_duration_seconds histogram")
+        duration = f"{_PREFIX}_admission_duration_seconds"
+        found = prometheus_text.family(duration, "histogram", ()) if self._durations else []
         for key, buckets in self._durations.items():
-            label_text, running = _labels(("name", "type", "operation", "rejected"), key), 0
-            series = f"{_PREFIX}_admission_duration_seconds"
-            for bound, number in zip((*map(str, _BUCKETS), "+Inf"), buckets, strict=True):
-                running += number
-                found.append(f'{series}_bucket{{{label_text},le="{bound}"}} {running}')
-            found.append(f"{series}_sum{{{label_text}}} {self._sums[key]:.6f}")
-            found.append(f"{series}_count{{{label_text}}} {running}")
+            labels = dict(zip(("name", "type", "operation", "rejected"), key, strict=True))
+            found += prometheus_text.histogram(duration, labels, _BUCKETS, buckets, self._sums[key])
         reasons = ("name", "type", "operation", "error_type", "rejection_code")
         found += _counter(f"{_PREFIX}_rejection_count", reasons, self._rejections.items())
         request_labels = ("name", "type", "operation", "code", "rejected")
@@ -66,9 +62,5 @@ class WebhookMetrics:
 
 
 def _counter(name: str, labels: tuple[str, ...], counts: Iterable[tuple[tuple[str, ...], int]]) -> list[str]:
-    series = [f"{name}{{{_labels(labels, key)}}} {count}" for key, count in counts]
-    return [f"# TYPE {name} counter", *series] if series else []
-
-
-def _labels(names: tuple[str, ...], values: tuple[str, ...]) -> str:
-    return ",".join(f'{name}="{value}"' for name, value in zip(names, values, strict=True))
+    samples = [prometheus_text.sample(name, dict(zip(labels, key, strict=True)), count) for key, count in counts]
+    return prometheus_text.family(name, "counter", samples) if samples else []

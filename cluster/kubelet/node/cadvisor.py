@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster import prometheus_text
 from cluster.kubelet.node.cgroup_usage import Counters, container_directories, read_counters, read_network
 from cluster.kubelet.pods.accessors import uses_host_network
 from cluster.kubelet.resources.cgroups import CgroupTree
@@ -92,8 +93,7 @@ def render(containers: Iterable[Measured], networks: Iterable[SandboxNetwork], *
     samples: dict[str, list[str]] = {}
 
     def add_sample(name: str, labels: Mapping[str, str], value: float) -> None:
-        told = ",".join(f'{key}="{escaped(text)}"' for key, text in sorted(labels.items()))
-        samples.setdefault(name, []).append(f"{name}{{{told}}} {value}" if told else f"{name} {value}")
+        samples.setdefault(name, []).append(prometheus_text.sample(name, dict(sorted(labels.items())), value))
 
     add_sample("machine_cpu_cores", {}, cores)
     add_sample("machine_memory_bytes", {}, memory)
@@ -123,13 +123,4 @@ def render(containers: Iterable[Measured], networks: Iterable[SandboxNetwork], *
         for interface, counts in interfaces.items():
             for name, value in counts.items():
                 add_sample(f"container_{name}", {**labels, "interface": interface}, value)
-    lines = []
-    for name, told in samples.items():
-        kind = "counter" if name.endswith("_total") else "gauge"
-        text = name.removeprefix("container_").replace("_", " ")
-        lines += [f"# HELP {name} {text.capitalize()}.", f"# TYPE {name} {kind}", *told]
-    return "\n".join([*lines, ""])
-
-
-def escaped(text: str) -> str:
-    return text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+    return prometheus_text.page(prometheus_text.counters_and_gauges(samples))

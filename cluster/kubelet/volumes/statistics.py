@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
+from cluster import prometheus_text
 from cluster.kubelet.pods.accessors import uid_of
 from cluster.kubelet.pods.status import format_time
 from cluster.kubelet.volumes.disk_usage import use_below
@@ -123,9 +124,9 @@ def claim_metrics(entries: Iterable[Object]) -> str:
     lines = []
     for metric, (field, text) in _METRICS.items() if claims else ():
         name = f"kubelet_volume_stats_{metric}"
-        lines += [f"# HELP {name} {text}", f"# TYPE {name} gauge"]
-        lines += [
-            f'{name}{{namespace="{namespace}",persistentvolumeclaim="{claim}"}} {entry[field]}'
+        samples = [
+            prometheus_text.sample(name, {"namespace": namespace, "persistentvolumeclaim": claim}, entry[field])
             for (namespace, claim), entry in claims.items()
         ]
-    return "".join(f"{line}\n" for line in lines)
+        lines += prometheus_text.family(name, "gauge", samples, text)
+    return prometheus_text.page(lines)
