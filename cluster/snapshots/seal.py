@@ -1,13 +1,11 @@
 r"""
 Encrypt a snapshot so that only the cluster's private key can decrypt it and truncation is detected.
 
-The file is `HANSE-SNAPSHOT-3\
-`, an ephemeral X25519 public key, then chunks: a 4-byte length and up to 1 MiB encrypted with AES-256-GCM. The key is
-HKDF-SHA256 of the secret shared between the ephemeral key and the cluster's. A chunk's nonce is its number, and its
-associated data marks whether it is the last. The plaintext is a 4-byte length, the label as JSON, then the
-zlib-compressed snapshot. The first line of a later format also names the version that wrote the file: `HANSE-SNAPSHOT-4
-0.2.0\
-`.
+The file is `HANSE-SNAPSHOT-3\n`, an ephemeral X25519 public key, then chunks: a 4-byte length and up to 1 MiB encrypted
+with AES-256-GCM. The key is HKDF-SHA256 of the secret shared between the ephemeral key and the cluster's. A chunk's
+nonce is its number, and its associated data marks whether it is the last. The plaintext is a 4-byte length, the label
+as JSON, then the zlib-compressed snapshot. The first line of a later format also names the version that wrote the file:
+`HANSE-SNAPSHOT-4 0.2.0\n`.
 
 Only etcd hosts have the cluster's public key, and a valid file cannot be forged without it. Those hosts can already
 write to etcd.

@@ -1,10 +1,10 @@
-// What is wrong with a page for people who see little, or use no mouse: an expression, `accessibility.py` has it worked out.
+// An expression that lists a page's accessibility problems for low-vision and keyboard users. `accessibility.py` evaluates it.
 (() => {
   const found = [];
   const told = (one) => `${one.tagName.toLowerCase()}.${one.className} ${JSON.stringify((one.textContent || one.value || '').trim().slice(0, 40))}`;
   const isSeen = (one) => one.checkVisibility({ opacityProperty: true, visibilityProperty: true }) && one.getBoundingClientRect().width > 1;
 
-  // Text against what lies behind it.
+  // Contrast between text and its background.
   const [point] = [new OffscreenCanvas(1, 1).getContext('2d', { willReadFrequently: true })];
   const colour = (text) => {
     point.clearRect(0, 0, 1, 1);
@@ -37,7 +37,7 @@
     if (contrast < least) found.push(`contrast ${contrast.toFixed(2)}: ${told(one)}`);
   }
 
-  // What is pressed: 24 pixels, or as much room around it. Links within a sentence are as small as its words.
+  // Click targets need 24 pixels of size or spacing. Inline links are exempt.
   const isInText = (one) => one.matches('a') && getComputedStyle(one).display === 'inline' && one.parentElement.innerText.trim() !== one.innerText.trim();
   const targets = [...document.querySelectorAll('a[href], button, input, select, textarea, summary')].filter((one) => isSeen(one) && !isInText(one) && !one.matches('.covers'))
     .map((one) => [one, (one.closest('label') ?? one).getBoundingClientRect()]);
@@ -48,7 +48,7 @@
     if (near) found.push(`${Math.round(box.width)} x ${Math.round(box.height)} pixels beside ${told(near[0])}: ${told(one)}`);
   }
 
-  // Order: one title, no level left out, none that jumps the queue, and references that lead somewhere.
+  // Structure: one title, no skipped heading levels, no positive tabindex, and valid references.
   const levels = [...document.querySelectorAll('h1, h2, h3, h4')].filter(isSeen).map((one) => Number(one.tagName[1]));
   if (levels.filter((one) => one === 1).length !== 1) found.push(`titles: ${levels}`);
   levels.forEach((one, at) => { if (one > (levels[at - 1] ?? 0) + 1) found.push(`headings: ${levels}`); });

@@ -1,5 +1,5 @@
-// What is wrong with the page's own words as they are shown: an expression, `web_page.py` has it worked out.
-// What comes from objects stands in <bdi> or <pre>: it is in any language, and may end in "…".
+// An expression that lists UI strings that are clipped or untranslated. `web_page.py` evaluates it. Object data in <bdi> or
+// <pre> is skipped: it can be in any language and may end in "…".
 (async () => {
   const { byKind } = await import('./kinds.js');
   const found = new Set();

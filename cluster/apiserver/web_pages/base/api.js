@@ -1,20 +1,20 @@
-// The API as a page uses it: lists in pages, watches that find their way back, and streams.
+// The API client: paginated lists, watches that reconnect, and streams.
 
-const PAGE = 250; // objects that are read within one frame
-const SILENCE = 150_000; // ms without a word, bookmarks included, after which a connection is taken for dead
-const LONGEST_WAIT = 10_000;
-const BREATH = 400; // ms after which a question that a changing network has cut off is asked once more
+const PAGE = 250; // objects per page, few enough to process within one frame
+const IDLE_TIMEOUT = 150_000; // ms without a message, including bookmarks, after which a watch is considered dead
+const MAX_BACKOFF = 10_000;
+const RETRY_DELAY = 400; // ms before retrying a read that a network error interrupted
 const PROTOCOL = "base64.binary.k8s.io";
 const TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io.";
 
-let line = new AbortController(); // of what only reads: it ends with the way to the server, and is asked again
+let line = new AbortController(); // aborts pending reads when the browser goes offline; they are retried
 addEventListener("offline", () => {
   line.abort();
   line = new AbortController();
 });
 
 export class ApiError extends Error {
-  /** `causes`: what a Status has of them, such as the fields of a conflict. */
+  /** `causes`: the Status's causes, such as the fields of a conflict. */
   constructor(code, message, causes = []) {
     super(message);
     this.code = code;
@@ -26,17 +26,17 @@ export class Api {
   #token;
   #stopping = new AbortController();
 
-  /** `token`: empty where something between here and the apiserver signs in, as `kubectl proxy` does. */
+  /** `token`: empty if a proxy such as `kubectl proxy` authenticates the requests. */
   constructor(token) {
     this.#token = token;
   }
 
-  /** Another with the same token, which is closed by itself. */
+  /** Return a new client with the same token, which can be closed independently. */
   again() {
     return new Api(this.#token);
   }
 
-  /** Ends every request and watch: none of them answers any more. */
+  /** Abort all requests and watches. Their promises never settle. */
   close() {
     this.#stopping.abort();
   }
@@ -45,7 +45,7 @@ export class Api {
     return this.#stopping.signal.aborted;
   }
 
-  /** Whether a file beside the page comes within so many milliseconds, whatever it says. */
+  /** Return whether the server responds to a HEAD request within the timeout, with any status. */
   async answers(file, milliseconds) {
     try {
       await fetch(file, { method: "HEAD", cache: "no-store", credentials: "omit", signal: AbortSignal.timeout(milliseconds) });
@@ -55,17 +55,17 @@ export class Api {
     }
   }
 
-  /** The answer as an object. Throws ApiError; code 0 when there was no answer. */
+  /** Send a request and return the parsed response. Throws ApiError, with code 0 if there was no response. */
   async request(path, { method = "GET", body } = {}) {
     return JSON.parse(await this.text(path, { method, body: body && JSON.stringify(body), accept: "application/json" }));
   }
 
-  /** The objects of a list; `accept` for another form of them. */
+  /** Return the items of a list. `accept` selects another representation. */
   async items(path, accept = "application/json") {
     return JSON.parse(await this.text(path, { accept })).items ?? []; // an empty list may be null
   }
 
-  /** An answer that is text, or a request whose body is in another format than JSON. Throws ApiError. */
+  /** Send a request with any content type and return the response as text. Throws ApiError. */
   async text(path, { method = "GET", body, accept = "*/*", type = "application/json", again = true } = {}) {
     let response;
     let answer;
@@ -81,20 +81,20 @@ export class Api {
       });
       answer = await response.text();
     } catch (fault) {
-      if (this.closed) return new Promise(() => {}); // nobody waits for it any more
-      // Reads and reviews change nothing, however often they arrive.
+      if (this.closed) return new Promise(() => {}); // the caller is no longer waiting
+      // Reads and reviews are safe to retry.
       if (again && (method === "GET" || path.endsWith("reviews"))) {
-        await this.#sleep(BREATH);
+        await this.#sleep(RETRY_DELAY);
         return this.text(path, { method, body, accept, type, again: false });
       }
-      throw new ApiError(0, `the apiserver does not answer (${fault.message})`);
+      throw new ApiError(0, `the API server is not responding (${fault.message})`);
     }
     if (response.ok) return answer;
     const { message, details } = statusOf(answer);
     throw new ApiError(response.status, message || response.statusText, details?.causes);
   }
 
-  /** A WebSocket to the API, signed in. `path` with its query; `protocol` is the one to speak. */
+  /** Open an authenticated WebSocket to the API. `path` includes the query; `protocol` is the subprotocol. */
   socket(path, protocol) {
     const url = new URL(path, location.href);
     url.protocol = url.protocol === "https:" ? "wss:" : "ws:";
@@ -102,63 +102,63 @@ export class Api {
   }
 
   /**
-   * Everything of one kind, now and from now on, until `close`. `tell` hears, in order:
-   * begin(), items(list) once a page, end() when the list is whole, change(type, object), state(word, detail) with
-   * the words loading, live, waiting and forbidden, and signedOut(). `selector`: a part of the query, to follow only some.
+   * List and watch a resource until `close`. Calls these methods of `listener`: begin(), items(list) for each page, end() when
+   * the list is complete, change(type, object), state(state, detail) with loading, live, waiting or forbidden, and signedOut().
+   * `selector`: query parameters that filter the objects.
    */
-  async follow(path, tell, selector = "") {
+  async follow(path, listener, selector = "") {
     let wait = 0;
     while (!this.closed) {
       try {
-        tell.state("loading");
-        const version = await this.#list(path, selector, tell);
+        listener.state("loading");
+        const version = await this.#list(path, selector, listener);
         wait = 0;
-        await this.#watchFrom(path, selector, version, tell);
+        await this.#watchFrom(path, selector, version, listener);
       } catch (fault) {
         if (this.closed) return;
         if (!(fault instanceof ApiError)) throw fault;
-        if (fault.code === 401) return tell.signedOut();
+        if (fault.code === 401) return listener.signedOut();
         if (fault.code === 403 || fault.code === 404) {
-          tell.state("forbidden", fault.message);
-          wait = LONGEST_WAIT; // roles may change
+          listener.state("forbidden", fault.message);
+          wait = MAX_BACKOFF; // roles may change
         } else if (fault.code === 410) {
-          wait = wait ? Math.min(wait * 2, LONGEST_WAIT) : 1;
+          wait = wait ? Math.min(wait * 2, MAX_BACKOFF) : 1;
         } else {
-          wait = Math.min(Math.max(wait * 2, 250), LONGEST_WAIT);
-          tell.state("waiting", fault.message);
+          wait = Math.min(Math.max(wait * 2, 250), MAX_BACKOFF);
+          listener.state("waiting", fault.message);
         }
         await this.#sleep(wait * (0.75 + Math.random() / 2));
       }
     }
   }
 
-  async #list(path, selector, tell) {
-    tell.begin();
+  async #list(path, selector, listener) {
+    listener.begin();
     let next = "";
     let version = "";
     do {
       const more = next ? `&continue=${encodeURIComponent(next)}` : "";
       const page = await this.request(`${path}?limit=${PAGE}${selector && `&${selector}`}${more}`);
-      tell.items(page.items ?? []);
+      listener.items(page.items ?? []);
       version = page.metadata?.resourceVersion ?? "";
       next = page.metadata?.continue ?? "";
     } while (next);
-    tell.end();
+    listener.end();
     return version;
   }
 
-  /** Watches after watches. Throws ApiError when one has to begin with a list again. */
-  async #watchFrom(path, selector, version, tell) {
+  /** Watch, reconnecting as needed. Throws ApiError when a new list is required. */
+  async #watchFrom(path, selector, version, listener) {
     const seen = { version };
     while (!this.closed) {
-      const opened = await this.#watch(path, selector, seen, tell);
+      const opened = await this.#watch(path, selector, seen, listener);
       if (!opened) throw new ApiError(0, "the watch cannot be opened");
-      if (!this.closed) tell.state("waiting", "the watch ended and begins again");
+      if (!this.closed) listener.state("waiting", "the watch ended and is reconnecting");
     }
   }
 
-  /** One connection's life. Resolves to whether it was ever open; rejects when the server says so. */
-  #watch(path, selector, seen, tell) {
+  /** Run one watch connection. Resolves to whether it ever opened; rejects on an ERROR event. */
+  #watch(path, selector, seen, listener) {
     const query = `watch=1&allowWatchBookmarks=true&resourceVersion=${encodeURIComponent(seen.version)}${selector && `&${selector}`}`;
     return new Promise((resolve, reject) => {
       const socket = this.socket(`${path}?${query}`, PROTOCOL);
@@ -166,7 +166,7 @@ export class Api {
       let silence = 0;
       const heard = () => {
         clearTimeout(silence);
-        silence = setTimeout(() => socket.close(), SILENCE);
+        silence = setTimeout(() => socket.close(), IDLE_TIMEOUT);
       };
       const stop = () => socket.close();
       this.#stopping.signal.addEventListener("abort", stop);
@@ -174,7 +174,7 @@ export class Api {
       socket.onopen = () => {
         opened = true;
         heard();
-        tell.state("live");
+        listener.state("live");
       };
       socket.onmessage = (message) => {
         heard();
@@ -185,7 +185,7 @@ export class Api {
           return;
         }
         seen.version = event.object?.metadata?.resourceVersion ?? seen.version;
-        if (event.type !== "BOOKMARK") tell.change(event.type, event.object);
+        if (event.type !== "BOOKMARK") listener.change(event.type, event.object);
       };
       socket.onclose = () => {
         clearTimeout(silence);
@@ -216,7 +216,7 @@ function base64url(text) {
   return btoa(bytes).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 }
 
-/** As the API refuses; of others, such as proxies, the text itself is the message. */
+/** Parse an error response as a Status. Any other body, such as a proxy's, is used as the message. */
 function statusOf(refused) {
   try {
     const found = JSON.parse(refused);

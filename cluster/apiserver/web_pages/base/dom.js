@@ -1,8 +1,8 @@
-// Elements made by hand. Whatever comes from objects becomes text or an attribute's value, never markup.
+// DOM helpers. Data from objects always becomes text or an attribute value, never markup.
 
 /**
- * An element: `el("p", {class: "hint", onclick: go}, "text", other)`.
- * Strings among the children become text; null and undefined are left away.
+ * Create an element: `el("p", {class: "hint", onclick: go}, "text", other)`. String children become text nodes; null and
+ * undefined are skipped.
  */
 export function el(tag, given = {}, ...children) {
   const element = document.createElement(tag);
@@ -21,7 +21,7 @@ export function fill(element, ...children) {
   return element;
 }
 
-/** Text of others, which may run from right to left or be very long. */
+/** Wrap untrusted text, which may be right-to-left or very long, in a <bdi> element. */
 export function foreign(text, limit = 2000) {
   const shown = String(text ?? "");
   const element = document.createElement("bdi");
@@ -30,8 +30,8 @@ export function foreign(text, limit = 2000) {
 }
 
 /**
- * Makes the children of `element` what is given, and leaves alone what is so already: focus, selection, scrolling and what
- * somebody types survive. Elements with a `data-key` are the same as those that had it before.
+ * Update the children of `element` in place, preserving focus, selection, scroll position and user input. Elements are matched
+ * by their `data-key`.
  */
 export function update(element, ...children) {
   const wanted = children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== "");
@@ -80,8 +80,8 @@ export function byId(id) {
 }
 
 /**
- * Calls `work` once for all that happens within a moment; hidden tabs wait longer by themselves. What takes long is done
- * less often: there has to be time for whoever types and scrolls.
+ * Return a function that batches calls to `work`. Browsers throttle hidden tabs further. Slow work runs less often, which keeps
+ * typing and scrolling responsive.
  */
 export function gathered(work, milliseconds = 60) {
   let waiting = false;

@@ -1,9 +1,12 @@
-// All records of one kind by key, kept by a list and its watch.
+// The records of one kind by key, maintained by a list and a watch.
 
 export class Store {
-  #fresh = null; // keys seen in the list that runs
+  #fresh = null; // keys seen in the current list
 
-  /** `record` makes a record of an object; `changed(before, after)` hears of each, null where there is none. */
+  /**
+   * `record` converts an object to a record. `changed(before, after)` is called for each change, with null for an absent
+   * record.
+   */
   constructor(record, changed) {
     this.record = record;
     this.changed = changed;

@@ -1,11 +1,11 @@
-// Light, dark, or as the system has it. Only this choice outlives the tab.
+// The light, dark or system theme. The choice is stored in localStorage.
 
 export const THEMES = ["auto", "light", "dark"];
 
 export class Theme {
   #key;
 
-  /** `key`: under which the page remembers it. What was chosen before is in force at once. */
+  /** `key`: the localStorage key. A stored choice is applied immediately. */
   constructor(key) {
     this.#key = key;
     document.documentElement.dataset.theme = this.chosen;

@@ -1,10 +1,10 @@
-// Who may do something, by the bindings that say so; and what oneself may do.
+// The access page: which subjects have a permission, and the user's own permissions.
 
 import { el, fill, foreign } from "./dom.js";
 import { kindOf, link, path } from "./kinds.js";
 import { placeholder } from "./listing.js";
-import { facts, section } from "./parts.js";
-import { t } from "./words.js";
+import { facts, section } from "./components.js";
+import { t } from "./i18n.js";
 
 const VERBS = ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection", "impersonate", "bind", "escalate"];
 const READ = ["rolebindings", "clusterrolebindings", "roles", "clusterroles"];
@@ -12,14 +12,17 @@ const RULES = "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews";
 
 const fits = (wanted, list = []) => list.includes("*") || list.includes(wanted);
 
-/** Whether a rule allows it. `resource` as in `deployments.apps`, `pods/log`. */
+/** Return whether a rule allows a verb on a resource such as `deployments.apps` or `pods/log`. */
 export function allows(rule, verb, resource) {
   const [, plural, group = "", subresource = ""] = /^([^./]+)(?:\.([^/]+))?(?:\/(.+))?$/.exec(resource) ?? [];
   const asked = subresource ? [`${plural}/${subresource}`, `*/${subresource}`] : [plural];
   return fits(verb, rule.verbs) && fits(group, rule.apiGroups) && (fits(asked[0], rule.resources) || asked.some((one) => rule.resources?.includes(one)));
 }
 
-/** `[{subject, binding, role, only}]` of those who may. `all`: lists of the four kinds, null for those that cannot be read. */
+/**
+ * Return `[{subject, binding, role, only}]` for the subjects with a permission. The first argument has a list for each RBAC
+ * kind, or null if it is unreadable.
+ */
 export function whoCan({ rolebindings, clusterrolebindings, roles, clusterroles }, verb, resource, namespace) {
   const rules = new Map();
   for (const one of clusterroles ?? []) rules.set(`ClusterRole/${one.metadata.name}`, one.rules ?? []);
@@ -34,8 +37,8 @@ export function whoCan({ rolebindings, clusterrolebindings, roles, clusterroles 
   });
 }
 
-/** Of the cluster itself, as its controllers are: seldom what somebody asks for. */
-const isOwnPart = ({ role, subject }) => role.name.startsWith("system:") && subject.kind !== "Group";
+/** Whether a binding belongs to a system component, such as a controller. These are collapsed by default. */
+const isSystemBinding = ({ role, subject }) => role.name.startsWith("system:") && subject.kind !== "Group";
 
 export function accessPage(app, root) {
   const api = app.api.again();
@@ -66,15 +69,15 @@ export function accessPage(app, root) {
       return;
     }
     const all = whoCan(Object.fromEntries(READ.map((plural, at) => [plural, found[at]])), verb.trim(), resource.trim(), namespace.trim());
-    const parts = all.filter(isOwnPart);
+    const parts = all.filter(isSystemBinding);
     fill(result, found.includes(null) ? el("p", { class: "hint" }, t("access.partly")) : null,
       all.length ? null : el("p", { class: "nothing" }, t("access.nobody")),
-      el("ul", { class: "who" }, all.filter((one) => !isOwnPart(one)).map(row)), parts.length ? el("details", {}, el("summary", {}, t("access.parts", { n: parts.length })), el("ul", { class: "who" }, parts.map(row))) : null);
+      el("ul", { class: "who" }, all.filter((one) => !isSystemBinding(one)).map(row)), parts.length ? el("details", {}, el("summary", {}, t("access.parts", { n: parts.length })), el("ul", { class: "who" }, parts.map(row))) : null);
   }
 
   function row({ subject, binding, role, only }) {
     const bindings = kindOf(binding.metadata.namespace ? "rolebindings" : "clusterrolebindings");
-    return el("li", {}, somebody(subject, binding),
+    return el("li", {}, subjectLabel(subject, binding),
       el("span", { class: "hint" }, role.name === binding.metadata.name ? null : [foreign(role.name, 253), " · "], el("a", { href: link(bindings, binding.metadata.namespace ?? "-", binding.metadata.name) }, foreign(binding.metadata.name, 253)),
         only.length ? [" · ", t("access.only", { names: only.join(", ") })] : null));
   }
@@ -86,19 +89,19 @@ export function accessPage(app, root) {
     fill(own, el("p", { class: "hint" }, t("access.in", { namespace })), ruleList(status.resourceRules));
   }
 
-  readOwn().catch((fault) => {
-    if (fault.code === undefined) throw fault;
-    if (!api.closed) fill(own, el("p", { class: "nothing" }, foreign(fault.message)));
+  readOwn().catch((error) => {
+    if (error.code === undefined) throw error;
+    if (!api.closed) fill(own, el("p", { class: "nothing" }, foreign(error.message)));
   });
   return { title: t("nav.access"), close: () => api.close() };
 }
 
-function somebody(subject, binding) {
+function subjectLabel(subject, binding) {
   const name = subject.kind === "ServiceAccount" ? `${subject.namespace ?? binding.metadata.namespace}/${subject.name}` : subject.name;
   return el("span", {}, el("span", { class: "main" }, foreign(name, 253)), " ", el("span", { class: "hint" }, foreign(subject.kind, 63)));
 }
 
-/** Those that allow most come first. */
+/** Render rules, broadest first. */
 function ruleList(rules) {
   const stars = ({ verbs, resources = [] }) => Number(verbs.includes("*")) + Number(resources.includes("*"));
   const named = (names, all) => (names.includes("*") ? t(all) : foreign(names.join(", "), 600));
@@ -116,5 +119,5 @@ export function roleFacts(_, role) {
 export function bindingFacts(_, binding) {
   const { kind, name } = binding.roleRef;
   const role = el("a", { href: link(kindOf(kind === "Role" ? "roles" : "clusterroles"), binding.metadata.namespace, name) }, foreign(name, 253));
-  return section(t("summary.about"), facts([[kind, role], [t("access.subjects"), (binding.subjects ?? []).map((one) => el("div", {}, somebody(one, binding)))]]));
+  return section(t("summary.about"), facts([[kind, role], [t("access.subjects"), (binding.subjects ?? []).map((one) => el("div", {}, subjectLabel(one, binding)))]]));
 }

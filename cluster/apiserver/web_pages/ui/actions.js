@@ -1,11 +1,11 @@
-// The buttons beside an object's name: those that who looks may use.
+// The action buttons next to an object's name, limited to those the user is allowed to use.
 
-import { cordon, drain, movable, remove, restart, runNow, scale, suspend } from "./changes.js";
+import { cordon, drain, movable, remove, restart, runNow, scale, suspend } from "./operations.js";
 import { el, foreign } from "./dom.js";
 import { kindOf, link, path } from "./kinds.js";
-import { action, ask, say } from "./parts.js";
+import { action, ask, say } from "./components.js";
 import { controllerOf } from "./records.js";
-import { t } from "./words.js";
+import { t } from "./i18n.js";
 
 const RESTARTED = new Set(["deployments", "statefulsets", "daemonsets"]);
 const SCALED = new Set(["deployments", "statefulsets", "replicasets"]);
@@ -37,14 +37,14 @@ export class Actions {
     this.redraw();
   }
 
-  /** Runs what was asked for, and says how it went: `done`, or what the work itself says. */
+  /** Run an action and show the outcome: `done`, or the message that `work` returns. */
   async #do(work, done) {
     try {
       const said = await work();
       say(done ?? said, "good");
-    } catch (fault) {
-      if (fault.code === undefined) throw fault;
-      say(fault.message, "bad");
+    } catch (error) {
+      if (error.code === undefined) throw error;
+      say(error.message, "bad");
     }
   }
 
@@ -77,7 +77,7 @@ export class Actions {
     if (values) await this.#do(() => scale(api, this.target, Number(values.replicas)), t("did.scale", { name, n: values.replicas }));
   }
 
-  /** The autoscaler that would change the number again. */
+  /** Return the autoscaler that would override a manual replica count. */
   async #scaler(namespace, kind, name) {
     const scalers = kindOf("horizontalpodautoscalers");
     if (!(await this.app.rights.may("list", scalers, { namespace }))) return "";

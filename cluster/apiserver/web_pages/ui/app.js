@@ -1,20 +1,20 @@
-// The frame around every page: who looks, at which namespace, and which page it is.
+// The application shell: sign-in, namespace selection and navigation.
 
 import { Api, ApiError } from "./api.js";
 import { byId, el, fill, update } from "./dom.js";
 import { path, kindOf } from "./kinds.js";
 import { Live } from "./live.js";
-import { say } from "./parts.js";
-import { Rights } from "./rights.js";
-import { pageOf, PLACES } from "./places.js";
+import { say } from "./components.js";
+import { Rights } from "./permissions.js";
+import { pageOf, PLACES } from "./router.js";
 import { THEMES, Theme } from "./theme.js";
-import { LANGUAGES, language, speak, t } from "./words.js";
+import { LANGUAGES, language, speak, t } from "./i18n.js";
 
 const TOKEN = "hanse-ui-token";
 const SCOPE = "hanse-ui-namespace";
 const NAMESPACE = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/;
-const TICK = 15_000; // ms between looks at the clock: ages and slow starts change by themselves
-const STALE = 4000; // ms without an answer after which it is said in so many words
+const TICK = 15_000; // ms between redraws for time-dependent states, such as ages and slow starts
+const STALE = 4000; // ms without a response before the stale data warning is shown
 const REVIEW = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview" };
 
 const theme = new Theme("hanse-ui-theme");
@@ -32,7 +32,7 @@ class App {
   async start() {
     const [, own] = /^system:serviceaccount:([^:]+):/.exec(this.user) ?? [];
     const kept = sessionStorage.getItem(SCOPE);
-    // Who may not see the Pods of all namespaces begins in the one that the account is of.
+    // A user who cannot list Pods in all namespaces starts in the account's own namespace.
     const seesAll = await this.rights.may("list", kindOf("pods"));
     this.look(kept ?? (seesAll ? "" : own ?? ""));
     this.seesAll = seesAll;
@@ -61,9 +61,9 @@ class App {
     fill(byId("namespaces"), found.map((one) => el("option", { value: one.metadata.name })));
   }
 
-  /** The page that the address names. */
+  /** Open the page for the current URL. */
   open() {
-    if (this.scope === undefined) return; // `start` is still asking which namespace it is, and opens it then
+    if (this.scope === undefined) return; // `start` opens the page once it has determined the namespace
     const parts = location.hash.replace(/^#\/?/, "").split("/").map(decoded);
     this.page?.close?.();
     this.place = pageOf(parts);
@@ -110,13 +110,13 @@ class App {
     }
   }
 
-  /** Whether a record has all the words that are looked for. */
+  /** Return whether a record contains all search terms. */
   matches(record) {
     return !this.found || this.found.split(/\s+/).every((word) => record.searched.includes(word));
   }
 }
 
-/** A part of the address; what is none, such as a lone `%`, stays as it is. */
+/** Decode a URL segment. An invalid one, such as a lone `%`, is returned unchanged. */
 function decoded(part) {
   try {
     return decodeURIComponent(part);
@@ -169,9 +169,9 @@ async function submitted(event) {
     await signIn(byId("token").value.trim(), byId("keep").checked);
     byId("token").value = "";
     byId("page").focus();
-  } catch (fault) {
-    if (!(fault instanceof ApiError)) throw fault;
-    error.textContent = fault.code === 401 ? t("signIn.refused") : fault.message;
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    error.textContent = error.code === 401 ? t("signIn.refused") : error.message;
   }
 }
 
@@ -191,7 +191,7 @@ function listen() {
     table.focus();
   };
   byId("scope").onfocus = (event) => event.target.select();
-  // One that was chosen from the list, or wiped away, needs no Enter.
+  // Selecting a namespace from the list, or clearing the field, takes effect without Enter.
   byId("scope").oninput = (event) => {
     if (event.inputType === "insertReplacementText" || !event.target.value) event.target.dispatchEvent(new Event("change"));
   };
@@ -204,9 +204,9 @@ function listen() {
   };
   addEventListener("hashchange", () => {
     app?.open();
-    if (document.activeElement !== byId("find")) byId("page").focus({ preventScroll: true }); // who types goes on
+    if (document.activeElement !== byId("find")) byId("page").focus({ preventScroll: true }); // keep the focus in the search field
   });
-  // What no page has words for is told as the API says it.
+  // Show the API's message for errors that no page handles.
   addEventListener("unhandledrejection", (event) => {
     if (!(event.reason instanceof ApiError)) return;
     event.preventDefault();
@@ -230,13 +230,13 @@ async function begin() {
   translate();
   listen();
   const token = sessionStorage.getItem(TOKEN);
-  // Over plain HTTP it is `kubectl proxy` that hands the page on, and signs in by itself.
+  // Over plain HTTP the page is served through `kubectl proxy`, which authenticates the requests.
   if (!token && location.protocol === "https:") return signOut();
   try {
     await signIn(token ?? "", Boolean(token));
-  } catch (fault) {
-    if (!(fault instanceof ApiError)) throw fault;
-    signOut(fault.code === 401 ? t("signIn.expired") : fault.message);
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    signOut(error.code === 401 ? t("signIn.expired") : error.message);
   }
 }
 

@@ -1,14 +1,14 @@
-// What an autoscaler decided, and why.
+// A HorizontalPodAutoscaler's current decision and its reasons.
 
 import { el, foreign } from "./dom.js";
 import { byKind, kindOf, link } from "./kinds.js";
-import { conditions, facts, mark, section } from "./parts.js";
+import { conditions, facts, mark, section } from "./components.js";
 import { bytes, cores, quantity } from "./quantities.js";
-import { number, stamp, t } from "./words.js";
+import { number, stamp, t } from "./i18n.js";
 
 const HOLDS = new Set(["ScaleDownStabilized", "ScaleUpStabilized", "TooManyReplicas", "TooFewReplicas", "ScaleUpLimit", "ScaleDownLimit"]);
 
-/** On the page of a workload; null for one that has none. */
+/** Return the autoscaler section of a workload's page, or null if it has no autoscaler. */
 export function autoscalerOf(app, { kind, namespace, name }) {
   const found = [...app.live.store("horizontalpodautoscalers").all.values()]
     .find((one) => one.namespace === namespace && one.object.spec.scaleTargetRef.kind === kind.kind && one.object.spec.scaleTargetRef.name === name);
@@ -17,7 +17,7 @@ export function autoscalerOf(app, { kind, namespace, name }) {
   return section(t("scaler.title"), facts([[t("column.name"), [own, " ", mark(found.state)]], ...decision(found.object)]));
 }
 
-/** On its own page. */
+/** Return the details for the autoscaler's own page. */
 export function autoscalerFacts(_, scaler) {
   const { kind, name } = scaler.spec.scaleTargetRef;
   const words = foreign(`${kind} ${name}`, 400);
@@ -31,20 +31,20 @@ function decision({ spec, status = {} }) {
   const has = (type, value) => (status.conditions ?? []).find((one) => one.type === type && one.status === value);
   const hasNoneToSpare = status.currentReplicas <= (spec.minReplicas ?? 1);
   const holds = [has("AbleToScale", "True"), has("ScalingLimited", "True")].map((one) => one?.reason).filter((one) => HOLDS.has(one) && !(one === "ScaleDownStabilized" && hasNoneToSpare));
-  const fault = has("AbleToScale", "False") ?? has("ScalingActive", "False");
+  const error = has("AbleToScale", "False") ?? has("ScalingActive", "False");
   const key = (metric) => JSON.stringify(sourceOf(metric), ["name", "container", "metric", "describedObject", "kind"]);
   const current = new Map((status.currentMetrics ?? []).filter(sourceOf).map((one) => [key(one), sourceOf(one).current]));
   return [
     [t("column.replicas"), [t("scaler.range", { least: spec.minReplicas ?? 1, most: spec.maxReplicas, current: number(status.currentReplicas ?? 0), wanted: number(status.desiredReplicas ?? 0) })]],
     ...(spec.metrics ?? []).map((one) => measured(sourceOf(one), current.get(key(one)))),
-    [t("scaler.why"), fault ? fault.message : holds.map((one) => el("div", {}, t(`scaler.${one}`)))],
+    [t("scaler.why"), error ? error.message : holds.map((one) => el("div", {}, t(`scaler.${one}`)))],
     [t("scaler.last"), stamp(status.lastScaleTime)],
   ];
 }
 
 const sourceOf = (metric) => metric.resource ?? metric.containerResource ?? metric.pods ?? metric.object ?? metric.external;
 
-/** A metric's name, and what it is beside what it should be. */
+/** Return a metric's name, with its current and target values. */
 function measured({ name, container, metric, target }, current = {}) {
   const field = ["averageUtilization", "averageValue", "value"].find((one) => target[one] !== undefined);
   const amount = { cpu: cores, memory: bytes }[name] ?? number;

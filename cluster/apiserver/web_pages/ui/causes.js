@@ -1,13 +1,13 @@
-// Why a Pod is not as it should be, in words. Pure: the words are keys of words.*.js with what belongs into them.
+// Diagnose why a Pod is unhealthy. Pure: returns message keys of messages.*.js and their parameters.
 
 const IMAGE = new Set(["ImagePullBackOff", "ErrImagePull", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError"]);
 const CONFIG = new Set(["CreateContainerConfigError", "CreateContainerError", "RunContainerError", "PreStartHookError", "PostStartHookError"]);
-const SLOW = 120_000; // ms after which what is on its way needs somebody's look
+const SLOW = 120_000; // ms after which a starting Pod is reported as a problem
 const RECENT = 600_000;
 
 /**
- * `{word, tone, cause, since}`: the state in one word, how bad it is, and `{key, given, said}` for why: `said` is what the
- * API itself says about it. `cause` is null for a Pod in order.
+ * Return `{word, tone, cause, since}`: the state's key, its severity, and the cause as `{key, given, said}`, where `said` is
+ * the API's own message. `cause` is null for a healthy Pod.
  */
 export function podState(pod, now = Date.now()) {
   const status = pod.status ?? {};

@@ -1,12 +1,12 @@
-// ConfigMaps and Secrets by name. What is in them is asked for when somebody opens one.
+// The list of ConfigMaps and Secrets. Their data is fetched only when one is opened.
 
 import { el } from "./dom.js";
 import { kindOf, link, path } from "./kinds.js";
 import { Listing } from "./listing.js";
-import { NAMES_ONLY, Polled } from "./polled.js";
+import { NAMES_ONLY, Polled } from "./polling.js";
 import { plainRecord } from "./records.js";
 import { Table, ageColumn, nameColumn, namespaceColumn } from "./table.js";
-import { t } from "./words.js";
+import { t } from "./i18n.js";
 
 const KINDS = ["configmaps", "secrets"];
 const OF_SERVICE_ACCOUNTS = "kube-root-ca.crt";

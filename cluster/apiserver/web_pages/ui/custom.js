@@ -1,19 +1,19 @@
-// Every kind that the API has, and the objects of one.
+// The list of all API resource kinds, and the objects of one kind.
 
 import { el, foreign } from "./dom.js";
 import { kindOf, link } from "./kinds.js";
 import { Listing } from "./listing.js";
-import { Polled } from "./polled.js";
-import { printed } from "./printed.js";
+import { Polled } from "./polling.js";
+import { printed } from "./printer_columns.js";
 import { Table, ageColumn, nameColumn, namespaceColumn } from "./table.js";
-import { t } from "./words.js";
+import { t } from "./i18n.js";
 
-const COLUMNS = 6; // of those that the API prints
+const COLUMNS = 6; // maximum number of printer columns
 const ON_A_TABLET = 2;
 const DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 const OWN = /(^|\.)k8s\.io$|^(apps|batch|autoscaling|policy|extensions|)$/;
 
-/** `[{name, kind, group, namespaced, isOwn}]` of what can be listed, the kinds that somebody added first. */
+/** Return the listable kinds as `[{name, kind, group, namespaced, isOwn}]`, custom kinds first. */
 export function kindsIn(groups) {
   return groups.flatMap((group) => {
     const [version] = group.versions ?? [];
@@ -48,7 +48,7 @@ function objectsOf(app, root, address) {
   const namespace = kind.namespaced ? app.scope : "";
   const listing = new Listing(app, root, kind.plural);
   let table = null;
-  let made = null; // of which columns
+  let made = null; // the columns that the table was built for
 
   const make = (names) => new Table(address, [
     nameColumn((one) => [one.namespace, ...one.cells].filter(Boolean).join(" · ")),

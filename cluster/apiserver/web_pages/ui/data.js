@@ -1,9 +1,9 @@
-// What a ConfigMap or a Secret holds. A Secret's values are covered until somebody asks for one.
+// The data of a ConfigMap or Secret. A Secret's values are hidden until the user reveals them.
 
 import { el, foreign } from "./dom.js";
-import { action, say, section } from "./parts.js";
+import { action, say, section } from "./components.js";
 import { bytes } from "./quantities.js";
-import { t } from "./words.js";
+import { t } from "./i18n.js";
 
 const LONGEST = 20_000;
 
@@ -26,7 +26,7 @@ export class Data {
     return isEncoded ? this.entry(key, decoded(value), atob(value).length) : this.entry(key, value);
   }
 
-  /** `text`: null for what is none. `size`: its bytes, which are told in its place. */
+  /** Render one entry. `text` is null for binary data, for which `size` in bytes is shown instead. */
   entry(key, text, size = 0) {
     const isShown = !this.isSecret || this.#revealed.has(key);
     const toggle = () => {
@@ -42,7 +42,7 @@ export class Data {
   }
 }
 
-/** Base64 as text; null for what is none. */
+/** Decode base64 as text. Return null for binary data. */
 function decoded(value) {
   try {
     return new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(value), (one) => one.charCodeAt(0)));
@@ -55,7 +55,7 @@ export async function copy(text) {
   try {
     await navigator.clipboard.writeText(text);
     say(t("data.copied"), "good");
-  } catch (fault) {
-    say(t("data.notCopied", { why: fault.message }), "bad");
+  } catch (error) {
+    say(t("data.notCopied", { why: error.message }), "bad");
   }
 }

@@ -1,8 +1,8 @@
-// Two texts line by line: what is the same, what goes and what comes. Pure.
+// A line-by-line diff of two texts. Pure.
 
-const MOST = 4_000_000; // cells of the table; longer texts are told as one big change
+const MOST = 4_000_000; // maximum table cells; longer texts are shown as a single change
 
-/** `[{sign: " " | "-" | "+", text}]`. */
+/** Return the diff as `[{sign: " " | "-" | "+", text}]`. */
 export function difference(before, after) {
   const [old, fresh] = [before.split("\n"), after.split("\n")];
   let start = 0;
@@ -17,7 +17,7 @@ function middle(old, fresh) {
   const all = [...old.map((text) => ({ sign: "-", text })), ...fresh.map((text) => ({ sign: "+", text }))];
   if (!old.length || !fresh.length || old.length * fresh.length > MOST) return all;
   const width = fresh.length + 1;
-  const common = new Uint32Array((old.length + 1) * width); // the longest that both have from there on
+  const common = new Uint32Array((old.length + 1) * width); // longest common subsequence from each position
   for (let row = old.length - 1; row >= 0; row -= 1) {
     for (let column = fresh.length - 1; column >= 0; column -= 1) {
       common[row * width + column] = old[row] === fresh[column] ? common[(row + 1) * width + column + 1] + 1 : Math.max(common[(row + 1) * width + column], common[row * width + column + 1]);
@@ -41,7 +41,7 @@ function middle(old, fresh) {
   return found;
 }
 
-/** Only what changes, with some lines around; null stands for what is left away. */
+/** Return only the changed lines and their context. Null marks omitted lines. */
 export function around(lines, context = 3) {
   const isNear = lines.map((_, at) => lines.slice(Math.max(0, at - context), at + context + 1).some((one) => one.sign !== " "));
   return lines.flatMap((one, at) => (isNear[at] ? [one] : at === 0 || isNear[at - 1] ? [null] : []));

@@ -1,11 +1,11 @@
-// What the cluster says happened to an object, and to the Pods of a workload.
+// The Events of an object, and of a workload's Pods.
 
 import { el, foreign, update } from "./dom.js";
 import { kindOf, path, where } from "./kinds.js";
 import { eventRecord } from "./records.js";
 import { Store } from "./store.js";
 import { placeholder } from "./listing.js";
-import { stamp, t } from "./words.js";
+import { stamp, t } from "./i18n.js";
 
 export function eventsTab(app, root, { kind, namespace, name, api }) {
   const hasPods = !["pods", "nodes"].includes(kind.name) && !kind.custom;
@@ -14,7 +14,7 @@ export function eventsTab(app, root, { kind, namespace, name, api }) {
   const selector = hasPods ? "" : where("involvedObject.name", name);
 
   async function follow() {
-    // What is about a node or another thing without a namespace is told in `default`.
+    // Events about cluster-scoped objects, such as nodes, are in `default`.
     const space = kind.namespaced ? namespace : "default";
     if (!(await app.rights.may("list", kindOf("events"), { namespace: space }))) {
       store.state = "forbidden";

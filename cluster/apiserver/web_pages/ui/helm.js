@@ -1,12 +1,12 @@
-// Helm's releases, as it keeps them: a Secret for each revision, with labels that tell how it went.
+// Read Helm releases from their storage: one Secret per revision, with the status in its labels.
 
 import { kindOf, path } from "./kinds.js";
-import { NAMES_ONLY } from "./polled.js";
+import { NAMES_ONLY } from "./polling.js";
 
-const MOST = 32 << 20; // bytes of a release, unpacked
+const MOST = 32 << 20; // maximum decompressed size of a release, in bytes
 const STATES = { deployed: ["deployed", "good"], failed: ["failed", "bad"], superseded: ["superseded", "quiet"], uninstalled: ["uninstalled", "quiet"], uninstalling: ["deleting", "quiet"], unknown: ["unknown", "quiet"] };
 
-/** Of each release its revisions, the newest first; null for who may not read Secrets. */
+/** Return each release's revisions, newest first, or null if the user cannot read Secrets. */
 export async function releases(api, rights, namespace, name = "") {
   const secrets = kindOf("secrets");
   if (!(await rights.may("list", secrets, { namespace }))) return null;
@@ -22,11 +22,11 @@ function revision({ metadata }) {
   return { key: `${namespace}/${name}`, namespace, name, number: Number(version), secret: metadata.name, stored: `${metadata.uid} ${metadata.resourceVersion}`, created: metadata.creationTimestamp, state: { word, tone } };
 }
 
-/** What revisions hold. Each is fetched once, and one after the other: a Secret may have a megabyte. */
+/** A cache of revision contents. Each is fetched once, sequentially, because a Secret can be a megabyte. */
 export class Contents {
   #known = new Map();
 
-  /** `{chart, application, description, notes, values}`; undefined until it has been read, empty if it cannot be. */
+  /** Return `{chart, application, description, notes, values}`: undefined while loading, empty if unreadable. */
   of(revision) {
     return this.#known.get(revision.stored);
   }
@@ -36,15 +36,15 @@ export class Contents {
       const may = await rights.may("get", kindOf("secrets"), { namespace: one.namespace });
       try {
         this.#known.set(one.stored, may ? await opened(await api.request(path(kindOf("secrets"), one.namespace, one.secret))) : {});
-      } catch (fault) {
-        if (fault.code !== 404) throw fault; // Helm keeps ten
+      } catch (error) {
+        if (error.code !== 404) throw error; // Helm keeps only ten revisions
       }
       changed();
     }
   }
 }
 
-/** JSON, by gzip, in base64 of Helm's and again in that of every Secret. Anybody may have written anything there. */
+/** Decode a release: gzipped JSON, base64-encoded by Helm and again by the Secret. The content is untrusted. */
 async function opened(secret) {
   try {
     const packed = Uint8Array.from(atob(atob(secret.data.release)), (one) => one.charCodeAt(0));

@@ -1,8 +1,8 @@
-// What CPU and memory were used before now: from the cluster's Prometheus, where there is one and who looks may ask it.
+// CPU and memory history from the cluster's Prometheus, if it exists and the user may query it.
 
 import { el, gathered } from "./dom.js";
 import { bytes, cores } from "./quantities.js";
-import { language, number, t } from "./words.js";
+import { language, number, t } from "./i18n.js";
 
 const PAGE = "/prometheus/api/v1/query_range";
 const SPANS = { hour: 3600, day: 86_400, weeks: 15 * 86_400 }; // seconds
@@ -16,13 +16,13 @@ const READY = { deployments: "kube_deployment_status_replicas_available", statef
 
 const labels = (given) => `{${Object.entries(given).map(([name, value]) => `${name}=${JSON.stringify(value)}`).join(",")}}`;
 
-/** Whether there is a Prometheus behind this apiserver. */
+/** Whether the API server proxies a Prometheus. */
 export const IS_MONITORED = document.documentElement.dataset.history !== undefined;
 
-/** Kinds whose objects have one. */
+/** The kinds that have usage history. */
 export const HAVE_HISTORY = new Set(["pods", "nodes", "deployments", "statefulsets", "daemonsets"]);
 
-/** What Prometheus is asked about an object, or about all Pods of a namespace, or of all. Pure. */
+/** Return the Prometheus queries for an object, or for all Pods in one or all namespaces. Pure. */
 export function queriesOf({ kind = null, namespace = "", name = "" }) {
   const within = namespace ? { namespace } : {};
   if (kind?.name === "nodes") {
@@ -36,7 +36,7 @@ export function queriesOf({ kind = null, namespace = "", name = "" }) {
   return { cpu: `sum(${CPU}${labels(within)} ${pods})`, memory: `sum(${MEMORY}${labels(within)} ${pods})`, ready };
 }
 
-/** `[[seconds, value]]` as `{line, area}` of an SVG, interrupted where nothing was measured; one point alone is a dot. Pure. */
+/** Convert `[[seconds, value]]` to SVG paths `{line, area}`, with gaps for missing data. A single point is a dot. Pure. */
 export function pathsOf(points, { start, end, step, most }) {
   const stretches = [];
   let last = -Infinity;
@@ -53,9 +53,9 @@ export class History {
   #found = null;
   #span = "hour";
   #may = false;
-  #at = null; // the moment that somebody points at
+  #at = null; // the time under the pointer
 
-  /** `target`: as for `queriesOf`. `redraw` is called when there is something new. */
+  /** `target`: as for `queriesOf`. `redraw` is called when new data arrives. */
   constructor(app, target, redraw) {
     this.app = app;
     this.title = t(target.kind ? "history.title" : "history.ofPods");
@@ -89,14 +89,14 @@ export class History {
     try {
       const [cpu, memory, ready] = await Promise.all(["cpu", "memory", "ready"].map((one) => (this.queries[one] ? ask(this.queries[one]) : [])));
       if (span === this.#span) this.#found = { start, end, step, cpu, memory, ready };
-    } catch (fault) {
-      if (fault.code === undefined) throw fault;
-      this.#found = null; // Prometheus is down: its own alert tells
+    } catch (error) {
+      if (error.code === undefined) throw error;
+      this.#found = null; // Prometheus is down, which has its own alert
     }
     this.redraw();
   }
 
-  /** A section, or null where there is nothing to show. */
+  /** Return the history section, or null if there is nothing to show. */
   show() {
     if (!this.#found || (!this.#found.cpu.length && !this.#found.memory.length && this.#span === "hour")) return null;
     const choose = (span) => {

@@ -1,4 +1,4 @@
-// Which kinds the page knows, and where the API has them.
+// The resource kinds that the UI knows, and their API paths.
 
 const KINDS = [
   ["pods", "", "v1", "Pod"],
@@ -39,8 +39,8 @@ const BY_PLURAL = new Map(KINDS.map((one) => [one.plural, one]));
 const BY_KIND = new Map(KINDS.map((one) => [one.kind, one]));
 
 /**
- * By its `name`: the plural, or `widgets.v1.example.com` of a custom resource, `widgets.v1.example.com~` of one without
- * namespaces. What the page does goes by that name: a custom resource's plural may be `nodes` too.
+ * Look up a kind by its `name`: the plural, `widgets.v1.example.com` for a custom resource, or `widgets.v1.example.com~` for a
+ * cluster-scoped one. The UI dispatches on this name, because a custom resource's plural can also be `nodes`.
  */
 export function kindOf(name) {
   const known = BY_PLURAL.get(name);
@@ -49,24 +49,24 @@ export function kindOf(name) {
   return plural ? { name, plural, group, version, kind: plural, namespaced: !cluster, custom: true } : null;
 }
 
-/** Of an owner or of what an Event is about: undefined for a kind that the page has no place for. */
+/** Look up the kind of an owner or an Event's object. Return undefined if the UI has no page for it. */
 export function byKind(kind) {
   return BY_KIND.get(kind);
 }
 
-/** In the API. Without a name the list; without a namespace that of all. */
+/** Return an API path. Without a name it is the list; without a namespace, the list across all namespaces. */
 export function path(kind, namespace = "", name = "", subresource = "") {
   const root = kind.group ? `/apis/${kind.group}/${kind.version}` : `/api/${kind.version}`;
   const within = kind.namespaced && namespace ? ["namespaces", namespace] : [];
   return [root, ...[...within, kind.plural, name, subresource].filter(Boolean).map(encodeURIComponent)].join("/");
 }
 
-/** The part of a query that selects by a field's value, which may be anything: names of roles are free text. */
+/** Return a field selector query. The value is escaped, because role names can contain any character. */
 export function where(field, value) {
   return `fieldSelector=${encodeURIComponent(`${field}=${value.replace(/[\\,=]/g, "\\$&")}`)}`;
 }
 
-/** In this page. */
+/** Return the UI link to an object. */
 export function link(kind, namespace, name, tab = "") {
   return ["#", kind.name, kind.namespaced ? namespace : "-", name, tab].filter(Boolean).map((part, at) => (at ? encodeURIComponent(part) : part)).join("/");
 }

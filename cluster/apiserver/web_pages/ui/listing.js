@@ -1,13 +1,13 @@
-// What the pages that are one table have in common: a heading with a count, and words where there are no rows.
+// The layout shared by list pages: a heading with a count, a table, and a placeholder for an empty table.
 
 import { el, update } from "./dom.js";
-import { number, t } from "./words.js";
+import { number, t } from "./i18n.js";
 
 export class Listing {
   #top = el("div", { class: "heading" });
   #place = el("div", { class: "fills" });
 
-  /** `what`: the name of its rows, for who may not read them. */
+  /** `what`: the name of the resource, for the permission error. */
   constructor(app, root, what) {
     this.app = app;
     this.what = what;
@@ -15,7 +15,7 @@ export class Listing {
     root.append(this.#top, this.#place);
   }
 
-  /** Those of `all` that somebody looks for. `store` tells whether they are all that there is. */
+  /** Show the records in `all` that match the search. `store` indicates whether the list is complete. */
   show(heading, table, all, store) {
     const found = all.filter((one) => this.app.matches(one));
     update(this.#top, heading, counted(found, all, store));
@@ -28,13 +28,13 @@ export class Listing {
   }
 }
 
-/** How many there are, and how many of them are shown. Nothing while the first are still to come: 0 would be wrong. */
+/** Return the shown and total counts. Nothing is shown before the first results, when 0 would be misleading. */
 function counted(found, all, store) {
   if ((!store.whole || store.state === "forbidden") && !all.length) return null;
   return el("p", { class: "count", role: "status" }, found.length === all.length ? number(all.length) : t("count.of", { n: number(found.length), all: number(all.length) }));
 }
 
-/** What stands where a list would be: that it comes, that it may not be read, or that there is nothing. */
+/** Return the placeholder for an empty list: loading, forbidden or no results. */
 export function placeholder(store, what, { filtered = false } = {}) {
   if (store.state === "forbidden") return el("p", { class: "nothing" }, t("list.forbidden", { what }));
   if (store.state === "refused") return el("p", { class: "nothing", role: "status" }, el("bdi", {}, store.detail));

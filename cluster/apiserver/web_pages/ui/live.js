@@ -1,4 +1,4 @@
-// The cluster as the page has it: each kind is followed from when a page first wants it, and kept.
+// The UI's cache of the cluster. Each kind is watched from the time a page first needs it.
 
 import { gathered } from "./dom.js";
 import { kindOf, path } from "./kinds.js";
@@ -6,17 +6,17 @@ import { WITH_STATE, eventRecord, plainRecord } from "./records.js";
 import { Store } from "./store.js";
 
 const RECORDS = new Map([...WITH_STATE, ["events", eventRecord]]);
-const AGAIN = 60_000; // ms until what was refused is asked for once more
+const RETRY_DELAY = 60_000; // ms before a forbidden resource is retried
 const USAGE_EVERY = 15_000;
 const FEEL_EVERY = 2500;
-const PATIENCE = 2000; // ms for the smallest answer there is
-const GIVEN_UP = 10_000; // ms of silence after which another server is looked for
+const PROBE_TIMEOUT = 2000; // timeout of the liveness probe, in ms
+const RECONNECT_AFTER = 10_000; // ms without a response before reconnecting, possibly to another server
 
 export class Live {
   #stores = new Map();
   #api;
 
-  /** `changed` is told, at most every few moments, that something is different. */
+  /** `changed` is called, in batches, when the data changes. */
   constructor(api, rights, { changed, signedOut }) {
     this.api = api;
     this.rights = rights;
@@ -27,26 +27,26 @@ export class Live {
     this.usage = null;
     this.heard = Date.now();
     this.isSilent = false;
-    this.#feel();
+    this.#probe();
   }
 
   /**
-   * Whether the apiserver is there. One that lost its power does not even say that its connections are gone, and what is
-   * on the page would look true for minutes.
+   * Probe the API server. A server that loses power does not close its connections, so stale data would otherwise look current
+   * for minutes.
    */
-  async #feel() {
+  async #probe() {
     while (!this.api.closed) {
       await new Promise((done) => setTimeout(done, FEEL_EVERY));
       if (document.hidden || this.api.closed) continue;
-      const answers = await this.api.answers("icon.svg", PATIENCE);
+      const answers = await this.api.answers("icon.svg", PROBE_TIMEOUT);
       if (answers) this.heard = Date.now();
-      else if (Date.now() - this.heard > GIVEN_UP) dispatchEvent(new Event("offline")); // connections begin anew
+      else if (Date.now() - this.heard > RECONNECT_AFTER) dispatchEvent(new Event("offline")); // force all connections to reconnect
       if (answers === this.isSilent || !answers) this.changed();
       this.isSilent = !answers;
     }
   }
 
-  /** Of one namespace, or of all. */
+  /** Set the scope to one namespace, or to all. */
   look(scope) {
     this.#api.close();
     this.#api = this.api.again();
@@ -60,7 +60,7 @@ export class Live {
     this.#api.close();
   }
 
-  /** All that is there of a kind. Its `state` is loading, live, waiting or forbidden. */
+  /** Return the store for a kind. Its `state` is loading, live, waiting or forbidden. */
   store(name) {
     const known = this.#stores.get(name);
     if (known) return known;
@@ -74,7 +74,7 @@ export class Live {
     return store;
   }
 
-  /** The worst state of what is followed, for the sign that tells whether the page is up to date. */
+  /** The worst state of all watches, for the connection indicator. */
   get state() {
     if (this.isSilent) return "waiting";
     const states = new Set([...this.#stores.values()].map((one) => one.state));
@@ -92,13 +92,13 @@ export class Live {
     try {
       if (!(await this.rights.may("list", kind, { namespace }))) {
         state("forbidden");
-        setTimeout(() => { if (!api.closed) this.#follow(name, store, api); }, AGAIN);
+        setTimeout(() => { if (!api.closed) this.#follow(name, store, api); }, RETRY_DELAY);
         return;
       }
-    } catch (fault) {
+    } catch (error) {
       if (api.closed) return;
-      if (fault.code === 401) { this.signedOut(); return; }
-      state("waiting", fault.message);
+      if (error.code === 401) { this.signedOut(); return; }
+      state("waiting", error.message);
       setTimeout(() => { if (!api.closed) this.#follow(name, store, api); }, 2000);
       return;
     }
@@ -114,7 +114,7 @@ export class Live {
 
   #metering = false;
 
-  /** CPU and memory in use by Pod and node, renewed while somebody looks; null where nobody measures. */
+  /** Return CPU and memory usage by Pod and node, refreshed while it is displayed, or null without metrics. */
   measured() {
     if (!this.#metering) {
       this.#metering = true;

@@ -1,15 +1,15 @@
-// The log of one container, line by line, also over a restart of whoever sends it.
+// Stream one container's log line by line, reconnecting after interruptions.
 
 import { path, kindOf } from "./kinds.js";
 
 const PROTOCOL = "base64.binary.k8s.io";
-const AGAIN = 2000; // ms
+const RETRY_DELAY = 2000; // ms
 
 export function logPath({ namespace, pod, container }, query) {
   return `${path(kindOf("pods"), namespace, pod, "log")}?${new URLSearchParams({ container, timestamps: "true", ...query })}`;
 }
 
-/** `2026-01-01T00:00:00.123Z text` as `{time, text}`. */
+/** Parse `2026-01-01T00:00:00.123Z text` into `{time, text}`. */
 export function lineOf(raw) {
   const at = raw.indexOf(" ");
   return at > 0 ? { time: raw.slice(0, at), text: raw.slice(at + 1).replace(/\u001b\[[0-9;?]*[A-Za-z]/g, "") } : { time: "", text: raw };
@@ -22,7 +22,7 @@ export class LogStream {
   #socket = null;
   #closed = false;
 
-  /** `source`: {namespace, pod, container}. `tell` has lines(source, lines) and trouble(source, text). */
+  /** `source`: {namespace, pod, container}. `tell` receives lines(source, lines) and trouble(source, text). */
   constructor(api, source, tail, tell) {
     this.api = api;
     this.source = source;
@@ -48,24 +48,24 @@ export class LogStream {
     this.#socket.onclose = () => {
       if (this.#closed) return;
       if (!opened) this.#ask();
-      this.timer = setTimeout(() => this.#open(tail), AGAIN);
+      this.timer = setTimeout(() => this.#open(tail), RETRY_DELAY);
     };
   }
 
-  /** Why there is no log: a refused WebSocket does not say it. */
+  /** Fetch the reason for a failure over HTTP, because a rejected WebSocket does not expose it. */
   async #ask() {
     try {
       await this.api.text(logPath(this.source, { tailLines: "1" }));
-    } catch (fault) {
-      if (fault.code === undefined) throw fault;
-      if (!this.#closed) this.tell.trouble(this.source, fault.message);
+    } catch (error) {
+      if (error.code === undefined) throw error;
+      if (!this.#closed) this.tell.trouble(this.source, error.message);
     }
   }
 
   #take(bytes) {
     const lines = (this.#rest + this.#decoder.decode(bytes, { stream: true })).split("\n");
     this.#rest = lines.pop();
-    // After a break the last second is sent once more.
+    // After a reconnect, the server repeats the last second of output.
     const fresh = lines.map(lineOf).filter((one) => one.time > this.#last || !one.time);
     if (!fresh.length) return;
     this.#last = fresh.at(-1).time || this.#last;

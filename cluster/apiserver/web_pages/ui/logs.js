@@ -1,13 +1,13 @@
-// What containers print: of one Pod, or of all Pods of a workload together.
+// The log viewer, for one Pod or all Pods of a workload.
 
 import { el, fill, foreign, gathered, update } from "./dom.js";
 import { kindOf, path, where } from "./kinds.js";
 import { LogStream, lineOf, logPath } from "./log_stream.js";
-import { action, download, say } from "./parts.js";
-import { number, t } from "./words.js";
+import { action, download, say } from "./components.js";
+import { number, t } from "./i18n.js";
 
 const KEPT = 5000; // lines
-const CHUNK = 200; // lines of one element: those out of sight cost nothing
+const CHUNK = 200; // lines per element; off-screen elements are not rendered
 const STREAMS = 60;
 const TAIL = 1000;
 
@@ -49,7 +49,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
     .flatMap((pod) => [...(pod.spec.initContainers ?? []), ...pod.spec.containers].map((one) => ({ namespace, pod: pod.metadata.name, container: one.name })))
     .filter((one) => !options.container || one.container === options.container);
 
-  /** One stream for each container that is wanted, none for others. */
+  /** Open a stream for each selected container and close the others. */
   function arrange() {
     if (!mayRead || options.previous) return;
     const wanted = new Map(sources().slice(0, STREAMS).map((one) => [keyOf(one), one]));
@@ -80,8 +80,8 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
       try {
         const text = await api.text(logPath(source, { previous: "true", tailLines: String(TAIL) }));
         return text.split("\n").filter(Boolean).map((raw) => ({ ...lineOf(raw), source }));
-      } catch (fault) {
-        if (fault.code === undefined) throw fault;
+      } catch (error) {
+        if (error.code === undefined) throw error;
         return [];
       }
     }));
@@ -92,7 +92,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
   }
 
   const flush = gathered(() => {
-    // Several containers' lines come in pieces: within a moment they are put in the order of time.
+    // Lines from several containers arrive in chunks, so sort each batch by time.
     fresh.sort((a, b) => (a.time < b.time ? -1 : a.time > b.time ? 1 : 0));
     const isFollowing = isAtEnd();
     lines.push(...fresh);
@@ -131,7 +131,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
     return [text.slice(0, at), el("mark", {}, text.slice(at, end)), text.slice(end)];
   }
 
-  /** What tells it from the others: the end of a Pod's name, and the container where there are several. */
+  /** Return a short label for a source: the Pod name's suffix, and the container if there are several. */
   function short({ pod, container }) {
     const { containers = [], initContainers = [] } = pods[0]?.spec ?? {};
     const own = pod.startsWith(`${name}-`) ? pod.split("-").at(-1) : pod;
@@ -147,7 +147,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
   async function save() {
     const all = sources();
     const texts = await Promise.all(all.map(async (source) => {
-      const text = await api.text(logPath(source, options.previous ? { previous: "true" } : {})).catch((fault) => `${fault.message}\n`);
+      const text = await api.text(logPath(source, options.previous ? { previous: "true" } : {})).catch((error) => `${error.message}\n`);
       return all.length > 1 ? `==> ${source.pod}/${source.container} <==\n${text}` : text;
     }));
     download(`${name}.log`, texts.join("\n"));
@@ -225,7 +225,7 @@ export function logsTab(app, root, { kind, namespace, name, api }) {
 const BAD = /\b(ERROR|FATAL|PANIC|CRITICAL|SEVERE)\b|\blevel"?[=:] ?"?(error|fatal|panic|critical)\b|^\[?(error|fatal)\b|^[EF]\d{4} |^Traceback /;
 const WARN = /\bWARN(ING)?\b|\blevel"?[=:] ?"?warn|^\[?warn|^W\d{4} /;
 
-/** What a line says about itself. */
+/** Guess a line's severity from its text. */
 export function toneOf(text) {
   const start = text.slice(0, 400);
   return BAD.test(start) ? "bad" : WARN.test(start) ? "warn" : null;
@@ -235,7 +235,7 @@ function keyOf({ pod, container }) {
   return `${pod}/${container}`;
 }
 
-/** A selector as a query has it. */
+/** Format a label selector for a query. */
 export function selectorText({ matchLabels = {}, matchExpressions = [] }) {
   const one = ({ key, operator, values = [] }) => ({ In: `${key} in (${values.join(",")})`, NotIn: `${key} notin (${values.join(",")})`, Exists: key, DoesNotExist: `!${key}` })[operator];
   return [...Object.entries(matchLabels).map(([key, value]) => `${key}=${value}`), ...matchExpressions.map(one)].join(",");

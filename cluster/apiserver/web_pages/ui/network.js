@@ -1,15 +1,15 @@
-// Ingresses and Services: all ways in as a table, and each of them by itself.
+// The network page, and the details of Ingresses and Services.
 
 import { el, foreign } from "./dom.js";
 import { kindOf, link } from "./kinds.js";
 import { Listing } from "./listing.js";
-import { facts, mark, section } from "./parts.js";
+import { facts, mark, section } from "./components.js";
 import { podList } from "./pod_list.js";
 import { SERVICE, outside, pathsOf, routes, serviceStates } from "./routes.js";
 import { Table, namespaceColumn, stateColumn } from "./table.js";
-import { t } from "./words.js";
+import { t } from "./i18n.js";
 
-/** As `serviceStates`, of what the page knows; it says of none that it is broken before all are there. */
+/** Return `serviceStates` for the cached data. No Service is reported as broken until the lists are complete. */
 export function statesNow(live) {
   const stores = ["services", "endpointslices"].map((one) => live.store(one));
   return stores.every((one) => one.whole) ? serviceStates(...stores.map((one) => [...one.all.values()])) : () => ({ word: "unknown", tone: "quiet" });

@@ -1,14 +1,14 @@
-// The machines: how they do, and how full they are.
+// Node status and capacity.
 
 import { el, foreign } from "./dom.js";
 import { kindOf, link } from "./kinds.js";
 import { Listing } from "./listing.js";
-import { conditions, facts, gauge, meter, section } from "./parts.js";
+import { conditions, facts, gauge, meter, section } from "./components.js";
 import { podList } from "./pod_list.js";
 import { bytes, cores } from "./quantities.js";
 import { nodeRecord } from "./records.js";
 import { Table, ageColumn, nameColumn, stateColumn } from "./table.js";
-import { number, t } from "./words.js";
+import { number, t } from "./i18n.js";
 
 const IDLE = { pods: 0, cpu: { asked: 0 }, memory: { asked: 0 } };
 
@@ -44,7 +44,7 @@ export function nodesPage(app, root) {
   return { title: t("nav.nodes"), draw, finds: () => table.top() };
 }
 
-/** CPU, memory and Pods of one node or of all. `load`: as `loads` has it; of `all` what is not known is 0. */
+/** Render the CPU, memory and Pod capacity of one or all nodes. `load` comes from `loads`; unknown totals in `all` are 0. */
 export function capacity(load, all) {
   const of = (resource, amount, shown) => (all[resource] ? t("capacity.of", { amount: shown(amount), all: shown(all[resource]) }) : shown(amount));
   const row = (title, resource, shown) => {
@@ -71,7 +71,7 @@ export function nodeFacts(app, node, charts) {
   ];
 }
 
-/** By node: how many Pods, and what they ask for and use. */
+/** Return each node's Pod count, requests and usage. */
 function loads(pods, usage) {
   const found = new Map();
   for (const pod of pods) {

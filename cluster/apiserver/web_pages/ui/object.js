@@ -1,4 +1,4 @@
-// The page of one object: what it is and how it does, with a tab for each thing one wants to know.
+// The page of one object: its name, state and tabs.
 
 import { Actions } from "./actions.js";
 import { el, foreign, update } from "./dom.js";
@@ -6,18 +6,18 @@ import { eventsTab } from "./events.js";
 import { kindOf, link, path, where } from "./kinds.js";
 import { logsTab } from "./logs.js";
 import { statesNow } from "./network.js";
-import { mark, why } from "./parts.js";
+import { mark, why } from "./components.js";
 import { WITH_STATE } from "./records.js";
 import { summaryTab } from "./summary.js";
-import { stateNow, worstStates } from "./troubles.js";
+import { stateNow, worstStates } from "./problems.js";
 import { terminalTab } from "./terminal.js";
-import { t } from "./words.js";
+import { t } from "./i18n.js";
 import { yamlTab } from "./yaml.js";
 
 const TABS = { summary: summaryTab, logs: logsTab, terminal: terminalTab, events: eventsTab, yaml: yamlTab };
 const RUNS = new Set(["deployments", "statefulsets", "daemonsets", "replicasets", "jobs"]);
 
-/** For the mark beside the name; null for kinds that have no state. */
+/** Return the record for the status indicator, or null for kinds without a state. */
 function recordOf(app, kind, object) {
   if (kind.name === "services") return { state: statesNow(app.live)(object.metadata.namespace, object.metadata.name) };
   return WITH_STATE.get(kind.name)?.(object) ?? null;

@@ -1,14 +1,14 @@
-// The first page: what needs somebody, how full the cluster is, and what it warned of last.
+// The overview page: problems, capacity and recent warnings.
 
 import { el, foreign, update } from "./dom.js";
 import { History } from "./history.js";
 import { WORKLOADS, byKind, kindOf, link } from "./kinds.js";
 import { statesNow } from "./network.js";
 import { capacity } from "./nodes.js";
-import { section, why } from "./parts.js";
+import { section, why } from "./components.js";
 import { fullestQuotas } from "./quotas.js";
-import { otherTroubles, troubles } from "./troubles.js";
-import { age, number, stamp, t } from "./words.js";
+import { otherProblems, troubles } from "./problems.js";
+import { age, number, stamp, t } from "./i18n.js";
 
 const SHOWN = 8;
 const WARNINGS = 5;
@@ -32,7 +32,7 @@ export function overviewPage(app, root) {
     const isKnown = JUDGED.map((one) => app.live.store(one)).every((one) => one.whole || one.state === "forbidden");
     const usage = app.live.measured();
     const ingresses = of("ingresses");
-    const others = otherTroubles({ claims: of("persistentvolumeclaims"), scalers: of("horizontalpodautoscalers"), ingresses, events: of("events"), stateOf: ingresses.length ? statesNow(app.live) : null });
+    const others = otherProblems({ claims: of("persistentvolumeclaims"), scalers: of("horizontalpodautoscalers"), ingresses, events: of("events"), stateOf: ingresses.length ? statesNow(app.live) : null });
     const found = troubles({ pods: of("pods"), workloads, nodes: of("nodes"), others });
     const shown = all ? found : found.slice(0, SHOWN);
     const sentence = found.length ? t("overview.needs", { n: found.length }) : isKnown ? t("overview.well") : t("overview.looking");
@@ -66,7 +66,7 @@ function trouble(one) {
 
 const isRecent = (change) => change && Date.now() - Date.parse(change.time) < DAY;
 
-/** What somebody did to workloads of late: most troubles begin with a change. */
+/** Render recent changes to workloads, the most common cause of problems. */
 function changes(workloads) {
   const found = workloads.filter((one) => !one.owner && isRecent(one.changed)).sort((a, b) => (a.changed.time < b.changed.time ? 1 : -1)).slice(0, CHANGES);
   return found.length ? section(t("overview.changes"), el("ul", { class: "events" }, found.map((one) => el("li", { "data-key": one.key }, stamp(one.changed.time, { plain: true }),
@@ -86,7 +86,7 @@ function room(pods, nodes, usage) {
 
 function warnings(events) {
   if (events.state === "forbidden") return null;
-  const same = new Map(); // of what says the same about many objects the latest is told
+  const same = new Map(); // show only the latest of identical warnings
   for (const one of [...events.all.values()].filter((each) => each.type !== "Normal").sort((a, b) => (a.time < b.time ? 1 : -1))) {
     const key = `${one.reason} ${one.message.replaceAll(one.about.name, "").replace(/\([-0-9a-f]{36}\)/, "")}`;
     if (same.has(key)) same.get(key).more.add(one.about.name);

@@ -1,11 +1,11 @@
-// Some Pods, each with its state and what it uses.
+// A list of Pods with their state and resource usage.
 
 import { el, foreign } from "./dom.js";
 import { kindOf, link } from "./kinds.js";
-import { mark, why } from "./parts.js";
+import { mark, why } from "./components.js";
 import { bytes, cores } from "./quantities.js";
-import { stateNow } from "./troubles.js";
-import { stamp, t } from "./words.js";
+import { stateNow } from "./problems.js";
+import { stamp, t } from "./i18n.js";
 
 export function podList(pods, usage, { isOfNode = false } = {}) {
   if (!pods.length) return el("p", { class: "nothing" }, t("summary.noPods"));

@@ -1,14 +1,14 @@
-// What namespaces use of what they are allowed.
+// ResourceQuota usage.
 
 import { el, foreign } from "./dom.js";
 import { kindOf, link } from "./kinds.js";
-import { gauge, section } from "./parts.js";
+import { gauge, section } from "./components.js";
 import { quantity } from "./quantities.js";
-import { t } from "./words.js";
+import { t } from "./i18n.js";
 
 const SHOWN = 6;
 
-/** `[{key, used, hard, share}]`, the fullest first. */
+/** Return a quota's limits as `[{key, used, hard, share}]`, most used first. */
 function limits(quota) {
   const { hard = {}, used = {} } = quota.status ?? {};
   return Object.keys(hard).map((key) => ({ key, used: used[key] ?? "0", hard: hard[key], share: quantity(used[key]) / (quantity(hard[key]) || 1) })).sort((a, b) => b.share - a.share);
@@ -20,7 +20,7 @@ export function quotaFacts(_, quota) {
   return section(t("quota.title"), el("div", { class: "gauges" }, limits(quota).map((one) => row(foreign(one.key, 253), one))));
 }
 
-/** For the overview: what is nearest to its limit in each of them; null where there is none. */
+/** Render each quota's most used limit for the overview, or null if there are no quotas. */
 export function fullestQuotas(records) {
   const found = records.map((one) => [one, limits(one.object)[0]]).filter(([, limit]) => limit).sort(([, a], [, b]) => b.share - a.share).slice(0, SHOWN);
   const title = ({ namespace, name }, { key }) => [el("a", { href: link(kindOf("resourcequotas"), namespace, name) }, foreign(namespace, 63)), " ", foreign(key, 253)];

@@ -1,4 +1,4 @@
-// What lists need of objects, and nothing else: thousands of them are kept. Pure.
+// Reduce objects to the fields that lists need, because thousands are cached. Pure.
 
 import { podState } from "./causes.js";
 import { WORKLOADS } from "./kinds.js";
@@ -12,7 +12,7 @@ function common(kind, object) {
 
 export const controllerOf = ({ metadata }) => (metadata.ownerReferences ?? []).find((one) => one.controller);
 
-/** What a Pod belongs to: of a Deployment it is a ReplicaSet with its name and a hash, of a CronJob a Job with a time. */
+/** Return a Pod's workload. A Deployment is derived from the ReplicaSet's name, and a CronJob from the Job's name. */
 export function ownerOf(pod) {
   const owner = controllerOf(pod);
   if (!owner) return null;
@@ -46,13 +46,13 @@ export function podRecord(pod) {
     limits: resources(containers, "limits"),
     isDone: pod.status?.phase === "Succeeded" || pod.status?.phase === "Failed",
     claims: (pod.spec?.volumes ?? []).map((one) => one.persistentVolumeClaim?.claimName).filter(Boolean),
-    // Time alone makes a slow start of what is on its way: then it is told from the object once more.
+    // Keep the object: a starting Pod becomes a slow start over time, so its state must be recomputed.
     object: state.tone === "good" ? null : pod,
     state,
   };
 }
 
-/** `{time, by}`: when somebody last changed what is asked for, and with what. What controllers do on their own is no change. */
+/** Return `{time, by}` for the last change to the spec and its field manager, ignoring controllers. */
 function lastChange({ metadata }) {
   const isOne = ({ subresource = "", manager, fieldsV1 = {} }) => "f:spec" in fieldsV1 && (!subresource || (subresource === "scale" && manager !== "kube-controller-manager"));
   const [last] = (metadata.managedFields ?? []).filter(isOne).sort((a, b) => (a.time < b.time ? 1 : -1));
@@ -68,11 +68,11 @@ const COUNTS = {
   cronjobs: (_spec, status) => [(status.active ?? []).length, (status.active ?? []).length, 0],
 };
 
-/** `{word, tone, cause}` of what has Pods. */
+/** Return a workload's state as `{word, tone, cause}`. */
 function workloadState(kind, object, wanted, ready, updated) {
   const { spec = {}, status = {} } = object;
   const condition = (type, value) => (status.conditions ?? []).find((one) => one.type === type && one.status === value);
-  const fault = condition("ReplicaFailure", "True") ?? condition("Progressing", "False");
+  const error = condition("ReplicaFailure", "True") ?? condition("Progressing", "False");
   if (object.metadata.deletionTimestamp) return { word: "deleting", tone: "quiet", cause: null };
   if (kind === "cronjobs") return { word: spec.suspend ? "suspended" : "scheduled", tone: spec.suspend ? "quiet" : "good", cause: null };
   if (kind === "jobs") {
@@ -81,9 +81,9 @@ function workloadState(kind, object, wanted, ready, updated) {
     if (condition("Complete", "True")) return { word: "finished", tone: "quiet", cause: null };
     return { word: spec.suspend ? "suspended" : "running", tone: spec.suspend ? "quiet" : "good", cause: null };
   }
-  if (fault && fault.reason !== "DeploymentPaused") {
-    const key = fault.type === "ReplicaFailure" ? "cause.noPods" : "cause.stuck";
-    return { word: "notReady", tone: "bad", cause: { key, given: {}, said: fault.message ?? "" }, since: fault.lastTransitionTime };
+  if (error && error.reason !== "DeploymentPaused") {
+    const key = error.type === "ReplicaFailure" ? "cause.noPods" : "cause.stuck";
+    return { word: "notReady", tone: "bad", cause: { key, given: {}, said: error.message ?? "" }, since: error.lastTransitionTime };
   }
   if (wanted === 0) return { word: "scaledToZero", tone: "quiet", cause: null };
   const isRolling = (status.observedGeneration ?? 0) < (object.metadata.generation ?? 0) || updated < wanted;
@@ -167,22 +167,22 @@ export function claimRecord(claim) {
 }
 
 export function scalerRecord(scaler) {
-  const fault = (scaler.status?.conditions ?? []).find((one) => one.status === "False" && ["AbleToScale", "ScalingActive"].includes(one.type));
-  const isOff = fault?.reason === "ScalingDisabled";
-  const cause = fault && !isOff ? { key: "cause.notScaling", given: {}, said: fault.message ?? "" } : null;
+  const error = (scaler.status?.conditions ?? []).find((one) => one.status === "False" && ["AbleToScale", "ScalingActive"].includes(one.type));
+  const isOff = error?.reason === "ScalingDisabled";
+  const cause = error && !isOff ? { key: "cause.notScaling", given: {}, said: error.message ?? "" } : null;
   return {
     ...common("horizontalpodautoscalers", scaler),
     object: scaler,
-    state: { word: isOff ? "scaledToZero" : fault ? "notScaling" : "scaling", tone: isOff ? "quiet" : fault ? "warn" : "good", cause, since: fault?.lastTransitionTime },
+    state: { word: isOff ? "scaledToZero" : error ? "notScaling" : "scaling", tone: isOff ? "quiet" : error ? "warn" : "good", cause, since: error?.lastTransitionTime },
   };
 }
 
-/** Of a kind that the page knows no more about than its name. */
+/** Return the record function for a kind of which the UI shows only the name. */
 export function plainRecord(kind) {
   return (object) => ({ ...common(kind, object), object });
 }
 
-/** What makes the record of an object, for the kinds that have a state. */
+/** The record function of each kind that has a state. */
 export const WITH_STATE = new Map([
   ["pods", podRecord], ["nodes", nodeRecord], ["persistentvolumeclaims", claimRecord], ["horizontalpodautoscalers", scalerRecord],
   ...[...WORKLOADS, "replicasets"].map((kind) => [kind, workloadRecord(kind)]),

@@ -1,14 +1,14 @@
-// The pages of Helm's releases: all of them, and one with its workloads and its history. Helm alone changes them.
+// The read-only Helm pages: the list of releases, and one release with its workloads and history.
 
 import { Data, copy } from "./data.js";
 import { el, foreign, gathered, update } from "./dom.js";
 import { Contents, releases } from "./helm.js";
 import { WORKLOADS, kindOf, link } from "./kinds.js";
 import { Listing, placeholder } from "./listing.js";
-import { action, facts, mark, section } from "./parts.js";
-import { Polled } from "./polled.js";
+import { action, facts, mark, section } from "./components.js";
+import { Polled } from "./polling.js";
 import { Table, nameColumn, namespaceColumn, stateColumn } from "./table.js";
-import { stamp, t } from "./words.js";
+import { stamp, t } from "./i18n.js";
 
 const NAME = /^[a-z0-9]([-a-z0-9.]{0,61}[a-z0-9])?$/;
 const SHOWN = 10;
@@ -17,7 +17,7 @@ export function releasesPage(app, root, [, namespace, name]) {
   return name ? oneRelease(app, root, namespace, name) : allReleases(app, root);
 }
 
-/** The releases at once, and what the revisions that `wanted` picks hold as it comes. */
+/** Poll the releases, and load the contents of the revisions that `wanted` selects in the background. */
 function followed(app, { namespace, name = "" }, wanted, draw) {
   const contents = new Contents();
   const found = new Polled(app, async (api) => {
@@ -63,7 +63,7 @@ function oneRelease(app, root, namespace, name) {
       return;
     }
     const { chart, application, description, notes, values, isUnreadable } = held(newest);
-    // Both may hold passwords.
+    // Values and notes may contain passwords.
     const secrets = Object.entries({ values, notes }).filter(([, text]) => text).map(([key, text]) => data.entry(t(`helm.${key}`), text, new Blob([text]).size));
     update(root, head, el("div", { class: "summary" },
       section(t("summary.about"), isUnreadable ? el("p", { class: "nothing" }, t("helm.unreadable")) : null,
@@ -80,7 +80,7 @@ function oneRelease(app, root, namespace, name) {
 
   function past(one, at) {
     const { chart, description } = held(one);
-    const mayGoBack = at && one.state.word !== "failed" && NAME.test(name) && Number.isInteger(one.number); // it is pasted into a shell
+    const mayGoBack = at && one.state.word !== "failed" && NAME.test(name) && Number.isInteger(one.number); // the command is pasted into a shell
     return el("li", { "data-key": one.number }, el("span", { class: "number" }, t("revisions.number", { n: one.number })),
       el("span", {}, foreign(chart, 200), " ", el("span", { class: one.state.tone === "bad" ? "error" : "hint" }, foreign(description, 400))), stamp(one.created),
       mayGoBack ? action(t("helm.rollBack"), () => copy(`helm rollback -n ${one.namespace} ${name} ${one.number}`)) : mark(one.state));

@@ -1,10 +1,10 @@
-// What a workload was before, and the way back.
+// A workload's revision history and rollback.
 
-import { revisions, rollBack } from "./changes.js";
+import { revisions, rollBack } from "./operations.js";
 import { el, foreign } from "./dom.js";
 import { kindOf } from "./kinds.js";
-import { action, ask, say, section } from "./parts.js";
-import { stamp, t } from "./words.js";
+import { action, ask, say, section } from "./components.js";
+import { stamp, t } from "./i18n.js";
 
 const SHOWN = 10;
 export const REVISED = new Set(["deployments", "statefulsets", "daemonsets"]);
@@ -19,7 +19,7 @@ export class Revisions {
     this.redraw = redraw;
   }
 
-  /** Asked for when the workload changes. */
+  /** Render the revisions, reloading them when the workload changes. */
   show(object) {
     if (this.#of !== object.metadata.generation) {
       this.#of = object.metadata.generation;
@@ -49,9 +49,9 @@ export class Revisions {
     try {
       await rollBack(api, this.target, one);
       say(t("revisions.done", { name, n: one.number }), "good");
-    } catch (fault) {
-      if (fault.code === undefined) throw fault;
-      say(fault.message, "bad");
+    } catch (error) {
+      if (error.code === undefined) throw error;
+      say(error.message, "bad");
     }
   }
 }

@@ -1,18 +1,18 @@
-// The ways from a host name over a Service to its Pods, and which link of them is broken. Pure.
+// Trace routes from a host name through a Service to its Pods, and find the broken link. Pure.
 
 import { kindOf, link } from "./kinds.js";
 
 export const SERVICE = "kubernetes.io/service-name";
 const OTHER_PROXY = "service.kubernetes.io/service-proxy-name";
 
-/** What tells the state of a Service by its namespace and name. Both are records. */
+/** Return a function that gives a Service's state by namespace and name. Both arguments are lists of records. */
 export function serviceStates(services, slices) {
   const endpoints = new Map();
   for (const { object } of slices) {
     const key = `${object.metadata.namespace}/${object.metadata.labels?.[SERVICE] ?? ""}`;
     const sum = endpoints.get(key) ?? { ready: new Set(), all: new Set() };
     for (const one of object.endpoints ?? []) {
-      const who = one.targetRef?.name ?? one.addresses?.[0]; // a Pod is in a slice of each family
+      const who = one.targetRef?.name ?? one.addresses?.[0]; // a dual-stack Pod is in one slice per IP family
       sum.all.add(who);
       if (one.conditions?.ready !== false) sum.ready.add(who);
     }
@@ -26,13 +26,13 @@ export function serviceStates(services, slices) {
     if (type === "ExternalName") return { word: "external", tone: "quiet" };
     const [ready, all] = ["ready", "all"].map((one) => endpoints.get(`${namespace}/${name}`)?.[one].size ?? 0);
     if (ready) return { word: "answering", tone: ready < all ? "warn" : "good", given: { ready, all } };
-    // As the cluster's DNS is, which every node answers by itself.
+    // For example the cluster DNS Service, which every node serves locally.
     if (!selector && service.metadata.labels?.[OTHER_PROXY]) return { word: "otherProxy", tone: "quiet" };
     return { word: all ? "noneReady" : selector ? "noPods" : "noEndpoints", tone: "bad" };
   };
 }
 
-/** `[{from, name, service, state}]` of an Ingress. */
+/** Return an Ingress's paths as `[{from, name, service, state}]`. */
 export function pathsOf({ metadata, spec = {} }, stateOf) {
   const ofRules = (spec.rules ?? []).flatMap((rule) => (rule.http?.paths ?? []).map((one) => [`${rule.host ?? "*"}${one.path ?? "/"}`, one.backend]));
   return [...ofRules, ...(spec.defaultBackend ? [["*", spec.defaultBackend]] : [])].map(([from, { service, resource }]) => (service
@@ -42,7 +42,7 @@ export function pathsOf({ metadata, spec = {} }, stateOf) {
 
 export const outside = (object) => (object.status?.loadBalancer?.ingress ?? []).map((one) => one.ip ?? one.hostname).join(", ");
 
-/** Each way in: `{from, service, namespace, state, href}`. */
+/** Return all external routes as `{from, service, namespace, state, href}`. */
 export function routes(ingresses, services, stateOf) {
   const ofIngress = (one) => pathsOf(one.object, stateOf).map((each, at) => ({
     ...each, key: `${one.key} ${at}`, namespace: one.namespace, searched: `${one.searched} ${each.from} ${each.name}`.toLowerCase(), href: link(kindOf("ingresses"), one.namespace, one.name),

@@ -1,13 +1,12 @@
-// What programs write to a terminal, as a screen of characters: the part of xterm's language that vi, less, top and shells
-// use. Pure: no element is touched here.
+// A terminal emulator for the subset of xterm that vi, less, top and shells use. Pure: it does not touch the DOM.
 
-const KEPT = 1000; // lines above the screen
+const KEPT = 1000; // scrollback lines
 const BLANK = [" ", ""];
 const COLOURS = 8;
 
 export class Screen {
   constructor(columns, rows, answer) {
-    this.answer = answer; // what the program asked for: where the cursor is, what this terminal can do
+    this.answer = answer; // replies to the program's queries, such as the cursor position
     this.above = [];
     this.columns = columns;
     this.rows = rows;
@@ -16,7 +15,7 @@ export class Screen {
 
   reset() {
     this.lines = Array.from({ length: this.rows }, () => this.#blankLine());
-    this.other = null; // the usual screen, while a program has one of its own
+    this.other = null; // the main screen, while the alternate screen is active
     [this.x, this.y, this.top, this.bottom] = [0, 0, 0, this.rows - 1];
     this.saved = { x: 0, y: 0, style: {} };
     this.style = {};
@@ -24,8 +23,8 @@ export class Screen {
     this.wraps = true;
     this.inserts = false;
     this.showsCursor = true;
-    this.keypad = false; // arrows are sent as programs on the whole screen want them
-    this.bracketed = false; // whether pasted text is marked as such
+    this.keypad = false; // application cursor key mode
+    this.bracketed = false; // bracketed paste mode
     this.rest = "";
   }
 
@@ -61,7 +60,7 @@ export class Screen {
       if (character === "\u001b") {
         const used = this.#escape(text, at);
         if (!used) {
-          this.rest = text.slice(at, at + 4096); // the end of it comes with the next piece
+          this.rest = text.slice(at, at + 4096); // the sequence continues in the next chunk
           return;
         }
         at += used;
@@ -105,7 +104,7 @@ export class Screen {
     }
     const line = this.lines[this.y];
     const cells = width === 2 ? [[character, this.look], ["", this.look]] : [[character, this.look]];
-    if (!line[this.x][0]) line[this.x - 1] = BLANK; // half of a wide one is none
+    if (!line[this.x][0]) line[this.x - 1] = BLANK; // clear the other half of a wide character
     if (!this.inserts && line[this.x + width]?.[0] === "") line[this.x + width] = BLANK;
     line.splice(this.x, this.inserts ? 0 : width, ...cells);
     line.length = this.columns;
@@ -117,7 +116,7 @@ export class Screen {
     else this.y = Math.min(this.rows - 1, this.y + 1);
   }
 
-  /** Lines between the margins go up by `count`, or down when it is negative. */
+  /** Scroll the lines between the margins up by `count`, or down if it is negative. */
   #scroll(count, from = this.top) {
     for (let done = 0; done < Math.min(Math.abs(count), this.rows); done += 1) {
       if (count > 0) {
@@ -131,7 +130,7 @@ export class Screen {
     }
   }
 
-  /** Returns how much it took; 0 when its end is not there yet. */
+  /** Process an escape sequence and return its length, or 0 if it is incomplete. */
   #escape(text, at) {
     const next = text[at + 1];
     if (next === undefined) return 0;
@@ -207,7 +206,7 @@ export class Screen {
       case "m": this.#colour(numbers); break;
       case "h": case "l": if (first === 4) this.inserts = letter === "h"; break;
       case "?h": case "?l": for (const one of numbers) this.#mode(one, letter === "h"); break;
-      default: // what this screen has not
+      default: // unsupported sequence
     }
   }
 
@@ -266,7 +265,7 @@ export class Screen {
   }
 }
 
-/** One of 256 colours as the nearest of the eight that the page has for day and night; greys are the usual one. */
+/** Map one of 256 colours to the nearest of the theme's eight. Greys map to the default colour. */
 function basic(number) {
   if (number < 16) return String(number % COLOURS);
   if (number >= 232) return "";

@@ -1,15 +1,15 @@
-// Claims, the volumes behind them, how full they are, and the Pods that use them.
+// The storage page: claims, their volumes and usage, and the Pods that use them.
 
 import { el, foreign } from "./dom.js";
-import { Fullness } from "./fullness.js";
+import { Fullness } from "./volume_usage.js";
 import { kindOf, link } from "./kinds.js";
 import { Listing } from "./listing.js";
-import { facts, mark, meter, section } from "./parts.js";
+import { facts, mark, meter, section } from "./components.js";
 import { podList } from "./pod_list.js";
 import { bytes } from "./quantities.js";
 import { claimRecord } from "./records.js";
 import { Table, ageColumn, nameColumn, namespaceColumn, stateColumn } from "./table.js";
-import { percent, t } from "./words.js";
+import { percent, t } from "./i18n.js";
 
 export function storagePage(app, root) {
   let users = new Map();

@@ -1,24 +1,24 @@
-// What an object is: the facts that people ask for first, and its Pods.
+// An object's summary tab: its main details and its Pods.
 
 import { bindingFacts, roleFacts } from "./access.js";
 import { autoscalerFacts, autoscalerOf } from "./autoscaler.js";
 import { Data, copy } from "./data.js";
 import { el, foreign, update } from "./dom.js";
-import { Fullness } from "./fullness.js";
+import { Fullness } from "./volume_usage.js";
 import { HAVE_HISTORY, History } from "./history.js";
 import { byKind, kindOf, link, where } from "./kinds.js";
 import { ingressFacts, serviceFacts } from "./network.js";
 import { nodeFacts } from "./nodes.js";
-import { action, conditions, facts, mark, section } from "./parts.js";
+import { action, conditions, facts, mark, section } from "./components.js";
 import { podList } from "./pod_list.js";
-import { Polled } from "./polled.js";
-import { printed } from "./printed.js";
+import { Polled } from "./polling.js";
+import { printed } from "./printer_columns.js";
 import { bytes, cores, quantity } from "./quantities.js";
 import { quotaFacts } from "./quotas.js";
 import { ownerOf, podRecord, workloadRecord } from "./records.js";
 import { REVISED, Revisions } from "./revisions.js";
 import { claimFacts } from "./storage.js";
-import { number, stamp, t } from "./words.js";
+import { number, stamp, t } from "./i18n.js";
 
 const HAS_SCALER = new Set(["deployments", "statefulsets", "replicasets"]);
 const FACTS = {
@@ -38,7 +38,7 @@ export function summaryTab(app, root, target) {
   return { draw, close: own.close };
 }
 
-/** `{show(object), close}` of what is said of this kind alone. */
+/** Return `{show(object), close}` for the sections specific to this kind. */
 function ownParts(app, target, redraw) {
   const { kind } = target;
   if (Object.hasOwn(FACTS, kind.name)) return { show: (object) => FACTS[kind.name](app, object) };
@@ -62,7 +62,7 @@ function ownParts(app, target, redraw) {
   return { show, close: () => history?.close() };
 }
 
-/** What `kubectl get` would print of it, and its conditions. */
+/** Render the `kubectl get` columns and the conditions of an object of any kind. */
 function anyKind(app, { kind, namespace, name }, redraw) {
   const found = new Polled(app, async (api) => (await app.rights.may("list", kind, { namespace }) ? printed(api, kind, namespace, where("metadata.name", name)) : null), redraw, 5000);
   const show = (object) => {
@@ -72,7 +72,7 @@ function anyKind(app, { kind, namespace, name }, redraw) {
   return { show, close: () => found.close() };
 }
 
-/** The Pods of a workload, from those that the page has anyway. */
+/** Return a workload's Pods from the cache. */
 function podsOf(app, { metadata: { namespace, name } }, { kind }) {
   const isOwn = (pod) => (kind === "ReplicaSet" ? pod.controller === name : pod.owner?.kind === kind && pod.owner.name === name);
   return section(t("pods"), podList([...app.live.store("pods").all.values()].filter((one) => one.namespace === namespace && isOwn(one)), app.live.measured()));
@@ -124,7 +124,7 @@ function podFacts(app, pod) {
   ];
 }
 
-/** A browser has no ports of this machine to give: the command that does it is one paste away. */
+/** Offer a `kubectl port-forward` command to copy, because a browser cannot open local ports. */
 function forward({ metadata }, port) {
   return action(t("summary.forward"), () => copy(`kubectl port-forward -n ${metadata.namespace} pod/${metadata.name} ${port}`), { small: true });
 }

@@ -1,11 +1,11 @@
-// A table of any length, of which only the rows in sight are elements. Arrows move, Enter opens, a heading sorts; who
-// comes back from a row finds the table as it was.
+// A virtualized table that renders only the visible rows. Arrow keys move, Enter opens a row, and a heading sorts. The table's
+// state is restored when the user navigates back.
 
 import { el, fill, foreign, update } from "./dom.js";
-import { mark } from "./parts.js";
-import { stamp, t } from "./words.js";
+import { mark } from "./components.js";
+import { stamp, t } from "./i18n.js";
 
-const MARGIN = 8; // rows above and below those in sight
+const MARGIN = 8; // rows rendered above and below the visible ones
 const ORDER = { bad: 0, warn: 1, quiet: 2, good: 3 };
 const collator = new Intl.Collator("en", { numeric: true });
 
@@ -13,13 +13,13 @@ export class Table {
   #items = [];
   #active = "";
   #sorted = { by: "", down: false };
-  #left = null; // how it was when somebody went on from here
-  #drawn = ""; // what was in sight when it was drawn last
+  #left = null; // the state when the user navigated away
+  #drawn = ""; // the visible range at the last render
 
   /**
-   * `columns`: `{key, label, cell(item), value(item), wide, end, minor, spare}`. `value` is what it sorts by; `wide` its
-   * share of the width; `end` for numbers; a `minor` one is left away on a phone, a `spare` one on a tablet too.
-   * `href(item)`: where a row leads.
+   * `columns`: `{key, label, cell(item), value(item), wide, end, minor, spare}`. `value` is the sort key, `wide` the relative
+   * width, and `end` right-aligns numbers. A `minor` column is hidden on phones, and a `spare` one also on tablets.
+   * `href(item)`: a row's link.
    */
   constructor(label, columns, href, sorted = {}) {
     this.columns = columns;
@@ -85,7 +85,7 @@ export class Table {
     return Number.parseFloat(getComputedStyle(this.root).getPropertyValue("--row")) || 40;
   }
 
-  /** The first row that is an element, the one after the last, and their height. */
+  /** The first rendered row, the row after the last, and the row height. */
   get #inSight() {
     const height = this.#height;
     const first = Math.max(0, Math.floor(this.root.scrollTop / height) - MARGIN);
@@ -119,7 +119,7 @@ export class Table {
   }
 
   #move(event) {
-    if (event.target !== this.root) return; // a heading has keys of its own
+    if (event.target !== this.root) return; // headings handle their own keys
     const height = this.#height;
     const page = Math.max(1, Math.floor(this.root.clientHeight / height) - 2);
     const last = this.#items.length - 1;
@@ -147,9 +147,9 @@ function classes(column) {
   return [column.end && "end", column.minor && "minor", column.spare && "spare"].filter(Boolean).join(" ");
 }
 
-// --- columns that most tables have ---
+// --- common columns ---
 
-/** `below(item)`: what a phone shows under the name, in place of the columns that it has no room for. */
+/** Return the name column. `below(item)` is shown under the name on phones, in place of the hidden columns. */
 export function nameColumn(below) {
   return { key: "name", label: t("column.name"), wide: "minmax(0, 3fr)", value: (one) => one.name, cell: (one) => [el("span", { class: "main" }, foreign(one.name, 253)), el("span", { class: "sub" }, foreign(below(one), 400))] };
 }
@@ -158,7 +158,7 @@ export function namespaceColumn() {
   return { key: "namespace", label: t("scope.label"), minor: true, wide: "minmax(96px, 1.2fr)", value: (one) => one.namespace, cell: (one) => foreign(one.namespace, 63) };
 }
 
-/** Sorts the worst first, and is as wide as the longest word for a state. */
+/** Return the state column, which sorts the worst first and fits the longest state label. */
 export function stateColumn(stateOf) {
   return { key: "status", label: t("column.state"), wide: "196px", narrow: "auto", value: (one) => ORDER[stateOf(one).tone], cell: (one) => mark(stateOf(one)) };
 }

@@ -1,10 +1,10 @@
-// A shell in a container. The session is between this tab and the container's node: no server keeps one.
+// A shell in a container. The session runs between this tab and the container's node; no server stores it.
 
 import { el, fill, gathered } from "./dom.js";
 import { kindOf, path } from "./kinds.js";
-import { action } from "./parts.js";
+import { action } from "./components.js";
 import { Screen } from "./screen.js";
-import { t } from "./words.js";
+import { t } from "./i18n.js";
 
 const PROTOCOL = "v5.channel.k8s.io";
 const [STDIN, , , ERROR, RESIZE] = [0, 1, 2, 3, 4];
@@ -13,16 +13,16 @@ const KEYS = { Enter: "\r", Backspace: "\u007f", Tab: "\t", Escape: "\u001b", De
 const ARROWS = { ArrowUp: "A", ArrowDown: "B", ArrowRight: "C", ArrowLeft: "D", Home: "H", End: "F" };
 const FUNCTIONS = ["OP", "OQ", "OR", "OS", "[15~", "[17~", "[18~", "[19~", "[20~", "[21~", "[23~", "[24~"];
 
-/** What a key sends; null for one that types its own text or does something in the browser. */
+/** Return the sequence for a key, or null if the key types text or is handled by the browser. */
 export function keyText(event, keypad) {
   if (event.isComposing || event.metaKey) return null;
   if (event.key in ARROWS) return `\u001b${event.ctrlKey ? "[1;5" : keypad ? "O" : "["}${ARROWS[event.key]}`;
-  if (event.shiftKey && event.key === "Tab") return null; // the way out for whoever has no mouse
+  if (event.shiftKey && event.key === "Tab") return null; // lets keyboard users leave the terminal
   if (event.key in KEYS) return KEYS[event.key];
   const numbered = /^F([0-9]+)$/.exec(event.key);
   if (numbered) return `\u001b${FUNCTIONS[numbered[1] - 1] ?? ""}`;
   if (event.ctrlKey && !event.altKey && event.key.length === 1) {
-    if (event.shiftKey && /[cv]/i.test(event.key)) return null; // copy and paste, as terminals have them
+    if (event.shiftKey && /[cv]/i.test(event.key)) return null; // terminal-style copy and paste
     const code = event.key.toUpperCase().charCodeAt(0);
     return code >= 64 && code < 96 ? String.fromCharCode(code - 64) : event.key === " " ? "\0" : null;
   }
@@ -43,7 +43,7 @@ export function terminalTab(app, root, { namespace, name, api }) {
   let begun = false;
   let ending = "";
   let wasSilent = false;
-  let early = []; // typed before the session was open
+  let early = []; // input typed before the session opened
   const screen = new Screen(80, 24, (text) => send(text));
 
   const post = (channel, bytes) => {
@@ -92,7 +92,7 @@ export function terminalTab(app, root, { namespace, name, api }) {
     };
   }
 
-  /** The screen has as many characters as there is room for, and the program is told. */
+  /** Fit the screen to the available space and send the new size to the program. */
   function measure() {
     const probe = el("span", {}, "0".repeat(50));
     const line = output.appendChild(el("div", { class: "row" }, probe));
@@ -123,13 +123,13 @@ export function terminalTab(app, root, { namespace, name, api }) {
     if (isAtEnd) frame.scrollTop = frame.scrollHeight;
   }, 16);
 
-  /** A server that is gone, and one that only rests, do not say so: what is typed meanwhile may be lost. */
-  function tellSilence() {
+  /** Warn that input may be lost while the API server is unresponsive, as the socket does not report it. */
+  function warnIfUnresponsive() {
     const { isSilent } = app.live;
     if (isSilent === wasSilent || !socket) return;
     wasSilent = isSilent;
     said.textContent = isSilent ? t("terminal.silent") : "";
-    if (!isSilent) post(STDIN, new Uint8Array()); // another server knows nothing of this session, and now says so
+    if (!isSilent) post(STDIN, new Uint8Array()); // a different server will now reject the session
   }
 
   input.onkeydown = (event) => {
@@ -172,7 +172,7 @@ export function terminalTab(app, root, { namespace, name, api }) {
 
   return {
     draw: (pod) => {
-      tellSilence();
+      warnIfUnresponsive();
       if (!pod || begun) return;
       begun = true;
       begin(pod);
@@ -184,7 +184,7 @@ export function terminalTab(app, root, { namespace, name, api }) {
   };
 }
 
-/** A line as stretches of one look; the cell with the cursor is one by itself. */
+/** Split a line into runs of equal style. The cursor cell is its own run. */
 function runs(line, cursor) {
   const found = [];
   line.forEach(([character, look], at) => {
@@ -198,7 +198,7 @@ function runs(line, cursor) {
   return found.map((one) => (one.name ? el("span", { class: one.name }, one.text) : one.text));
 }
 
-/** The Status that a session ends with, in words. */
+/** Return the message for the Status that ends a session. */
 function endOf(text) {
   try {
     const status = JSON.parse(text);

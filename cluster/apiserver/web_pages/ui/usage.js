@@ -1,18 +1,18 @@
-// CPU and memory in use, as the metrics API tells them.
+// CPU and memory usage from the metrics API.
 
 import { quantity } from "./quantities.js";
 
 const ROOT = "/apis/metrics.k8s.io/v1beta1";
 const GROUP = { group: "metrics.k8s.io", namespaced: true };
 
-let isServed; // whether this cluster measures at all: asked once
+let isServed; // whether the cluster serves the metrics API; checked once
 
 function served(api) {
   isServed ??= api.request("/apis").then((found) => (found.groups ?? []).some((one) => one.name === GROUP.group));
   return isServed;
 }
 
-/** `{pods: Map of namespace/name, nodes: Map of name}` with `{cpu, memory, containers}`; null where nobody measures. */
+/** Return `{pods, nodes}`: Maps from namespace/name and name to `{cpu, memory, containers}`, or null without metrics. */
 export async function usageOf(api, rights, scope) {
   try {
     if (!(await served(api))) {
@@ -27,10 +27,10 @@ export async function usageOf(api, rights, scope) {
       pods: new Map(pods.map((one) => [`${one.metadata.namespace}/${one.metadata.name}`, ofPod(one)])),
       nodes: new Map(nodes.map((one) => [one.metadata.name, amounts(one.usage)])),
     };
-  } catch (fault) {
-    if (fault.code === undefined) throw fault;
+  } catch (error) {
+    if (error.code === undefined) throw error;
     isServed = undefined;
-    return null; // measuring is late or down: the page shows what it knows without it
+    return null; // metrics are unavailable: render the page without them
   }
 }
 

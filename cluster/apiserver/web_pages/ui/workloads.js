@@ -1,12 +1,12 @@
-// Everything that runs, in one table that stays true.
+// The workloads page: a live table of all workloads.
 
 import { el, foreign } from "./dom.js";
 import { WORKLOADS, kindOf, link } from "./kinds.js";
 import { Listing } from "./listing.js";
 import { bytes, cores } from "./quantities.js";
 import { Table, ageColumn, nameColumn, namespaceColumn, stateColumn } from "./table.js";
-import { stateNow, worstStates } from "./troubles.js";
-import { age, number, t } from "./words.js";
+import { stateNow, worstStates } from "./problems.js";
+import { age, number, t } from "./i18n.js";
 
 const KEY = "hanse-ui-pods";
 
@@ -14,7 +14,7 @@ export function workloadsPage(app, root) {
   let showPods = sessionStorage.getItem(KEY) === "yes";
   const usageOf = new Map(); // by workload
   let worst = new Map();
-  // What its Pods have says more than that some are not ready.
+  // A Pod's problem is more specific than the workload's unready count.
   const stateOf = (one) => worst.get(`${kindOf(one.kind).kind}/${one.namespace}/${one.name}`) ?? stateNow(one);
 
   const columns = () => [
@@ -56,7 +56,7 @@ export function workloadsPage(app, root) {
 
   function choose(pods) {
     showPods = pods;
-    history.replaceState(null, ""); // where somebody was in the other table says nothing here
+    history.replaceState(null, ""); // the other table's scroll position does not apply
     sessionStorage.setItem(KEY, pods ? "yes" : "no");
     table = make();
     draw();
@@ -65,9 +65,9 @@ export function workloadsPage(app, root) {
   function draw() {
     const pods = app.live.store("pods");
     const stores = showPods ? [pods] : WORKLOADS.map((one) => app.live.store(one));
-    // Who looks for something may mean a Pod, whatever it belongs to.
+    // A search also matches Pods that have an owner.
     const bare = showPods ? [] : [...pods.all.values()].filter((one) => !one.owner || app.found);
-    // Jobs of a CronJob are its own affair: its page has them.
+    // A CronJob's Jobs are listed on its own page.
     const all = [...stores.flatMap((one) => [...one.all.values()]).filter((one) => one.owner?.kind !== "CronJob"), ...bare];
     sumUsage();
     worst = showPods ? new Map() : worstStates(pods.all.values());
@@ -84,7 +84,7 @@ function ready(one) {
   return one.kind === "cronjobs" ? "" : `${one.ready}/${one.wanted}`;
 }
 
-/** Without the registry and the folders, which are the same for most; and without a digest. */
+/** Shorten an image reference by removing the registry, path and digest. */
 export function shortImage(image) {
   return image.replace(/@sha256:.*$/, "").split("/").at(-1);
 }

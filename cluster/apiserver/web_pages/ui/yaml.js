@@ -1,10 +1,10 @@
-// An object as YAML, and the way to change it: first see what would become different, then do it.
+// The YAML tab: view an object, preview an edit, then apply it.
 
 import { around, difference } from "./diff.js";
 import { el, fill, foreign, update } from "./dom.js";
 import { path } from "./kinds.js";
-import { action, say } from "./parts.js";
-import { t } from "./words.js";
+import { action, say } from "./components.js";
+import { t } from "./i18n.js";
 
 const YAML = "application/yaml";
 const APPLY = "application/apply-patch+yaml";
@@ -13,14 +13,14 @@ const STATUS = /^status:.*\n(?:(?:[ -].*)?\n)*/m;
 const VERSION = /^ {2}resourceVersion: .*$/m;
 const TRIES = 4;
 
-/** Without what nobody reads: who set which field. */
+/** Remove managedFields from the YAML. */
 export function readable(yaml) {
   return yaml.replace(/^(metadata:\n(?:(?: .*)?\n)*?) {2}managedFields:\n(?: {2}- .*\n| {4,}.*\n)*/m, "$1");
 }
 
-/** Keys stand out, but not what looks like one within a text of several lines. */
+/** Highlight keys, except inside block scalars. */
 function coloured(yaml) {
-  let within = Infinity; // columns before the key of such a text
+  let within = Infinity; // indentation of the current block scalar's key
   return yaml.split(/(?<=\n)/).flatMap((line) => {
     if (line.search(/\S|$/) > within || !line.trim()) return line;
     const [, before, key] = /^([ -]*)([^\s"'][^:]*|"[^"]*"):\s/.exec(line.slice(0, 400)) ?? [];
@@ -29,16 +29,16 @@ function coloured(yaml) {
   }).reduce((all, one) => { all.append(one); return all; }, new DocumentFragment());
 }
 
-/** Without what every write changes. */
+/** Remove the fields that change with every write. */
 const compared = (yaml) => readable(yaml).replace(/^ {2}(resourceVersion|generation): .*\n/gm, "");
 
 const statusOf = (yaml) => STATUS.exec(yaml)?.[0] ?? "";
 
 /**
- * An edit of `before` as one of `now`, where nothing but the status has moved on: controllers write that all the time.
- * Null where more has changed.
+ * Rebase an edit of `before` onto `now` if only the status changed, which controllers update often. Return null if anything
+ * else changed.
  */
-function carriedOver(edited, before, now) {
+function rebased(edited, before, now) {
   if (compared(before).replace(STATUS, "") !== compared(now).replace(STATUS, "")) return null;
   const text = edited.replace(VERSION, () => VERSION.exec(now)[0]);
   return statusOf(edited) === statusOf(before) ? `${text.replace(STATUS, "").replace(/\n?$/, "\n")}${statusOf(now)}` : text;
@@ -57,7 +57,7 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
   let before = "";
   let mayChange = false;
   let isEditing = false;
-  let checked = null; // the text of which the difference is shown
+  let checked = null; // the text whose diff is shown
 
   async function read() {
     return readable(await api.text(where, { accept: YAML }));
@@ -67,9 +67,9 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
     shown = version;
     try {
       text.replaceChildren(coloured(await read()));
-    } catch (fault) {
-      if (fault.code === undefined) throw fault;
-      text.textContent = fault.code === 403 ? t("object.forbidden") : fault.message;
+    } catch (error) {
+      if (error.code === undefined) throw error;
+      text.textContent = error.code === 403 ? t("object.forbidden") : error.message;
     }
   }
 
@@ -110,20 +110,20 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
       : mayChange ? action(t("yaml.edit"), edit) : el("span", { class: "hint" }, t("yaml.readOnly")));
   }
 
-  /** Hands the text to the API: `{sent, base, after}`, where `base` is what it was a change of. */
+  /** Send the YAML to the API. Return `{sent, base, after}`, where `base` is the version that was edited. */
   async function put(wanted, query) {
     for (let tried = 1; ; tried += 1) {
       const now = await read();
-      const sent = carriedOver(wanted, before, now);
+      const sent = rebased(wanted, before, now);
       try {
         return { sent: sent ?? wanted, base: sent ? now : before, after: await api.text(`${where}?${query}`, { method: "PUT", body: sent ?? wanted, type: YAML, accept: YAML }) };
-      } catch (fault) {
-        if (fault.code !== 409 || !sent || tried === TRIES) throw fault;
+      } catch (error) {
+        if (error.code !== 409 || !sent || tried === TRIES) throw error;
       }
     }
   }
 
-  /** Asks the API what it would make of the text, and whose fields it touches. Nothing is changed. */
+  /** Preview the edit with a dry run, and find conflicts with other field managers. */
   async function check() {
     const wanted = area.value;
     try {
@@ -133,8 +133,8 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
       checked = wanted;
       fill(found, others.length ? el("div", { class: "warning" }, el("p", {}, t("yaml.others")), el("ul", {}, others.map((one) => el("li", {}, foreign(one, 400))))) : null,
         lines.some((one) => one.sign !== " ") ? el("pre", { class: "diff", tabindex: "0" }, around(lines).map((one) => (one ? el("div", { "data-sign": one.sign }, `${one.sign} ${one.text}`) : el("div", { class: "gap" }, "⋯")))) : el("p", { class: "hint" }, t("yaml.same")));
-    } catch (fault) {
-      await refused(fault);
+    } catch (error) {
+      await refused(error);
     }
     drawBar();
     root.scrollTop = 0;
@@ -144,9 +144,9 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
     try {
       await api.text(`${where}?dryRun=All&${MANAGER}`, { method: "PATCH", body: wanted, type: APPLY, accept: YAML });
       return [];
-    } catch (fault) {
-      if (fault.code !== 409 || !fault.causes?.length) return []; // the check before it has said what else is wrong
-      return fault.causes.map((one) => `${one.field} · ${/"([^"]+)"/.exec(one.message)?.[1] ?? one.message}`);
+    } catch (error) {
+      if (error.code !== 409 || !error.causes?.length) return []; // the dry run has already reported other errors
+      return error.causes.map((one) => `${one.field} · ${/"([^"]+)"/.exec(one.message)?.[1] ?? one.message}`);
     }
   }
 
@@ -155,15 +155,15 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
       await put(area.value, MANAGER);
       leave();
       say(t("yaml.applied", { name }), "good");
-    } catch (fault) {
-      await refused(fault);
+    } catch (error) {
+      await refused(error);
     }
   }
 
-  async function refused(fault) {
-    if (fault.code === undefined) throw fault;
-    if (fault.code !== 409) {
-      fill(found, el("p", { class: "warning" }, foreign(fault.message)));
+  async function refused(error) {
+    if (error.code === undefined) throw error;
+    if (error.code !== 409) {
+      fill(found, el("p", { class: "warning" }, foreign(error.message)));
       return;
     }
     const current = await api.request(where);
@@ -178,6 +178,6 @@ export function yamlTab(app, root, { kind, namespace, name, api }) {
   app.rights.may("update", kind, { namespace, name }).then((may) => {
     mayChange = may;
     drawBar();
-  }, (fault) => { if (fault.code === undefined) throw fault; });
+  }, (error) => { if (error.code === undefined) throw error; });
   return { draw: (object) => { if (object && object.metadata.resourceVersion !== shown) renew(object.metadata.resourceVersion); } };
 }

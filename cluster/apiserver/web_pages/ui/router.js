@@ -1,4 +1,4 @@
-// Which page an address leads to.
+// Maps URLs to pages.
 
 import { accessPage } from "./access.js";
 import { configPage } from "./config.js";
@@ -27,11 +27,11 @@ const MAKE = {
 
 export const PLACES = Object.entries(MAKE).map(([name, make]) => ({ name, make, href: name === "overview" ? "#/" : `#/${name}` }));
 
-/** By the parts of an address after `#/`. What nobody knows leads to the overview. */
+/** Return the page for the URL segments after `#/`. Unknown URLs lead to the overview. */
 export function pageOf([first = "", second, third]) {
-  if ([second, third].some((one) => /^\.\.?$/.test(one))) return PLACES[0]; // of a path in the API it would be another one
+  if ([second, third].some((one) => /^\.\.?$/.test(one))) return PLACES[0]; // dot segments would change the API path
   const place = PLACES.find((one) => one.href === `#/${first}`);
-  // `nodes` is a page, `nodes/-/NAME` one of them.
+  // `nodes` is the list page, and `nodes/-/NAME` is one node.
   if (place && (!third || ["custom", "helm"].includes(first))) return place;
   if (!kindOf(first) || !second || !third) return PLACES[0];
   const [name] = Object.entries(OF_KINDS).find(([, kinds]) => kinds.includes(first)) ?? ["custom"];

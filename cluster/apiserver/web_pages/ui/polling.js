@@ -1,6 +1,6 @@
-// What no watch can tell a browser, which cannot ask one for names or columns alone: it is read again and again.
+// Polling, for data that a browser cannot watch: a WebSocket cannot request only metadata or table columns.
 
-const AGAIN = 3000; // ms after a read that failed
+const RETRY_DELAY = 3000; // ms before retrying a failed read
 
 export const NAMES_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
@@ -10,7 +10,7 @@ export class Polled {
   detail = "";
   value = null;
 
-  /** `read(api)` resolves to the `value`, or to null for who may not read it; `changed` is told after each try. */
+  /** `read(api)` resolves to the `value`, or to null if it is forbidden. `changed` is called after each attempt. */
   constructor(app, read, changed, every = 15_000) {
     this.api = app.api.again();
     this.#run(app, read, changed, every);
@@ -26,14 +26,14 @@ export class Polled {
         try {
           this.value = await read(this.api);
           [this.whole, this.state] = [true, this.value === null ? "forbidden" : "live"];
-        } catch (fault) {
-          if (fault.code === undefined) throw fault;
-          if (fault.code === 401) app.live.signedOut();
-          [this.state, this.detail] = [fault.code ? "refused" : "waiting", fault.message];
+        } catch (error) {
+          if (error.code === undefined) throw error;
+          if (error.code === 401) app.live.signedOut();
+          [this.state, this.detail] = [error.code ? "refused" : "waiting", error.message];
         }
         if (!this.api.closed) changed();
       }
-      await new Promise((done) => setTimeout(done, this.state === "waiting" ? AGAIN : every));
+      await new Promise((done) => setTimeout(done, this.state === "waiting" ? RETRY_DELAY : every));
     }
   }
 }

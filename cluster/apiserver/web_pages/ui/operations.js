@@ -1,4 +1,4 @@
-// What people do to objects every day, each as one request that the API could get from kubectl too.
+// Common operations on objects, using the same API requests as kubectl.
 
 import { path, kindOf, where } from "./kinds.js";
 
@@ -6,13 +6,13 @@ const MERGE = "application/merge-patch+json";
 const STRATEGIC = "application/strategic-merge-patch+json";
 const JSON_PATCH = "application/json-patch+json";
 const MANAGER = "fieldManager=hanse-ui";
-const RETRY = 3000; // ms between tries to evict a Pod that a budget protects
+const RETRY = 3000; // ms between attempts to evict a Pod that a disruption budget protects
 
 function patch(api, where, body, type = MERGE) {
   return api.text(`${where}?${MANAGER}`, { method: "PATCH", type, body: JSON.stringify(body) });
 }
 
-/** As `kubectl rollout restart`: the Pods are replaced one after the other. */
+/** Restart a workload, like `kubectl rollout restart`. */
 export function restart(api, { kind, namespace, name }) {
   const annotations = { "kubectl.kubernetes.io/restartedAt": new Date().toISOString().replace(/\.\d+/, "") };
   return patch(api, path(kind, namespace, name), { spec: { template: { metadata: { annotations } } } });
@@ -26,7 +26,7 @@ export function suspend(api, { kind, namespace, name }, wanted) {
   return patch(api, path(kind, namespace, name), { spec: { suspend: wanted } });
 }
 
-/** A Job like those that the CronJob makes, at once. Returns its name. */
+/** Create a Job from a CronJob immediately and return its name. */
 export async function runNow(api, cronJob) {
   const { name, namespace, uid } = cronJob.metadata;
   const template = cronJob.spec.jobTemplate;
@@ -42,7 +42,7 @@ export async function runNow(api, cronJob) {
   return made.metadata.name;
 }
 
-/** `force`: without waiting for the node to say that the Pod has ended. */
+/** Delete an object. With `force`, do not wait for the node to stop the Pod. */
 export function remove(api, { kind, namespace, name }, { force = false } = {}) {
   const options = { apiVersion: "v1", kind: "DeleteOptions", propagationPolicy: "Background", ...(force && { gracePeriodSeconds: 0 }) };
   return api.request(path(kind, namespace, name), { method: "DELETE", body: options });
@@ -50,7 +50,7 @@ export function remove(api, { kind, namespace, name }, { force = false } = {}) {
 
 // --- revisions ---
 
-/** `[{number, created, images, template | data, isCurrent}]`, the newest first. */
+/** Return a workload's revisions as `[{number, created, images, template | data, isCurrent}]`, newest first. */
 export async function revisions(api, object, { kind, namespace }) {
   const isDeployment = kind.name === "deployments";
   const found = await api.items(path(kindOf(isDeployment ? "replicasets" : "controllerrevisions"), namespace));
@@ -76,7 +76,7 @@ export function cordon(api, name, wanted) {
   return patch(api, path(kindOf("nodes"), "", name), { spec: { unschedulable: wanted || null } });
 }
 
-/** Those that leave a node when it is drained: not what a DaemonSet or the node itself would start again. */
+/** Return the Pods that a drain evicts, which excludes DaemonSet and static Pods. */
 export async function movable(api, node) {
   return (await api.items(`${path(kindOf("pods"))}?${where("spec.nodeName", node)}`)).filter((one) => one.metadata.annotations?.["kubernetes.io/config.mirror"] === undefined
     && !(one.metadata.ownerReferences ?? []).some((owner) => owner.controller && owner.kind === "DaemonSet")
@@ -84,8 +84,8 @@ export async function movable(api, node) {
 }
 
 /**
- * Takes a node out of service and moves its Pods elsewhere, as their disruption budgets allow. `tell(left, waiting)` hears
- * how many are still there, and why one has to wait. `signal` stops it.
+ * Cordon a node and evict its Pods as their disruption budgets allow. `tell(left, waiting)` receives the number of remaining
+ * Pods and why one is blocked. `signal` cancels the drain.
  */
 export async function drain(api, name, tell, signal) {
   await cordon(api, name, true);
@@ -100,9 +100,9 @@ export async function drain(api, name, tell, signal) {
       try {
         await api.request(path(kindOf("pods"), namespace, podName, "eviction"), { method: "POST", body: eviction });
         asked.add(pod.metadata.uid);
-      } catch (fault) {
-        if (fault.code === 429) waiting = `${namespace}/${podName}: ${fault.message}`;
-        else if (fault.code !== 404) throw fault;
+      } catch (error) {
+        if (error.code === 429) waiting = `${namespace}/${podName}: ${error.message}`;
+        else if (error.code !== 404) throw error;
       }
     }
     tell(left.length, waiting);

@@ -1,14 +1,14 @@
-// Pieces that several pages have.
+// UI components shared by several pages.
 
 import { el, foreign } from "./dom.js";
-import { percent, phrase, stamp, t } from "./words.js";
+import { percent, phrase, stamp, t } from "./i18n.js";
 
-/** A state: a dot and a word, so that no colour tells it alone. */
+/** Render a state as a dot and a label, so that colour is never the only indicator. */
 export function mark(state) {
   return el("span", { class: "state", "data-tone": state.tone }, t(`state.${state.word}`, state.given));
 }
 
-/** Why something is as it is: our sentence, and under it what the API says. */
+/** Render a cause: the UI's explanation, followed by the API's message. */
 export function why(cause, { short = false } = {}) {
   if (!cause) return null;
   return [
@@ -17,7 +17,7 @@ export function why(cause, { short = false } = {}) {
   ];
 }
 
-/** How much of something is used, as a line that fills. */
+/** Render usage as a progress bar. */
 export function meter(used, all, label) {
   const share = all > 0 ? Math.min(1, used / all) : 0;
   const inner = el("span", { class: "meter-used" });
@@ -25,12 +25,12 @@ export function meter(used, all, label) {
   return el("span", { class: "meter", role: "img", "aria-label": label, "data-tone": share > 0.9 ? "bad" : share > 0.75 ? "warn" : "" }, inner);
 }
 
-/** The same with its name and its words. With a `share` of null, where the whole is not known, there is no line. */
+/** Render a progress bar with a title and a caption. The bar is omitted if `share` is null (unknown total). */
 export function gauge(title, words, share) {
   return el("div", { class: "gauge" }, el("span", { class: "name" }, title), share === null ? null : [el("span", { class: "total" }, percent(share)), meter(share, 1, words)], el("span", { class: "amount" }, words));
 }
 
-/** What an object's status says of it; null where it says nothing. A custom resource's may have any form. */
+/** Render an object's conditions, or null if it has none. A custom resource's conditions can have any shape. */
 export function conditions(object) {
   const found = Array.isArray(object.status?.conditions) ? object.status.conditions.filter((one) => one?.type) : [];
   return found.length ? section(t("node.conditions"), el("ul", { class: "who" }, found.map((one) => el("li", {},
@@ -38,7 +38,7 @@ export function conditions(object) {
     el("span", { class: "hint" }, foreign(one.message || one.reason), (one.message || one.reason) && one.lastTransitionTime ? " · " : "", stamp(one.lastTransitionTime)))))) : null;
 }
 
-/** Names and values; empty values are left away. */
+/** Render name and value pairs, skipping empty values. */
 export function facts(rows) {
   return el("dl", { class: "facts" }, rows.filter(([, value]) => value !== "" && value !== null && value !== undefined && !(Array.isArray(value) && !value.length))
     .map(([name, value]) => [el("dt", {}, name), el("dd", {}, typeof value === "string" ? foreign(value) : value)]));
@@ -52,7 +52,7 @@ export function action(label, onclick, { primary = false, danger = false, small 
   return el("button", { type: "button", class: [primary && "primary", danger && "danger", small && "small"].filter(Boolean).join(" ") || null, onclick, disabled }, label);
 }
 
-/** Hands a text over as a file. */
+/** Download a string as a file. */
 export function download(name, text) {
   const url = URL.createObjectURL(new Blob([text], { type: "text/plain;charset=utf-8" }));
   const anchor = el("a", { href: url, download: name });
@@ -60,7 +60,7 @@ export function download(name, text) {
   setTimeout(() => URL.revokeObjectURL(url), 10_000);
 }
 
-/** A word for a moment, where everybody sees it and screen readers say it. */
+/** Show a brief notification, which screen readers also announce. */
 export function say(text, tone = "quiet") {
   const spoken = document.getElementById("spoken");
   spoken.dataset.tone = tone;
@@ -69,10 +69,7 @@ export function say(text, tone = "quiet") {
   say.timer = setTimeout(() => { spoken.textContent = ""; }, tone === "bad" ? 12_000 : 5000);
 }
 
-/**
- * Asks before something is done. Resolves to the form's values, or to null when somebody thinks better of it.
- * `fields`: elements of a form, with names.
- */
+/** Show a confirmation dialog. Resolves to the form's values, or to null if cancelled. `fields`: named form elements. */
 export function ask(title, { text = null, fields = [], doIt, danger = false }) {
   return new Promise((resolve) => {
     const cancel = el("button", { type: "button", onclick: () => dialog.close() }, t("cancel"));
@@ -80,7 +77,7 @@ export function ask(title, { text = null, fields = [], doIt, danger = false }) {
       event.preventDefault();
       const values = Object.fromEntries(new FormData(form));
       dialog.onclose = null;
-      dialog.close(); // and whoever uses keys is where they were
+      dialog.close(); // restores the keyboard focus
       dialog.remove();
       resolve(values);
     } },
@@ -95,6 +92,6 @@ export function ask(title, { text = null, fields = [], doIt, danger = false }) {
     dialog.showModal();
     const first = form.querySelector("input");
     (first ?? cancel).focus();
-    first?.select(); // what is typed takes the place of what is there
+    first?.select(); // typing replaces the current value
   });
 }

@@ -1,19 +1,19 @@
-// What needs somebody's look, the worst first. Pure.
+// Find the problems that need attention, worst first. Pure.
 
 import { podState } from "./causes.js";
 import { byKind, kindOf, link } from "./kinds.js";
 import { pathsOf } from "./routes.js";
 
-const NEW = 120_000; // ms in which Pods may begin without anybody's worry
+const NEW = 120_000; // ms during which starting Pods are not reported
 
-/** A state as it is at this moment: what only begins is told as such for a while. */
+/** Return a record's current state. A new object counts as starting during a grace period. */
 export function stateNow(record, now = Date.now()) {
   return record.kind === "pods" && record.object ? podState(record.object, now) : record.state;
 }
 
 const WORSE = { bad: 2, warn: 1 };
 
-/** The worst state among the Pods of each workload, by `Kind/namespace/name`; none for those whose Pods are in order. */
+/** Return the worst Pod state of each workload, by `Kind/namespace/name`, omitting healthy workloads. */
 export function worstStates(pods, now = Date.now()) {
   const found = new Map();
   for (const pod of pods) {
@@ -26,7 +26,10 @@ export function worstStates(pods, now = Date.now()) {
   return found;
 }
 
-/** Pods with the same trouble of the same workload are one: `[{key, kind, namespace, name, cause, tone, since, href, bad, all}]`. */
+/**
+ * Return `[{key, kind, namespace, name, cause, tone, since, href, bad, all}]`, grouping a workload's Pods that have the same
+ * problem.
+ */
 export function troubles({ pods, workloads, nodes, others }, now = Date.now()) {
   const silent = new Set(nodes.filter((one) => !one.isReady).map((one) => one.name));
   const found = new Map();
@@ -35,9 +38,9 @@ export function troubles({ pods, workloads, nodes, others }, now = Date.now()) {
     const owner = pod.owner ? `${pod.owner.kind}/${pod.namespace}/${pod.owner.name}` : "";
     if (owner) counts.set(owner, (counts.get(owner) ?? 0) + 1);
     const state = stateNow(pod, now);
-    // Another has taken the place of a Pod that failed, if somebody looks after it.
+    // A controller has already replaced its failed Pod.
     if (!state.cause || (pod.isDone && owner)) continue;
-    if (state.cause.key === "cause.nodeGone" && silent.has(pod.node)) continue; // the node is told, once
+    if (state.cause.key === "cause.nodeGone" && silent.has(pod.node)) continue; // reported once, for the node
     const key = `${owner || pod.key} ${state.cause.key}`;
     const known = found.get(key);
     if (known) {
@@ -71,17 +74,17 @@ export function troubles({ pods, workloads, nodes, others }, now = Date.now()) {
   return [...found.values()].sort((a, b) => weight(a) - weight(b) || (a.since < b.since ? 1 : -1));
 }
 
-/** Records, each with its cause, of what is broken though no Pod is. `stateOf`: of a Service. */
-export function otherTroubles({ claims, scalers, ingresses, events, stateOf }, now = Date.now()) {
+/** Return problems of objects other than Pods, as records with a cause. `stateOf` gives a Service's state. */
+export function otherProblems({ claims, scalers, ingresses, events, stateOf }, now = Date.now()) {
   const withCause = (one, tone, key, given, said = "") => ({ ...one, state: { tone, cause: { key, given, said } } });
-  // A claim may wait for its first Pod: only one that is warned of has a trouble.
+  // A claim may be waiting for its first Pod, so report it only if it has a warning Event.
   const warned = new Map(events.filter((one) => one.type !== "Normal" && one.about.kind === "PersistentVolumeClaim").sort((a, b) => (a.time < b.time ? -1 : 1))
     .map((one) => [`${one.about.namespace}/${one.about.name}`, one.message]));
   const ofClaim = (one) => {
     const said = one.state.word === "unbound" && warned.get(`${one.namespace}/${one.name}`);
     return said ? withCause(one, "warn", "cause.unbound", {}, said) : one.state.cause && one;
   };
-  // Where Pods are there and not ready, their own trouble is told.
+  // Pods that exist but are not ready are reported separately.
   const ofIngress = (one) => {
     const broken = pathsOf(one.object, stateOf).find(({ state }) => ["noService", "noPods", "noEndpoints"].includes(state.word));
     return broken && withCause(one, "bad", broken.state.word === "noService" ? "cause.noService" : "cause.noBackend", { from: broken.from, service: broken.name });

@@ -1,13 +1,13 @@
-// How full the volumes of claims are: as Prometheus last saw it, or else as their nodes say, for who may ask either.
+// The usage of claims' volumes, from Prometheus or else from the kubelets, depending on the user's permissions.
 
 import { IS_MONITORED } from "./history.js";
 import { kindOf, path } from "./kinds.js";
-import { Polled } from "./polled.js";
+import { Polled } from "./polling.js";
 
 const QUERY = "/prometheus/api/v1/query";
-const EVERY = 60_000; // ms: kubelets do not measure more often
-const NODES = 20; // more of them are not asked one by one
-const SHARED = 2; // times what the claim has: a file system that is larger is not its own
+const EVERY = 60_000; // ms; kubelets do not measure more often
+const NODES = 20; // maximum number of nodes to query individually
+const SHARED = 2; // a file system this many times the claim's size is considered shared
 const NEARLY_FULL = 0.9;
 
 export class Fullness {
@@ -15,7 +15,7 @@ export class Fullness {
   #asked = "";
   #isClosed = false;
 
-  /** Of one claim, or without a `name` of all in a namespace, or of all. */
+  /** Track one claim or, without a `name`, all claims in one or all namespaces. */
   constructor(app, { namespace, name = "" }, changed) {
     Object.assign(this, { app, namespace, name, changed });
   }
@@ -26,8 +26,8 @@ export class Fullness {
   }
 
   /**
-   * `{used, available, share, isShared, state}` of a claim's record; null where nothing is known. Of a volume that shares
-   * its disk with others the figures are the disk's. `state` is null while there is room.
+   * Return `{used, available, share, isShared, state}` for a claim's record, or null if unknown. For a volume on a shared disk,
+   * the figures are the disk's. `state` is null unless the volume is nearly full.
    */
   of(claim) {
     if (!this.#isClosed) this.#follow();
@@ -37,7 +37,7 @@ export class Fullness {
     return { ...found, share, isShared: found.capacity > SHARED * claim.size, state: share > NEARLY_FULL ? { word: "full", tone: "bad" } : null };
   }
 
-  /** Begins anew when claims are in use on other nodes. */
+  /** Restart polling when the set of nodes that use the claims changes. */
   #follow() {
     const pods = this.app.live.store("pods");
     if (this.#polled && pods.version === this.version) return;
@@ -72,14 +72,14 @@ async function remembered(api, namespace) {
   return found;
 }
 
-/** A node that is silent hides nobody else's. */
+/** Fetch one node's volume statistics. An unresponsive node does not affect the others. */
 async function told(api, node) {
   try {
     const { pods = [] } = await api.request(`${path(kindOf("nodes"), "", node, "proxy")}/stats/summary`);
     return pods.flatMap((pod) => pod.volume ?? []).filter((one) => one.pvcRef)
       .map((one) => [`${one.pvcRef.namespace}/${one.pvcRef.name}`, { used: one.usedBytes, available: one.availableBytes, capacity: one.capacityBytes }]);
-  } catch (fault) {
-    if (fault.code === undefined || fault.code === 401) throw fault;
+  } catch (error) {
+    if (error.code === undefined || error.code === 401) throw error;
     return [];
   }
 }

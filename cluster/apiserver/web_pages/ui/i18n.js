@@ -1,8 +1,8 @@
-// The page's words in the language of who reads it. Kinds and names of fields stay as the API has them.
+// Translation and locale formatting. Kinds and field names are not translated.
 
 import { foreign } from "./dom.js";
-import en from "./words.en.js";
-import zh from "./words.zh.js";
+import en from "./messages.en.js";
+import zh from "./messages.zh.js";
 
 const KEY = "hanse-ui-language";
 const ALL = { en, zh };
@@ -23,12 +23,12 @@ export function speak(chosen) {
   document.documentElement.lang = language === "zh" ? "zh-Hans" : "en";
 }
 
-/** A text with its `{names}` filled in. `one thing|{n} things`: the first for `n` of 1. */
+/** Return a message with its `{names}` filled in. In `one thing|{n} things`, the first form is used when `n` is 1. */
 export function t(key, given = {}) {
   return template(key, given).replace(/\{(\w+)\}/g, (whole, name) => String(given[name] ?? whole));
 }
 
-/** The same as children for an element: what is given stays apart from the words around it. */
+/** Like `t`, but return child nodes, with the parameters isolated from the surrounding text. */
 export function phrase(key, given = {}) {
   return template(key, given)
     .split(/(\{\w+\})/)
@@ -42,7 +42,7 @@ export function phrase(key, given = {}) {
 
 function template(key, given) {
   const found = ALL[language][key] ?? en[key];
-  if (found === undefined) throw new Error(`no words for ${key}`);
+  if (found === undefined) throw new Error(`no message for ${key}`);
   const forms = found.split("|");
   return forms.length > 1 && Number(given.n) !== 1 ? forms[1] : forms[0];
 }
@@ -51,14 +51,14 @@ export function number(value) {
   return value.toLocaleString(language);
 }
 
-/** `40%` of 0.4. */
+/** Format 0.4 as `40%`. */
 export function percent(share) {
   return `${Math.round(share * 100)}%`;
 }
 
 const STEPS = [["age.days", 86_400], ["age.hours", 3600], ["age.minutes", 60]];
 
-/** `4 min`; empty for what is no time. */
+/** Format an age, such as `4 min`. Return "" for an invalid time. */
 export function age(time, now = Date.now()) {
   const seconds = (now - Date.parse(time)) / 1000;
   if (Number.isNaN(seconds)) return "";
@@ -71,7 +71,7 @@ export function ago(time) {
   return found && t("age.ago", { age: found });
 }
 
-/** An age that tells the time itself when it is pointed at. */
+/** Render an age, with the exact time as a tooltip. */
 export function stamp(time, { plain = false } = {}) {
   if (!time) return "";
   const shown = document.createElement("time");
@@ -81,6 +81,6 @@ export function stamp(time, { plain = false } = {}) {
   return shown;
 }
 
-// A browser loads a language's numbers and dates at their first use, which would be a third of drawing the first table.
+// Preload the locale's number and date formats, which would otherwise take a third of the first table's render time.
 setTimeout(() => number(0));
 setTimeout(() => stamp(new Date().toISOString()));

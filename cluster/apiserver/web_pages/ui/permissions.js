@@ -1,23 +1,23 @@
-// What who looks may do, asked of the API before the page tries: nothing is offered that would be refused.
+// The user's permissions, checked in advance so that the UI offers only allowed actions.
 
 const REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
-const KEPT = 60_000; // ms: roles may change while somebody looks
+const KEPT = 60_000; // cache lifetime in ms, because roles can change
 
 export class Rights {
   #known = new Map();
 
-  /** `api`: whose rights. */
+  /** `api`: the client whose permissions are checked. */
   constructor(api) {
     this.api = api;
   }
 
-  /** Whether, as a promise. `namespace` empty: in all of them. */
+  /** Resolve to whether an action is allowed. An empty `namespace` means all namespaces. */
   may(verb, kind, { namespace = "", name = "", subresource = "" } = {}) {
     const attributes = { verb, group: kind.group, resource: kind.plural, namespace: kind.namespaced ? namespace : "", name, subresource };
     return this.#ask({ resourceAttributes: attributes });
   }
 
-  /** Whether a page that is no resource may be read. */
+  /** Resolve to whether a non-resource URL may be read. */
   mayRead(path) {
     return this.#ask({ nonResourceAttributes: { verb: "get", path } });
   }
@@ -33,7 +33,7 @@ export class Rights {
     return answer;
   }
 
-  /** Several at once: `{delete: ["delete", kind, where]}` becomes `{delete: true}`. */
+  /** Check several permissions concurrently: `{delete: ["delete", kind, where]}` becomes `{delete: true}`. */
   async all(asked) {
     const names = Object.keys(asked);
     const answers = await Promise.all(names.map((name) => this.may(...asked[name])));

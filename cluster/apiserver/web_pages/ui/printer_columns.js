@@ -1,13 +1,13 @@
-// The columns that `kubectl get` prints, of any kind: the API says which, a custom resource's definition included.
+// The columns that `kubectl get` prints for any kind, as provided by the API, including a CRD's printer columns.
 
 import { path } from "./kinds.js";
 import { plainRecord } from "./records.js";
 
-const TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1, application/json"; // an extension's server may know no tables
+const TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1, application/json"; // an extension API server may not support tables
 const PAGE = 500;
-const KNOWN = /^(name|age|created at)$/i; // every table of the page has these
+const KNOWN = /^(name|age|created at)$/i; // every table already has these columns
 
-/** `{names, rows}`: each row is a record with its `cells`. `selector`: a part of the query. */
+/** Return `{names, rows}`, where each row is a record with `cells`. `selector`: query parameters. */
 export async function printed(api, kind, namespace, selector = "") {
   const rows = [];
   let columns = [];
