@@ -20,7 +20,7 @@ from federation.agent.login import USER_AGENT
 from federation.api.resources import CLUSTERS
 from federation.membership.health import PROBE_INTERVAL
 from federation.membership.member_clients import servers_of
-from federation.membership.second_opinions import updated, wanted
+from federation.membership.peer_probes import probe_targets, updated
 
 log = logging.getLogger(__name__)
 
@@ -34,7 +34,7 @@ async def observe(federation: ApiClient, cluster: str, clusters: Informer) -> No
     await clusters.wait_synced()
     while True:
         changed.clear()
-        suspects = wanted(clusters.list(), cluster)
+        suspects = probe_targets(clusters.list(), cluster)
         answers = await asyncio.gather(*(_cluster_responds(one) for one in suspects))
         seen = {one["metadata"]["name"]: answer for one, answer in zip(suspects, answers, strict=True)}
         own = (clusters.get(Key("", cluster)) or {}).get("status") or {}

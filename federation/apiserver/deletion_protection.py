@@ -1,8 +1,8 @@
 """
-What carries the label `federation.hanse.io/deletion-protected=true` cannot be deleted while it does.
+Admission plugin that rejects deleting objects labelled `federation.hanse.io/deletion-protected=true`.
 
-A template's deletion reaches every member at once. Neither can its namespace be deleted, nor the definition of its
-kind: both would take it along.
+Deleting a template affects every member immediately. The object's namespace and CRD are protected too, because deleting
+either would delete it.
 """
 
 from collections.abc import Iterator
@@ -26,14 +26,14 @@ class DeletionProtection(Plugin):
             return
         if is_protected(request.old):
             raise refuse(request, f"it is protected from deletion by its label {PROTECTED}; remove that first")
-        protected = next(self._taken_along(request), None)
+        protected = next(self._protected_dependents(request), None)
         if protected is not None:
             raise refuse(
                 request,
-                f"{protected['kind']} {_title(protected)} would go with it, which the label {PROTECTED} protects",
+                f"{protected['kind']} {_title(protected)} would be deleted too but has the label {PROTECTED}",
             )
 
-    def _taken_along(self, request: AdmissionRequest) -> Iterator[Object]:
+    def _protected_dependents(self, request: AdmissionRequest) -> Iterator[Object]:
         match request.resource.qualified:
             case "namespaces":
                 for kind in (*resources.ALL, *self._custom_kinds()):
@@ -51,7 +51,7 @@ class DeletionProtection(Plugin):
         try:
             listed = self.reader.list(kind, namespace)
         except KeyError:
-            return  # it is not served
+            return  # the kind is not served
         for one in listed:
             if is_protected(one):
                 yield {**one, "kind": kind.kind}

@@ -1,9 +1,9 @@
 """
-What an agent of a pull-mode member may do at the federation, as the Node authorizer says it for kubelets.
+Authorizes the agents of pull-mode members, like the Node authorizer does for kubelets.
 
-It reads templates, placements and policies, Secrets only where a Placement sends them to its cluster; it writes its
-heartbeat, the status of its Cluster and of Placements (`member_restriction` looks at what is in them). Bootstrap tokens
-and agents that come back may ask for a certificate. Roles can give neither of them more.
+An agent may read templates, Placements and policies, and only the Secrets placed on its cluster. It may write its
+heartbeat and the status of its Cluster and of Placements (`member_restriction` checks the content). Bootstrap tokens
+and agents with expired certificates may only request a certificate. RBAC cannot grant any of them more.
 """
 
 from cluster.api import resources
@@ -19,7 +19,7 @@ from federation.membership import agents
 
 _READ = frozenset({"get", "list", "watch"})
 _WRITE_STATUS = frozenset({"get", "update", "patch"})
-_ASK = frozenset({"create", "get"})
+_REQUEST_VERBS = frozenset({"create", "get"})
 _BASIC = frozenset({"authorization.k8s.io", "authentication.k8s.io"})
 _CLUSTER_GROUP = CLUSTER_VERSION.partition("/")[0]
 _HIDDEN = frozenset(
@@ -30,13 +30,13 @@ _HIDDEN = frozenset(
         (GROUP, "dnsrecordsets"),
     }
 )
-"""Kinds that are no templates, besides views."""
+"""Kinds, other than views, that are not templates."""
 _VIEWED = VIEWS | metrics.VIEWS
-_NEVER = frozenset({"kube-system", "kube-node-lease"})
+_SYSTEM_NAMESPACES = frozenset({"kube-system", "kube-node-lease"})
 
 
 class MemberAuthorizer:
-    """Satisfies `cluster.apiserver.authorization.authorizer.UserAuthorizer`."""
+    """Implements `cluster.apiserver.authorization.authorizer.UserAuthorizer`."""
 
     def __init__(self, reader: ObjectReader) -> None:
         self._reader = reader
@@ -48,15 +48,17 @@ class MemberAuthorizer:
     async def authorize(self, attributes: Attributes) -> Decision:
         a = attributes
         if not a.is_resource or a.group in _BASIC:
-            return Decision(False)  # discovery and questions about oneself: roles decide, as for everybody
+            return Decision(False)  # discovery and self-reviews are left to RBAC, as for any user
         if a.group == "certificates.k8s.io" and a.resource == "certificatesigningrequests" and not a.subresource:
-            return Decision(True) if a.verb in _ASK else _no("an agent asks for its own certificate alone")
+            return (
+                Decision(True) if a.verb in _REQUEST_VERBS else _deny("an agent may only request its own certificate")
+            )
         if agents.GROUP not in a.user.groups:
-            return _no("a bootstrap token is for asking for a certificate")
+            return _deny("a bootstrap token may only request a certificate")
         name = agents.cluster_of(a.user.name, a.user.groups)
         cluster = self._reader.get(CLUSTERS, "", name) if name else None
         if name is None or cluster is None or cluster["metadata"].get("uid") != agents.uid_of(a.user.groups):
-            return _no(f"{a.user.name} is no member now")
+            return _deny(f"{a.user.name} is not a current member")
         return self._decide(name, a)
 
     def _decide(self, cluster: str, a: Attributes) -> Decision:
@@ -64,17 +66,23 @@ class MemberAuthorizer:
             case ("coordination.k8s.io", "leases", ""):
                 own = a.namespace == SYSTEM_NAMESPACE and a.name in ("", agents.lease_name(cluster))
                 named = a.verb == "create" or (a.name and a.verb in {*_WRITE_STATUS, "delete"})
-                return Decision(True) if own and named else _no(f"the only Lease of cluster {cluster} is its heartbeat")
+                return (
+                    Decision(True) if own and named else _deny(f"the only Lease of cluster {cluster} is its heartbeat")
+                )
             case (group, "clusters", "status") if group == _CLUSTER_GROUP:
                 mine = a.name == cluster and a.verb in _WRITE_STATUS
-                return Decision(True) if mine else _no(f"cluster {cluster} writes its own status alone")
+                return Decision(True) if mine else _deny(f"cluster {cluster} may only write its own status")
             case (group, "clusters", "tunnel") if group == _CLUSTER_GROUP:
                 mine = a.name == cluster and a.verb == "get"
-                return Decision(True) if mine else _no(f"cluster {cluster} holds a tunnel of its own alone")
+                return Decision(True) if mine else _deny(f"cluster {cluster} may only open its own tunnel")
             case (group, "clusters", "") if group == _CLUSTER_GROUP and a.verb == "patch":
-                return Decision(True) if a.name == cluster else _no(f"cluster {cluster} is not {a.name}")
+                return Decision(True) if a.name == cluster else _deny(f"cluster {cluster} is not {a.name}")
             case (group, "placements" | "clusterplacements", "status") if group == GROUP:
-                return Decision(True) if a.verb in _WRITE_STATUS else _no("a Placement's status is updated")
+                return (
+                    Decision(True)
+                    if a.verb in _WRITE_STATUS
+                    else _deny("a Placement's status may only be read or updated")
+                )
             case ("", "secrets", ""):
                 return self._secret(cluster, a)
             case _:
@@ -83,26 +91,26 @@ class MemberAuthorizer:
     def _template(self, a: Attributes) -> Decision:
         kind = (a.group, a.resource)
         if a.verb not in _READ or a.subresource or kind in _VIEWED or kind in _HIDDEN:
-            return _no("an agent reads templates, placements and policies")
-        if a.namespace and (a.namespace == SYSTEM_NAMESPACE or a.namespace in _NEVER):
-            return _no(f"nothing of namespace {a.namespace} goes to members")
+            return _deny("an agent may only read templates, placements and policies")
+        if a.namespace and (a.namespace == SYSTEM_NAMESPACE or a.namespace in _SYSTEM_NAMESPACES):
+            return _deny(f"namespace {a.namespace} is not propagated to members")
         return Decision(True)
 
     def _secret(self, cluster: str, a: Attributes) -> Decision:
         name = a.name or _selected_name(a.field_selector)
         if a.verb not in _READ or not a.namespace or not name:
-            return _no("an agent reads Secrets by name")
+            return _deny("an agent may only read Secrets by name")
         placement = self._reader.get(PLACEMENTS, a.namespace, placement_name("", "Secret", name))
         secret = self._reader.get(resources.SECRETS, a.namespace, name)
         if placement is None or secret is None or not _sends(placement, secret, name, cluster):
-            return _no(f"no Placement sends this Secret to cluster {cluster}")
+            return _deny(f"no Placement sends this Secret to cluster {cluster}")
         return Decision(True)
 
 
 def _sends(placement: Object, secret: Object, name: str, cluster: str) -> bool:
     spec = placement["spec"]
     template = spec.get("template") or {}
-    # A Secret that was made anew under the name is decided about anew, too.
+    # A Secret recreated under the same name needs a new placement decision.
     if template.get("name") != name or template.get("uid", secret["metadata"]["uid"]) != secret["metadata"]["uid"]:
         return False
     assigned = (*(spec.get("clusters") or ()), *(spec.get("evicting") or ()))
@@ -110,12 +118,12 @@ def _sends(placement: Object, secret: Object, name: str, cluster: str) -> bool:
 
 
 def _selected_name(field_selector: str) -> str:
-    """The one name that a selector lets through; empty when it lets more."""
+    """Return the single name that a field selector matches, or an empty string if it can match more."""
     try:
         return FieldSelector.parse(field_selector).exact("metadata.name") or ""
     except BadRequest:
         return ""
 
 
-def _no(reason: str) -> Decision:
+def _deny(reason: str) -> Decision:
     return Decision(False, reason, denied=True)

@@ -1,8 +1,8 @@
 """
-A member's whole API behind the federation's: `/apis/federation/v1beta1/clusters/NAME/proxy/…`, for who may use
-`clusters/proxy`. The member sees the federation's own login there, so that right is one over all of the member.
+Proxies a member's entire API at `/apis/federation/v1beta1/clusters/NAME/proxy/…`.
 
-A member in pull mode is reached over its tunnel. Used by kubectl as a server, and by our own controllers and commands.
+Requests use the federation's own credentials, so permission for `clusters/proxy` grants full access to the member.
+Pull-mode members are reached through their tunnel. Used by kubectl and by the federation's controllers and commands.
 """
 
 import re
@@ -15,30 +15,32 @@ from cluster.apiserver.call import Call
 from cluster.apiserver.proxy.headers import is_upgrade
 from cluster.apiserver.requests import Attributes, Authorizer
 from cluster.machinery.status_errors import BadRequest
-from federation.apiserver.views.streams import send_on
+from federation.apiserver.views.streams import forward_request
 from federation.membership.member_clients import Member
 
 _BEFORE = re.compile(r"/*(?:[^/]+/+){5}[^/]+")
-"""apis, group, version, clusters, NAME, proxy: whatever way they are written."""
+"""Matches the segments apis, group, version, clusters, NAME and proxy, however they are encoded."""
 
 
-async def pass_on_all(call: Call, member: Member, authorizer: Authorizer) -> web.StreamResponse:
-    """Raises ApiError."""
+async def proxy_to_member(call: Call, member: Member, authorizer: Authorizer) -> web.StreamResponse:
+    """Forward a request to the member. Raises ApiError."""
     if is_upgrade(call.http.headers):
-        # A WebSocket begins with a GET, but who may only read shall not run programs in Pods.
+        # A WebSocket starts with a GET, but read-only users must not be able to exec into Pods.
         session = _as_session(call)
         decision = await authorizer.authorize(session)
         if not decision.allowed:
             raise refusal(session, decision.reason)
-    return await send_on(call, member, beyond(call.http.rel_url.raw_path), call.http.rel_url.raw_query_string)
+    return await forward_request(
+        call, member, member_path(call.http.rel_url.raw_path), call.http.rel_url.raw_query_string
+    )
 
 
-def beyond(raw_path: str) -> str:
-    """The path at the member, as it was written. Raises BadRequest for one that could leave the member's API."""
+def member_path(raw_path: str) -> str:
+    """Return the raw path on the member. Raises BadRequest if it could escape the member's API."""
     before = _BEFORE.match(raw_path)
     rest = raw_path[before.end() :] if before is not None else ""
     if any(unquote(part) in (".", "..") for part in rest.split("/")):
-        raise BadRequest("a path to a member has no segments . and ..")
+        raise BadRequest("a member path must not contain . or .. segments")
     return rest or "/"
 
 

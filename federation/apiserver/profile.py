@@ -1,6 +1,4 @@
-"""
-What the federation's apiserver has differently from a cluster's: its own kinds, templates nobody works on, and views.
-"""
+"""The federation API server's profile: its own kinds, templates that no controller acts on, and views of members."""
 
 from cluster.apiserver.metrics_api import kinds as metrics
 from cluster.apiserver.profile import Profile
@@ -19,7 +17,7 @@ from federation.placement.rendering.member_owned import NO_ADDRESS
 
 PLUGINS_OFF = frozenset(
     {
-        # What they fill in or count is a matter of the members, each of which does it in its own way.
+        # Defaulting and quota are left to each member cluster.
         "ServiceAccount",
         "LimitRanger",
         "ResourceQuota",
@@ -28,28 +26,27 @@ PLUGINS_OFF = frozenset(
         "DefaultIngressClass",
         "PodTopologyLabels",
         "NetworkPoliciesUnenforced",
-        # Its finalizer would be taken away by a controller that only members have.
+        # Only members run the controller that would remove its finalizer.
         "StorageObjectInUseProtection",
     }
 )
 
 
 class JobTemplate(JobStrategy):
-    """Its Pods are in the members: nobody here could let go of them."""
+    """A Job template. Its Pods are in the members, so there is nothing to orphan here."""
 
     default_propagation = "Background"
 
 
 class ControllerTemplate(Generational):
-    """As a Job's: a ReplicationController."""
+    """A ReplicationController template, handled like a Job template."""
 
 
 class ServiceTemplate(ServiceStrategy):
     """
-    Has its addresses in the members, each its own. Here it has the one that is none.
+    A Service template. Each member allocates its own cluster IP, so the template gets a placeholder address.
 
-    Helm and others who wait for a Service take it to be there once it has an address; what it is does not matter to
-    them.
+    Helm and similar tools consider a Service ready once it has any address.
     """
 
     async def begin_create(self, obj: Object, *, dry_run: bool) -> Undo | None:
@@ -67,7 +64,7 @@ class ServiceTemplate(ServiceStrategy):
 
 
 def profile(federation: str = "") -> Profile:
-    """`federation`: its name."""
+    """Return the API server profile for the federation with this name."""
     return Profile(
         definitions=(*definitions(), *metrics.definitions()),
         namespaces=(SYSTEM_NAMESPACE,),

@@ -1,6 +1,4 @@
-"""
-Lets agents in whose certificate has expired, as far as to ask for a new one (federation.membership.return_proof).
-"""
+"""Authenticates agents with an expired certificate, only to request a new one (federation.membership.return_proof)."""
 
 import datetime as dt
 from collections.abc import Sequence
@@ -16,7 +14,7 @@ from federation.membership.return_proof import ProofError, is_proof, read_proof
 
 
 class ReturningMembers:
-    """Satisfies `cluster.apiserver.authentication.authenticator.TokenSource`."""
+    """Implements `cluster.apiserver.authentication.authenticator.TokenSource`."""
 
     def __init__(self, options: Options) -> None:
         self._options = options
@@ -36,5 +34,5 @@ class ReturningMembers:
 
 
 def _authorities(path: Path) -> list[x509.Certificate]:
-    """Read each time: the CA may be replaced, and who returns is rare."""
+    """Load the CAs for every request: they may be rotated, and these requests are rare."""
     return x509.load_pem_x509_certificates(path.read_bytes())

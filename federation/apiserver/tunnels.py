@@ -1,8 +1,9 @@
 """
-The connections that agents of pull-mode members hold open to this server, and the members that are asked over them.
+The server side of the tunnels that pull-mode agents keep open, and the member clients that use them.
 
-An agent opens one at `…/clusters/NAME/tunnel`, as that member and as nobody else. It ends with the agent's certificate,
-with the Cluster, and with the server; a newer one of the same member takes its place, and it ends with its last stream.
+Only a member's own agent may open `…/clusters/NAME/tunnel`. A tunnel closes when the agent's certificate expires, the
+Cluster is deleted or the server stops. A newer tunnel replaces it for new streams, and the old one closes with its last
+stream.
 """
 
 import asyncio
@@ -28,17 +29,17 @@ from federation.tunnel.tunnel import HEARTBEAT, Tunnel
 
 log = logging.getLogger(__name__)
 
-MOST = 4
-"""Tunnels of one member at once: one by each address of this server, and older ones whose last streams still run."""
+MAX_TUNNELS = 4
+"""Maximum concurrent tunnels per member: one per server address, plus older ones that are draining."""
 WITHOUT_CERTIFICATE = 3600.0
-"""Seconds that a tunnel lasts whose agent showed no certificate to this server itself."""
+"""Lifetime in seconds of a tunnel whose agent presented no certificate directly to this server."""
 _CLOSE_SECONDS = 2.0
 Owner = tuple[str, str]
 """Name and uid of the Cluster."""
 
 
 class Tunnels:
-    """`cluster` finds a Cluster by its name; `subscribe` calls back whenever any changes, until it is called off."""
+    """The open tunnels. `cluster` finds a Cluster by name, and `subscribe` registers a Cluster change callback."""
 
     def __init__(
         self,
@@ -52,7 +53,7 @@ class Tunnels:
         self._stopped = asyncio.Event()
 
     def member(self, cluster: Object) -> Member:
-        """To be asked over its tunnel. Raises MemberError when there is none."""
+        """Return a member client that uses its tunnel. Raises MemberError if there is no tunnel."""
         name = cluster["metadata"]["name"]
         owner = (name, cluster["metadata"]["uid"])
         if owner not in self._held:
@@ -60,46 +61,46 @@ class Tunnels:
         return self._members[owner]
 
     async def serve(self, call: Call) -> web.StreamResponse:
-        """An agent's request. Raises Forbidden for everybody else."""
+        """Serve an agent's tunnel request. Raises Forbidden for any other user."""
         owner = self._owner(call)
         if call.http.headers.get("Upgrade", "").lower() != "websocket":
-            raise BadRequest("a tunnel is a WebSocket")
-        if len(self._held.get(owner, ())) >= MOST:
-            raise TooManyRequests(f"cluster {owner[0]} holds {MOST} tunnels already", retry_after=10)
-        way = web.WebSocketResponse(
+            raise BadRequest("a tunnel requires a WebSocket upgrade")
+        if len(self._held.get(owner, ())) >= MAX_TUNNELS:
+            raise TooManyRequests(f"cluster {owner[0]} already has {MAX_TUNNELS} tunnels", retry_after=10)
+        websocket = web.WebSocketResponse(
             compress=False, heartbeat=HEARTBEAT, timeout=_CLOSE_SECONDS, max_msg_size=LONGEST + 1
         )
         seconds = _seconds_left(call.http)
-        await way.prepare(call.http)
-        tunnel = Tunnel(way)
-        async with self._kept(owner, tunnel):
+        await websocket.prepare(call.http)
+        tunnel = Tunnel(websocket)
+        async with self._registered(owner, tunnel):
             running = asyncio.create_task(self._run(tunnel, owner[0]), name=f"tunnel of {owner[0]}")
             try:
-                await self._until_over(running, owner, seconds)
+                await self._wait_until_closed(running, owner, seconds)
             finally:
                 running.cancel()
                 await asyncio.gather(running, return_exceptions=True)
         with suppress(ConnectionError):
-            await way.close()
-        return way
+            await websocket.close()
+        return websocket
 
     async def close(self) -> None:
-        """The server stops."""
+        """Close all tunnels at server shutdown."""
         self._stopped.set()
 
     def _owner(self, call: Call) -> Owner:
         name, groups = call.route.name, call.user.groups
         cluster = self._cluster(name)
         if cluster is None or agents.cluster_of(call.user.name, groups) != name:
-            raise Forbidden(f"the tunnel of cluster {name} is its agent's alone")
+            raise Forbidden(f"only the agent of cluster {name} may open its tunnel")
         uid = cluster["metadata"]["uid"]
         if agents.uid_of(groups) != uid or not agents.is_pull(cluster):
-            raise Forbidden(f"{call.user.name} is no member now")
+            raise Forbidden(f"{call.user.name} is not a current member")
         return name, uid
 
     @asynccontextmanager
-    async def _kept(self, owner: Owner, tunnel: Tunnel) -> AsyncIterator[None]:
-        """The newest is dialled; the member's client goes with the last."""
+    async def _registered(self, owner: Owner, tunnel: Tunnel) -> AsyncIterator[None]:
+        """Register a tunnel. The newest is used for new streams, and the member's client closes with the last."""
         held = self._held.setdefault(owner, [])
         held.append(tunnel)
         if owner not in self._members:
@@ -120,37 +121,37 @@ class Tunnels:
     async def _dial(self, owner: Owner) -> socket.socket:
         held = self._held.get(owner)
         if not held:
-            raise ConnectionResetError("its agent is not connected any more")
+            raise ConnectionResetError("its agent is no longer connected")
         return await held[-1].dial()
 
     async def _run(self, tunnel: Tunnel, cluster: str) -> None:
         try:
             await tunnel.run()
         except FrameError as error:
-            log.warning("the tunnel of cluster %s ends: %s", cluster, error)
+            log.warning("closing the tunnel of cluster %s: %s", cluster, error)
 
-    async def _until_over(self, running: "asyncio.Task[None]", owner: Owner, seconds: float) -> None:
+    async def _wait_until_closed(self, running: "asyncio.Task[None]", owner: Owner, seconds: float) -> None:
         left = asyncio.Event()
 
-        def look() -> None:
+        def check() -> None:
             cluster = self._cluster(owner[0])
             if cluster is None or cluster["metadata"]["uid"] != owner[1]:
                 left.set()
 
-        call_off = self._subscribe(look)
+        unsubscribe = self._subscribe(check)
         ends = [asyncio.create_task(event.wait()) for event in (left, self._stopped)]
         try:
-            look()
+            check()
             await asyncio.wait([running, *ends], timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            call_off()
+            unsubscribe()
             for task in ends:
                 task.cancel()
             await asyncio.gather(*ends, return_exceptions=True)
 
 
 def _seconds_left(request: web.BaseRequest) -> float:
-    """Until the certificate ends that the agent has shown."""
+    """Return the seconds until the agent's certificate expires."""
     shown = request.transport.get_extra_info("peercert") if request.transport is not None else None
     if not shown or "notAfter" not in shown:
         return WITHOUT_CERTIFICATE

@@ -78,9 +78,9 @@ def main(argv: Sequence[str] | None = None) -> int:
         from federation.controllers.import_services import ServiceImportController
         from federation.controllers.keep_remedies import ClusterRemedyController
         from federation.controllers.propagation import run_propagation
-        from federation.controllers.watch_members import WatchMembers
+        from federation.controllers.watch_members import ClusterStatusController
 
-        members = WatchMembers(client)
+        members = ClusterStatusController(client)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(members.run(), name="members")
             tasks.create_task(run_propagation(client, members), name="propagation")

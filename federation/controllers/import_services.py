@@ -102,7 +102,7 @@ class ServiceImportController:
         for name, cluster in present.items():
             if phases[name] in (READY, SUSPECT):
                 await self._sync_watch(name, cluster, clients, tasks)
-        await clients.tidy(present)
+        await clients.close_unused(present)
         if phases != self._phases:
             self._phases = phases
             self._enqueue_all()

@@ -18,23 +18,23 @@ from federation.controllers.scale_on_schedule import ScalingScheduleController
 from federation.controllers.status.controller import StatusController
 from federation.controllers.status.kind_rules import KindRuleStatuses
 from federation.controllers.status.shadow_replica_sets import ShadowReplicaSets
-from federation.controllers.templates import RETURN, Templates
-from federation.controllers.watch_members import WatchMembers
+from federation.controllers.templates import MAX_BACKOFF, Templates
+from federation.controllers.watch_members import ClusterStatusController
 
 
-async def run_propagation(client: ApiClient, members: WatchMembers) -> None:
+async def run_propagation(client: ApiClient, members: ClusterStatusController) -> None:
     """Run until cancelled. The caller runs `members`."""
     # One watch per kind would exhaust the shared connection pool, so use a separate client.
     async with ApiClient(client.config, user_agent="hanse-federation-propagation", connections=0) as reading:
         templates = Templates(reading)
         read = informers(reading)
         policies = PolicyInformers(
-            Informer(reading, PROPAGATION_POLICIES, last_backoff=RETURN),
-            Informer(reading, CLUSTER_PROPAGATION_POLICIES, last_backoff=RETURN),
+            Informer(reading, PROPAGATION_POLICIES, last_backoff=MAX_BACKOFF),
+            Informer(reading, CLUSTER_PROPAGATION_POLICIES, last_backoff=MAX_BACKOFF),
             read["overrides"],
             read["cluster_overrides"],
         )
-        kind_rules = Informer(reading, KIND_RULES, last_backoff=RETURN)
+        kind_rules = Informer(reading, KIND_RULES, last_backoff=MAX_BACKOFF)
         rules = KindRuleIndex(kind_rules)
         sources = Sources(templates, clusters=members.clusters, **read)
         reporter = StatusReporter(client, sources.placements, sources.cluster_placements)
@@ -53,8 +53,8 @@ async def run_propagation(client: ApiClient, members: WatchMembers) -> None:
         statuses.listen(expiring.changed)
         propagate = MemberSyncController(sources, members.secrets, reporter)
         members.more_conditions = propagate.conditions
-        schedules = Informer(reading, SCALING_SCHEDULES, last_backoff=RETURN)
-        namespaces = Informer(reading, resources.NAMESPACES, last_backoff=RETURN)
+        schedules = Informer(reading, SCALING_SCHEDULES, last_backoff=MAX_BACKOFF)
+        namespaces = Informer(reading, resources.NAMESPACES, last_backoff=MAX_BACKOFF)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(templates.run(), name="templates")
             tasks.create_task(namespaces.run(), name="namespaces")

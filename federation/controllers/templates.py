@@ -1,12 +1,12 @@
 """
-Every object that the federation propagates, from one informer a kind; kinds come and go with their definitions.
+Caches all resource templates, with one informer per kind. Kinds are added and removed with their CRDs.
 
     templates = Templates(client)
     tasks.create_task(templates.run())
     templates.listen(lambda ref, change: queue.add(ref))
     await templates.wait_synced()
 
-Not here    what is left alone (federation.placement.not_propagated).
+federation.placement.not_propagated defines which objects are excluded.
 """
 
 import asyncio
@@ -27,26 +27,25 @@ from federation.placement.rendering.member_owned import needs_managed_fields
 
 log = logging.getLogger(__name__)
 
-SETTLE = 0.1  # seconds: definitions often come several at once
-RETRY = 1.0  # seconds, while discovery does not show what definitions say, or a group does not answer
-RETURN = 2.0
-"""Seconds at most between tries to read a kind, while the federation's apiserver is away: we are its one client that
-reads everything, and all members wait for us."""
-RENEW = 300.0  # seconds between looks without a reason: the server may be another one since
+DEBOUNCE_SECONDS = 0.1  # seconds; CRDs often arrive in batches
+RETRY = 1.0  # seconds between retries while discovery is incomplete or lags behind the CRDs
+MAX_BACKOFF = 2.0
+"""Maximum backoff in seconds while the federation API server is down. Short, because all members depend on it."""
+RENEW = 300.0  # seconds between periodic discovery refreshes, in case the server was replaced
 _DEFINITIONS = ("apiextensions.k8s.io", "CustomResourceDefinition")
 
 
 class Change(Enum):
-    """What a listener is told about a template, and who did it."""
+    """How a template changed, and whether the change was observed by a watch."""
 
     LISTED = "listed"
-    """It is there, or is different: found by a list, at the start or after a break."""
+    """Found new or different by a list, at startup or after a watch interruption."""
     CHANGED = "changed"
-    """Made or changed before our eyes: a user waits. Also when it is a template no longer (see `Templates.get`)."""
+    """Created or updated in a watch event, so a user is waiting. Includes objects that stop being templates."""
     DELETED = "deleted"
-    """Deleted before our eyes."""
+    """Deleted in a watch event."""
     MISSING = "missing"
-    """No longer there, as a list or discovery found; nobody was seen to delete it."""
+    """Found missing by a list or by discovery. The deletion itself was not observed."""
 
 
 class GroupKind(NamedTuple):
@@ -58,7 +57,7 @@ Listener = Callable[[Ref, Change], None]
 
 
 class _Kind:
-    """One informer and the task that runs it."""
+    """The informer for one kind and its tasks."""
 
     def __init__(self, resource: Resource, informer: Informer) -> None:
         self.resource = resource
@@ -72,80 +71,81 @@ class _Kind:
 
 class Templates:
     """
-    `run` in a task; it ends when cancelled. Objects are shared: copy before changing.
+    The template cache. Call `run` in a task. Objects are shared, so copy them before modifying.
 
     Args:
-        client: with connections enough for a watch a kind (`ApiClient(…, connections=0)` has no limit).
-        informer_of: makes the informer of a kind, given whether managedFields are needed; by default one of all
-            its objects.
+        client: needs one connection per kind (`ApiClient(…, connections=0)` has no limit).
+        informer_of: creates a kind's informer, given whether it needs managedFields. The default lists all objects.
     """
 
     def __init__(self, client: ApiClient, informer_of: Callable[[Resource, bool], Informer] | None = None) -> None:
         self._client = client
         self._informer_of = informer_of or (
-            lambda kind, managed: Informer(client, kind, managed_fields=managed, last_backoff=RETURN)
+            lambda kind, managed: Informer(client, kind, managed_fields=managed, last_backoff=MAX_BACKOFF)
         )
         self._kinds: dict[GroupKind, _Kind] = {}
-        """Those whose objects are known."""
-        self._coming: dict[GroupKind, _Kind] = {}
-        """Those that are listed at the moment, also in another version than the one known."""
-        self._undefined: set[GroupKind] = set()
-        """Kinds whose definition was deleted before our eyes: with it somebody deleted all of their objects."""
+        """Kinds whose informer has synced."""
+        self._syncing: dict[GroupKind, _Kind] = {}
+        """Kinds whose informer is still listing, including new versions of synced kinds."""
+        self._deleted_definitions: set[GroupKind] = set()
+        """Kinds whose CRD deletion was observed, which counts as deleting all their objects."""
         self._listeners: list[Listener] = []
         self._changed = asyncio.Event()
         self._discovered = False
         self._synced = asyncio.Event()
 
-    # --- reading -------------------------------------------------------------------------------------------
+    # Reading.
 
     @property
     def synced(self) -> bool:
-        """Every kind that was served at the start is listed. Kinds that come later: see `knows`."""
+        """Whether all kinds served at startup have synced. See `knows` for kinds added later."""
         return self._synced.is_set()
 
     async def wait_synced(self) -> None:
         await self._synced.wait()
 
     def knows(self, group: str, kind: str) -> bool:
-        """Whether the kind is propagated and its objects are listed: only then does a missing one mean anything."""
+        """
+        Return whether the kind is propagated and synced. Only then does a cache miss mean that an object is absent.
+        """
         return GroupKind(group, kind) in self._kinds
 
     def get(self, ref: Ref) -> Object | None:
-        """None also for what is there and is left alone."""
+        """Return the template, or None if it does not exist or is not propagated."""
         kind = self._kinds.get(GroupKind(ref.group, ref.kind))
         found = kind.informer.get(Key(ref.namespace, ref.name)) if kind is not None else None
         return found if found is not None and is_propagated(found) else None
 
     def list(self, namespace: str = "") -> Iterator[Object]:
-        """All templates, or those in one namespace."""
+        """Yield all templates, or those in one namespace."""
         for kind in list(self._kinds.values()):
             yield from filter(is_propagated, kind.informer.list(namespace))
 
     def list_kind(self, group: str, kind: str, namespace: str = "") -> Iterator[Object]:
-        """All of one kind; nothing when it is not served."""
+        """Yield all templates of one kind. Yields nothing if the kind is not served."""
         found = self._kinds.get(GroupKind(group, kind))
         if found is not None:
             yield from filter(is_propagated, found.informer.list(namespace))
 
     def resource_of(self, ref: Ref) -> Resource | None:
-        """In the version in which the kind is read; None when it is not known (any more)."""
+        """Return the resource in the version being read, or None if the kind is unknown."""
         kind = self._kinds.get(GroupKind(ref.group, ref.kind))
         return kind.resource if kind is not None else None
 
     def listen(self, listener: Listener) -> None:
         """
-        Be told of every change but those of a status alone, and of everything that is there already.
+        Register a callback for all existing templates and for every change other than a status update.
 
-        Listeners are plain functions that mostly put the ref into a queue; they must not block.
+        Callbacks are synchronous and must not block.
         """
         self._listeners.append(listener)
         for obj in list(self.list()):
             _call(listener, ref_of(obj), Change.LISTED)
 
-    # --- keeping current -----------------------------------------------------------------------------------
+    # Discovery.
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         self._changed.set()
         async with asyncio.TaskGroup() as tasks:
             while True:
@@ -153,36 +153,36 @@ class Templates:
                     async with asyncio.timeout(RENEW):
                         await self._changed.wait()
                 except TimeoutError:
-                    log.debug("looking at the served kinds again")
-                await asyncio.sleep(SETTLE)
+                    log.debug("refreshing discovery")
+                await asyncio.sleep(DEBOUNCE_SECONDS)
                 self._changed.clear()
                 if not await self._discover(tasks):
                     asyncio.get_running_loop().call_later(RETRY, self._changed.set)
 
     async def _discover(self, tasks: asyncio.TaskGroup) -> bool:
-        """Whether what was found can be all."""
+        """Refresh discovery and return whether the result is complete."""
         try:
             found, missing = await preferred_resources(self._client)
         except ApiError as error:
-            log.warning("cannot see which kinds the federation serves, trying again: %s", error)
+            log.warning("federation API discovery failed, retrying: %s", error)
             return False
         wanted = {GroupKind(one.group, one.kind): one for one in found if is_propagated_kind(one)}
         for name, resource in wanted.items():
-            known = self._coming.get(name) or self._kinds.get(name)
+            known = self._syncing.get(name) or self._kinds.get(name)
             if known is None or known.resource != resource:
                 self._start(tasks, name, resource)
         self._discovered = True
         self._note_synced()
         if missing:
-            log.warning("groups that cannot be asked for their kinds: %s", ", ".join(missing))
-            return False  # a kind that is not found may be one of theirs
-        for name in {*self._kinds, *self._coming} - wanted.keys():
+            log.warning("discovery failed for API groups: %s", ", ".join(missing))
+            return False  # a missing kind may belong to one of those groups
+        for name in {*self._kinds, *self._syncing} - wanted.keys():
             self._stop(name)
         self._note_synced()
         return self._agrees_with_definitions(wanted)
 
     def _agrees_with_definitions(self, wanted: dict[GroupKind, Resource]) -> bool:
-        """Discovery follows definitions at a distance."""
+        """Return whether discovery, which lags behind CRDs, includes every served CRD."""
         if _DEFINITIONS not in self._kinds:
             return True
         for definition in self._kinds[GroupKind(*_DEFINITIONS)].informer.list():
@@ -192,15 +192,15 @@ class Templates:
         return True
 
     def _start(self, tasks: asyncio.TaskGroup, name: GroupKind, resource: Resource) -> None:
-        if name in self._coming:
-            self._coming.pop(name).stop()
+        if name in self._syncing:
+            self._syncing.pop(name).stop()
         log.debug("reading %s in %s", resource.qualified, resource.version)
         informer = self._informer_of(resource, needs_managed_fields(*name))
-        kind = self._coming[name] = _Kind(resource, informer)
+        kind = self._syncing[name] = _Kind(resource, informer)
         informer.add_handler(
-            lambda obj: self._tell(name, kind, None, obj),
-            lambda old, new: self._tell(name, kind, old, new),
-            lambda obj: self._tell(name, kind, obj, None),
+            lambda obj: self._on_event(name, kind, None, obj),
+            lambda old, new: self._on_event(name, kind, old, new),
+            lambda obj: self._on_event(name, kind, obj, None),
         )
         title = f"templates {resource.qualified}"
         kind.tasks = [
@@ -209,46 +209,46 @@ class Templates:
         ]
 
     async def _install(self, name: GroupKind, kind: _Kind) -> None:
-        """Put a kind that is listed now in the place of what was known of it."""
+        """Wait for a kind's informer to sync, then replace the previous informer with it."""
         await kind.informer.wait_synced()
-        if self._coming.get(name) is not kind:
+        if self._syncing.get(name) is not kind:
             return
-        del self._coming[name]
+        del self._syncing[name]
         before = self._kinds.pop(name, None)
         self._kinds[name] = kind
         if before is not None:
             before.stop()
             for obj in before.informer.list():
                 if is_propagated(obj) and kind.informer.get(key_of(obj)) is None:
-                    self._say(ref_of(obj), Change.MISSING)
+                    self._notify(ref_of(obj), Change.MISSING)
         for obj in kind.informer.list():
             if is_propagated(obj):
-                self._say(ref_of(obj), Change.LISTED)
+                self._notify(ref_of(obj), Change.LISTED)
         if name == _DEFINITIONS:
             self._changed.set()
         self._note_synced()
 
     def _stop(self, name: GroupKind) -> None:
-        coming, known = self._coming.pop(name, None), self._kinds.pop(name, None)
+        coming, known = self._syncing.pop(name, None), self._kinds.pop(name, None)
         if coming is not None:
             coming.stop()
         if known is not None:
             known.stop()
-            change = Change.DELETED if name in self._undefined else Change.MISSING
+            change = Change.DELETED if name in self._deleted_definitions else Change.MISSING
             for obj in known.informer.list():
                 if is_propagated(obj):
-                    self._say(ref_of(obj), change)
-        self._undefined.discard(name)
+                    self._notify(ref_of(obj), change)
+        self._deleted_definitions.discard(name)
 
     def _note_synced(self) -> None:
-        if self._discovered and not self._coming:
+        if self._discovered and not self._syncing:
             self._synced.set()
 
-    # --- telling -------------------------------------------------------------------------------------------
+    # Event dispatch.
 
-    def _tell(self, name: GroupKind, kind: _Kind, old: Object | None, new: Object | None) -> None:
+    def _on_event(self, name: GroupKind, kind: _Kind, old: Object | None, new: Object | None) -> None:
         if self._kinds.get(name) is not kind:
-            return  # told at once when it is installed
+            return  # all objects are announced when the informer is installed
         if name == _DEFINITIONS:
             self._changed.set()
             if not kind.informer.catching_up:
@@ -256,17 +256,19 @@ class Templates:
         was, stays = old is not None and is_propagated(old), new is not None and is_propagated(new)
         listed = kind.informer.catching_up
         if new is None and old is not None and was:
-            self._say(ref_of(old), Change.MISSING if listed else Change.DELETED)
+            self._notify(ref_of(old), Change.MISSING if listed else Change.DELETED)
         elif new is not None and (stays or was) and not (was and stays and _same_but_status(old, new)):
-            self._say(ref_of(new), Change.LISTED if listed else Change.CHANGED)
+            self._notify(ref_of(new), Change.LISTED if listed else Change.CHANGED)
 
     def _note_definition(self, old: Object | None, new: Object | None) -> None:
         definition = new or old or {}
         spec = definition["spec"]
         ends = new is None or bool(definition["metadata"].get("deletionTimestamp"))
-        (self._undefined.add if ends else self._undefined.discard)(GroupKind(spec["group"], spec["names"]["kind"]))
+        (self._deleted_definitions.add if ends else self._deleted_definitions.discard)(
+            GroupKind(spec["group"], spec["names"]["kind"])
+        )
 
-    def _say(self, ref: Ref, change: Change) -> None:
+    def _notify(self, ref: Ref, change: Change) -> None:
         for listener in self._listeners:
             _call(listener, ref, change)
 

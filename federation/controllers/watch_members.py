@@ -1,9 +1,8 @@
 """
-Keeps every member's health in its Cluster's status; of push-mode members their facts, and the federation's login alive.
+Maintains each Cluster's health status. For push-mode members it also collects facts and renews the token.
 
-Members are asked side by side, so that one which hangs delays nobody; those in pull mode are heard by their Leases and
-tell their facts themselves. The status is written when it changes and at no other time.
-Not here    what the answers mean (federation.membership.health).
+Members are probed concurrently, so a hung member delays no other. Pull-mode members are tracked by their Leases and
+report their own facts. The status is written only when it changes. federation.membership.health interprets the results.
 """
 
 import asyncio
@@ -29,64 +28,66 @@ from federation.membership.health import PROBE_INTERVAL, Health, Isolation, isol
 from federation.membership.heartbeats import Heartbeats, is_late
 from federation.membership.join import follow_masters, renew
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
+from federation.membership.peer_probes import peer_votes
 from federation.membership.probe import probe
-from federation.membership.second_opinions import opinions
 from federation.membership.tokens import renewal_time
 
 log = logging.getLogger(__name__)
 
 USER_AGENT = "hanse-federation-controller-manager"
 FACTS_INTERVAL, FACTS_SECONDS = 30.0, 15.0
-"""Seconds between looks at what a member has, and how long one may take."""
-RETURN = 2.0  # seconds at most between tries to read Clusters, while the apiserver is away
+"""Seconds between fact collections, and the timeout of each."""
+MAX_BACKOFF = 2.0  # maximum backoff in seconds while the API server is down
 RENEW_INTERVAL = 60.0
-"""Seconds between tries to renew a token that is due."""
+"""Seconds between attempts to renew a token that is due."""
 
 
-class WatchMembers:
-    """`run` in a task. `isolated` tells whether the federation takes itself to be cut off."""
+class ClusterStatusController:
+    """Tracks the health of all member clusters. Call `run` in a task."""
 
     def __init__(self, client: ApiClient, clock: Callable[[], float] = time.monotonic) -> None:
         self._client = client
         self._clock = clock
-        self.clusters = Informer(client, CLUSTERS, last_backoff=RETURN)
-        self.secrets = Informer(client, resources.SECRETS, namespace=SYSTEM_NAMESPACE, last_backoff=RETURN)
+        self.clusters = Informer(client, CLUSTERS, last_backoff=MAX_BACKOFF)
+        self.secrets = Informer(client, resources.SECRETS, namespace=SYSTEM_NAMESPACE, last_backoff=MAX_BACKOFF)
         self.leases = Informer(client, resources.LEASES, namespace=SYSTEM_NAMESPACE, label_selector=HEARTBEAT)
         self._heartbeats = Heartbeats()
         self._clients = MemberClients(USER_AGENT)
         self._health: dict[str, Health] = {}
         self._facts: dict[str, Object] = {}
         self._due: dict[str, float] = {}
-        """When a member's facts are looked at next."""
+        """When each member's facts are next collected."""
         self._renewed: dict[str, float] = {}
         self._isolation = Isolation()
         self._returning: frozenset[str] = frozenset()
-        """Who was doubtful when the federation last found that it is not cut off any more."""
-        self._looking: dict[str, asyncio.Task[None]] = {}
+        """The members that were suspect when isolation last ended."""
+        self._collectors: dict[str, asyncio.Task[None]] = {}
         self._arrived = asyncio.Event()
-        """Something has come that a member is made of: whoever just joins is not to wait for the next round."""
+        """Set when a Cluster, Secret or Lease is added, so that a joining member is probed before the next round."""
         self.clusters.add_handler(on_add=lambda _: self._arrived.set())
         self.secrets.add_handler(on_add=lambda _: self._arrived.set())
         self.leases.add_handler(on_add=lambda _: self._arrived.set())
         self.more_conditions: Callable[[str], list[Object]] = lambda _name: []
-        """What others have found of a member: its name -> conditions without their times."""
+        """Returns additional conditions for a member by name, without timestamps."""
 
     @property
     def isolated(self) -> bool:
         """
-        Until all that came back are shown as they are, too: Clusters are told one after the other, and who decides by
-        them would see the first of them well and the others still away.
-        """
-        return self._isolation.isolated or any(self._is_shown_away(name) for name in self._returning)
+        Whether the federation considers itself cut off from its members.
 
-    def _is_shown_away(self, name: str) -> bool:
-        """It is well, and its Cluster does not say so yet."""
-        cluster, judged = self.clusters.get(Key("", name)), self._health.get(name)
+        Stays true until all recovered Clusters show Ready. They are updated one at a time, and other controllers must
+        not act on a partial update.
+        """
+        return self._isolation.isolated or any(self._status_lags(name) for name in self._returning)
+
+    def _status_lags(self, name: str) -> bool:
+        """Return whether the member is healthy but its Cluster status does not show that yet."""
+        cluster, current = self.clusters.get(Key("", name)), self._health.get(name)
         shown = (cluster.get("status") or {}).get("phase") if cluster is not None else None
-        return judged is not None and judged.phase == health.READY and shown in (health.SUSPECT, health.UNREACHABLE)
+        return current is not None and current.phase == health.READY and shown in (health.SUSPECT, health.UNREACHABLE)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self.clusters.run(), name="clusters")
@@ -94,8 +95,8 @@ class WatchMembers:
                 tasks.create_task(self.leases.run(), name="members' heartbeats")
                 for informer in (self.clusters, self.secrets, self.leases):
                     await informer.wait_synced()
-                self._arrived.clear()  # whoever is there by now has the first round
-                tasks.create_task(self._welcome(tasks), name="members that join")
+                self._arrived.clear()  # existing members are covered by the first round
+                tasks.create_task(self._probe_new_members(tasks), name="members that join")
                 while True:
                     until = self._clock() + PROBE_INTERVAL
                     await self._round(tasks)
@@ -106,33 +107,37 @@ class WatchMembers:
     def _present(self) -> dict[str, Object]:
         return {cluster["metadata"]["name"]: cluster for cluster in self.clusters.list()}
 
-    async def _welcome(self, tasks: asyncio.TaskGroup) -> None:
+    async def _probe_new_members(self, tasks: asyncio.TaskGroup) -> None:
         """
-        Look at members that have never answered as soon as they come, each by itself.
+        Probe each new member as soon as it appears, until cancelled.
 
-        A round waits for the slowest member, and whoever joins must not. Until cancelled.
+        A regular round waits for the slowest member, which must not delay a join.
         """
-        greeted: dict[str, asyncio.Task[None]] = {}
+        probing: dict[str, asyncio.Task[None]] = {}
         while True:
             await self._arrived.wait()
             self._arrived.clear()
-            greeted = {name: task for name, task in greeted.items() if not task.done()}
+            probing = {name: task for name, task in probing.items() if not task.done()}
             for name, cluster in self._present().items():
-                judged = self._health.get(name, Health())
-                stranger = judged.answered is None and judged.phase == health.PENDING
-                if stranger and name not in greeted and (is_pull(cluster) or self._secret(cluster) is not None):
-                    greeted[name] = tasks.create_task(self._greet(name, cluster, tasks), name=f"{name} joins")
+                current = self._health.get(name, Health())
+                is_new = current.answered is None and current.phase == health.PENDING
+                if is_new and name not in probing and (is_pull(cluster) or self._secret(cluster) is not None):
+                    probing[name] = tasks.create_task(
+                        self._probe_new_member(name, cluster, tasks), name=f"{name} joins"
+                    )
 
-    async def _greet(self, name: str, cluster: Object, tasks: asyncio.TaskGroup) -> None:
-        await self._ask({name: cluster}, arriving=True)
-        await self._tell(name)
-        self._look_if_due(name, cluster, tasks)
+    async def _probe_new_member(self, name: str, cluster: Object, tasks: asyncio.TaskGroup) -> None:
+        await self._check_health({name: cluster}, arriving=True)
+        await self._update_status(name)
+        self._collect_if_due(name, cluster, tasks)
 
-    async def _ask(self, clusters: Mapping[str, Object], *, arriving: bool = False) -> None:
-        """Those in push mode, side by side; the others are heard, and whoever is `arriving` has missed nothing."""
+    async def _check_health(self, clusters: Mapping[str, Object], *, arriving: bool = False) -> None:
+        """
+        Probe push-mode members concurrently and check heartbeats of the rest. `arriving` records no missed heartbeat.
+        """
         await asyncio.gather(*(self._probe(name, one) for name, one in clusters.items() if not is_pull(one)))
         for name in [name for name, one in clusters.items() if is_pull(one)]:
-            self._listen(name, arriving=arriving)
+            self._check_heartbeat(name, arriving=arriving)
 
     async def _round(self, tasks: asyncio.TaskGroup) -> None:
         present = self._present()
@@ -144,27 +149,27 @@ class WatchMembers:
         for name, cluster in present.items():
             phase = (cluster.get("status") or {}).get("phase")
             if name not in self._health and phase in (health.READY, health.SUSPECT):
-                # As who looked after it before us has seen it: one missed probe of ours is no reason to doubt who was
-                # reached, nor to believe in who was not.
+                # Start from the stored phase, so that one missed probe after a restart does not change it in either
+                # direction.
                 self._health[name] = Health(phase=phase)
-        await self._ask(present)
+        await self._check_health(present)
         before, self._isolation = self._isolation, isolation_of(self._isolation, self._health, self._clock())
         if before.isolated and not self._isolation.isolated:
             self._returning = frozenset(before.doubtful)
         for name, cluster in present.items():
-            await self._tell(name)
-            self._look_if_due(name, cluster, tasks)
-        await self._clients.tidy(push)
+            await self._update_status(name)
+            self._collect_if_due(name, cluster, tasks)
+        await self._clients.close_unused(push)
 
-    def _look_if_due(self, name: str, cluster: Object, tasks: asyncio.TaskGroup) -> None:
+    def _collect_if_due(self, name: str, cluster: Object, tasks: asyncio.TaskGroup) -> None:
         if is_pull(cluster):
-            return  # its agent tells them
-        judged = self._health.get(name, Health())
-        if judged.phase == health.READY and self._clock() >= self._due.get(name, 0.0):
+            return  # its agent reports the facts
+        current = self._health.get(name, Health())
+        if current.phase == health.READY and self._clock() >= self._due.get(name, 0.0):
             self._due[name] = self._clock() + FACTS_INTERVAL
-            task = self._looking.get(name)
+            task = self._collectors.get(name)
             if task is None or task.done():
-                self._looking[name] = tasks.create_task(self._look(name, cluster), name=f"facts of {name}")
+                self._collectors[name] = tasks.create_task(self._collect_facts(name, cluster), name=f"facts of {name}")
 
     def _member(self, cluster: Object) -> Member:
         """Raises MemberError."""
@@ -182,51 +187,51 @@ class WatchMembers:
         if why:
             self._missed(name, why)
         else:
-            self._judged(name, health.after_answer(self._health.get(name, Health()), asked), "")
+            self._set_health(name, health.after_answer(self._health.get(name, Health()), asked), "")
 
     def _missed(self, name: str, why: str) -> None:
-        """Before a member is given up, others are heard."""
-        others = opinions(name, self.clusters.list(), self._health)
+        """Record a missed probe, taking other agents' probe results into account."""
+        others = peer_votes(name, self.clusters.list(), self._health)
         said = f"{why}; {others}" if str(others) else why
         before = self._health.get(name, Health())
-        self._judged(name, health.after_miss(before, self._clock(), said, vouched=others.vouched), said)
+        self._set_health(name, health.after_miss(before, self._clock(), said, vouched=others.vouched), said)
 
-    def _listen(self, name: str, *, arriving: bool) -> None:
+    def _check_heartbeat(self, name: str, *, arriving: bool) -> None:
         before, now = self._health.get(name, Health()), self._clock()
         lease = self.leases.get(Key(SYSTEM_NAMESPACE, lease_name(name)))
-        heard = self._heartbeats.hear(name, lease, now, dt.datetime.now(dt.UTC))
+        heard = self._heartbeats.observe(name, lease, now, dt.datetime.now(dt.UTC))
         if heard is not None and not is_late(heard, now):
-            self._judged(name, health.after_answer(before, heard), "")
+            self._set_health(name, health.after_answer(before, heard), "")
             return
-        why = "its agent was never heard" if lease is None else "its agent is not heard any more"
+        why = "its agent has never sent a heartbeat" if lease is None else "its agent stopped sending heartbeats"
         if arriving or (lease is None and before.phase == health.PENDING):
-            return  # invited, and not come yet
+            return  # registered, but the agent has not connected yet
         self._missed(name, why)
 
-    def _judged(self, name: str, after: Health, why: str) -> None:
+    def _set_health(self, name: str, after: Health, why: str) -> None:
         before = self._health.get(name, Health())
         if after.phase != before.phase:
             log.info("cluster %s is %s%s", name, after.phase, f": {why}" if why else "")
         self._health[name] = after
 
-    async def _look(self, name: str, cluster: Object) -> None:
-        """Facts, and a new token when it is time for one."""
+    async def _collect_facts(self, name: str, cluster: Object) -> None:
+        """Collect the member's facts and renew its token if it is due."""
         try:
             member = self._member(cluster).client
             async with asyncio.timeout(FACTS_SECONDS):
-                await self._keep_login(name, cluster, member)
+                await self._maintain_credentials(name, cluster, member)
                 found = await facts.collect(member)
         except TimeoutError:
-            log.warning("cluster %s does not say what it has: no answer within %g s", name, FACTS_SECONDS)
+            log.warning("cannot collect facts from cluster %s: no response within %g s", name, FACTS_SECONDS)
         except (ApiError, MemberError) as error:
-            log.warning("cluster %s does not say what it has: %s", name, error)
+            log.warning("cannot collect facts from cluster %s: %s", name, error)
         else:
             first = name not in self._facts
             self._facts[name] = found
             if first and name in self._health:
-                await self._tell(name)
+                await self._update_status(name)
 
-    async def _keep_login(self, name: str, cluster: Object, member: ApiClient) -> None:
+    async def _maintain_credentials(self, name: str, cluster: Object, member: ApiClient) -> None:
         secret = self._secret(cluster)
         due = renewal_time(secret) if secret is not None else None
         tried = self._clock() - self._renewed.get(name, float("-inf")) < RENEW_INTERVAL
@@ -238,7 +243,7 @@ class WatchMembers:
         self._renewed[name] = self._clock()
         try:
             await renew(self._client, member, secret)
-            log.info("the token for cluster %s is renewed", name)
+            log.info("renewed the token for cluster %s", name)
         except NotFound:
             log.info("cluster %s left while its token was renewed", name)
 
@@ -246,45 +251,45 @@ class WatchMembers:
         try:
             await follow_masters(self._client, name, member, secret)
         except (NotFound, Conflict):
-            log.info("cluster %s left, or joined anew, while its masters were looked at", name)
+            log.info("cluster %s left or rejoined while its API server addresses were updated", name)
 
-    def _agent_says(self, status: Object) -> list[Object]:
-        """Of what an agent found, what is its to find: whether it is well is our judgement."""
+    def _agent_conditions(self, status: Object) -> list[Object]:
+        """Return the conditions that an agent may report. Health is determined by the federation only."""
         found = status.get("agentConditions") or ()
         return [{**one, "status": "True"} for one in found if one["type"] == DELETIONS_WAIT]
 
-    async def _tell(self, name: str) -> None:
-        cluster = self.clusters.get(Key("", name))  # as it is after the probes, which took seconds
-        if cluster is not None and not await self._told(name, cluster):
-            with contextlib.suppress(ApiError):  # the next round tells
-                await self._told(name, await self._client.get(CLUSTERS, name))
+    async def _update_status(self, name: str) -> None:
+        cluster = self.clusters.get(Key("", name))  # reread it, since the probes took seconds
+        if cluster is not None and not await self._try_update_status(name, cluster):
+            with contextlib.suppress(ApiError):  # retried in the next round
+                await self._try_update_status(name, await self._client.get(CLUSTERS, name))
 
-    async def _told(self, name: str, cluster: Object) -> bool:
-        """False when somebody has written to the Cluster since it was read."""
+    async def _try_update_status(self, name: str, cluster: Object) -> bool:
+        """Write the status. Return False if the Cluster changed since it was read."""
         before = cluster.get("status") or {}
-        judged = self._health.get(name, Health())
-        if before.get("phase") == health.LEAVING or (judged.phase == health.PENDING and before.get("phase")):
-            return True  # nothing is known yet that would be better than what was known before we started
+        current = self._health.get(name, Health())
+        if before.get("phase") == health.LEAVING or (current.phase == health.PENDING and before.get("phase")):
+            return True  # the stored status is still better than anything known since startup
         now = format_time(dt.datetime.now(dt.UTC))
         wanted = status_of(
             before,
-            judged,
+            current,
             self._facts.get(name),
             now,
             isolated=name in self._isolation.doubtful,
-            more=self._agent_says(before) if is_pull(cluster) else self.more_conditions(name),
+            more=self._agent_conditions(before) if is_pull(cluster) else self.more_conditions(name),
         )
         if wanted == before or {**before, "lastProbeTime": None} == {**wanted, "lastProbeTime": None}:
             return True
         try:
-            # Over what we saw alone: agents write facts of their own, and who lets a member go writes its phase.
+            # Write conditionally, because agents write facts and `federate leave` writes the phase.
             metadata = {"resourceVersion": cluster["metadata"]["resourceVersion"]}
             change = {"metadata": metadata, "status": {**wanted, "lastProbeTime": now}}
             await self._client.patch(CLUSTERS, name, change, subresource="status", patch_type="merge")
         except Conflict:
             return False
         except NotFound:
-            pass  # it left just now
+            pass  # the cluster just left
         except ApiError as error:
             log.warning("the status of cluster %s is not up to date: %s", name, error)
         return True

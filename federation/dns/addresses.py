@@ -1,8 +1,7 @@
 """
-Under which addresses a Service can be reached in one member, and how many of its endpoints are ready. Pure.
+Computes a Service's external addresses and ready endpoint count in one member. Pure.
 
-What a load balancer gave it goes first, then spec.externalIPs, then addresses of nodes, where its node ports are open.
-Called by   federation.controllers.dns.member_view, with what informers in the member know.
+Load balancer addresses take precedence, then spec.externalIPs, then node addresses for node ports.
 """
 
 from collections.abc import Iterable, Sequence
@@ -14,26 +13,26 @@ from cluster.machinery.objects import Object
 
 AUTO, LOAD_BALANCER, EXTERNAL_IPS, NODES = "Auto", "LoadBalancer", "ExternalIPs", "Nodes"
 MAX_NODES = 8
-"""Nodes of one member in an answer: enough to outlive some, few enough for a UDP message with many members."""
+"""Maximum nodes per member in a response: enough to survive failures, few enough to fit many members in UDP."""
 _NO_BALANCING = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceFacts:
-    """What one member has of one Service."""
+    """The state of one Service in one member."""
 
     addresses: tuple[str, ...]
-    """IPv4 and IPv6, as the policy wants them."""
+    """IPv4 and IPv6 addresses from the policy's address source."""
     hostnames: tuple[str, ...]
-    """Of its ingress."""
+    """Load balancer hostnames."""
     ready: int
-    """Ready endpoints."""
+    """Number of ready endpoints."""
     current: bool = True
-    """False: said before the member was lost; it came back and has not said it anew."""
+    """False if the facts predate an outage and the member has not been relisted yet."""
 
 
 def wants_nodes(service: Object, source: str = AUTO) -> bool:
-    """Whether it may take nodes to say where the Service is."""
+    """Return whether node addresses may be needed to reach the Service."""
     kind = service["spec"].get("type") or "ClusterIP"
     if source not in (AUTO, NODES) or kind not in ("NodePort", "LoadBalancer"):
         return False
@@ -44,9 +43,11 @@ def facts_of(
     service: Object, endpoints: Iterable[Object], nodes: Sequence[Object] = (), source: str = AUTO
 ) -> ServiceFacts:
     """
+    Compute the facts for a Service.
+
     Args:
-        endpoints: its EndpointSlices, or its Endpoints.
-        nodes: of the member, where `wants_nodes` says so.
+        endpoints: its EndpointSlices or Endpoints.
+        nodes: the member's Nodes, if `wants_nodes` is true.
         source: AUTO, LOAD_BALANCER, EXTERNAL_IPS or NODES.
     """
     ready = [one for obj in endpoints for one in _ready(obj)]
@@ -69,14 +70,14 @@ def node_addresses(
     nodes: Sequence[Object], only: "set[str] | None" = None, families: Sequence[str] = ()
 ) -> tuple[str, ...]:
     """
-    Of ready nodes: the external addresses where any node has one, else the internal ones.
+    Return the addresses of ready nodes: external ones if any node has one, otherwise internal ones.
 
     Args:
-        only: names of nodes that serve; None: all.
-        families: `IPv4`, `IPv6`; empty: both.
+        only: names of the eligible nodes; None means all.
+        families: `IPv4`, `IPv6`; empty means both.
     """
     usable = [one for one in nodes if _usable(one) and (only is None or one["metadata"]["name"] in only)]
-    # Of a cluster with one node, kubeadm excludes that very node.
+    # In a single-node cluster, kubeadm excludes the only node from load balancing.
     chosen = [one for one in usable if _NO_BALANCING not in (one["metadata"].get("labels") or {})] or usable
     chosen = sorted(chosen, key=lambda node: str(node["metadata"]["name"]))
     for kind in ("ExternalIP", "InternalIP"):
@@ -100,9 +101,9 @@ def _usable(node: Object) -> bool:
 
 def _serves_on_nodes(service: Object, nodes: Sequence[Object]) -> bool:
     """
-    A load balancer that nobody will ever give an address is reached as a NodePort is.
+    Return whether to use node ports, which includes a LoadBalancer Service that will never get an address.
 
-    Nodes with a providerID belong to a cloud, whose controller gives it one soon.
+    Nodes with a providerID belong to a cloud, whose controller will assign an address soon.
     """
     return service["spec"]["type"] == "NodePort" or not any(node["spec"].get("providerID") for node in nodes)
 
@@ -113,9 +114,9 @@ def _ingress(service: Object) -> list[Any]:
 
 
 def _ready(obj: Object) -> Iterable[tuple[str, str]]:
-    """(address, node) of every ready endpoint of an EndpointSlice or an Endpoints object."""
+    """Yield (address, node) for each ready endpoint of an EndpointSlice or Endpoints object."""
     for endpoint in obj.get("endpoints") or ():
-        # No word about readiness means ready.
+        # An unset ready condition means ready.
         if (endpoint.get("conditions") or {}).get("ready") is not False:
             for address in endpoint.get("addresses") or ():
                 yield str(address), str(endpoint.get("nodeName") or "")

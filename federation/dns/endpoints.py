@@ -1,14 +1,13 @@
 """
-What the names of a federated Service answer, from what its members have. Pure.
+Computes the DNS records of a federated Service from its state in the members. Pure.
 
-    <service>.<namespace>.<federation>.svc.<zone>.<region>.<domain>   members in that zone, else the region's name
-    <service>.<namespace>.<federation>.svc.<region>.<domain>          members in that region, else the whole's name
-    <service>.<namespace>.<federation>.svc.<domain>                   every member that serves
+    <service>.<namespace>.<federation>.svc.<zone>.<region>.<domain>   members in the zone, else the region name
+    <service>.<namespace>.<federation>.svc.<region>.<domain>          members in the region, else the global name
+    <service>.<namespace>.<federation>.svc.<domain>                   all serving members
 
-Zone and region names answer from near by only under the strategy Locality; other strategies decide at the last name,
-and the nearer ones lead there. A policy's hosts are more names for the last one.
-Called by   federation.controllers.dns.record_set_publisher, once a Service, when anything of it changed.
-Source: names and fallback of Kubernetes' first federation (federation/pkg/federation-controller/service/dns).
+Zone and region names prefer local members only with the Locality strategy. Other strategies apply at the global name,
+and the local names point to it. A policy's hosts are aliases for the global name.
+Source: names and fallback of Kubernetes Federation v1 (federation/pkg/federation-controller/service/dns).
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -19,32 +18,32 @@ from federation.dns.policies import DEFAULT, FAILOVER, GEO, LOCALITY, WEIGHTED, 
 from federation.dns.recordsets import RecordSet, Target
 
 READY, SUSPECT, LEAVING = "Ready", "Suspect", "Leaving"
-FIRST_RETURN = 15.0
-"""Seconds that a cluster has to be well after its first loss; each further one doubles it, up to the policy's."""
-LOSSES_COUNT, MOST_LOSSES = 600.0, 8
-"""Seconds for which a loss counts, and how many are remembered."""
+FIRST_FAILBACK_SECONDS = 15.0
+"""Seconds a cluster must stay healthy after its first outage. Doubles with each outage, up to the policy's limit."""
+LOSS_WINDOW_SECONDS, MAX_LOSSES = 600.0, 8
+"""Seconds for which an outage counts, and the maximum number remembered."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberFacts:
-    """What one cluster that a Service is placed in says of it."""
+    """The state of a Service in one cluster where it is placed."""
 
     cluster: str
     region: str = ""
     zones: tuple[str, ...] = ()
     phase: str = READY
     addresses: tuple[str, ...] = ()
-    """IPv4 and IPv6 of its ingress, or of nodes (NodePort)."""
+    """IPv4 and IPv6 addresses of its load balancer, or of nodes for a NodePort."""
     hostnames: tuple[str, ...] = ()
-    """Of its ingress."""
+    """Load balancer hostnames."""
     ready: int | None = None
-    """Ready endpoints; None: not known (yet)."""
+    """Number of ready endpoints, or None if unknown."""
     resolved: tuple[str, ...] = ()
-    """What the hostnames lead to at the moment."""
+    """The current addresses of the hostnames."""
 
     @property
     def serves(self) -> bool:
-        # What a Suspect member said last still holds; an Unreachable or leaving one serves nobody.
+        # A Suspect member's last report still counts. An Unreachable or leaving member does not serve.
         return self.phase in (READY, SUSPECT) and bool(self.ready) and bool(self.addresses or self.hostnames)
 
     @property
@@ -58,9 +57,9 @@ class FederatedService:
     name: str
     federation: str
     domain: str
-    """The zone, e.g. `example.com`."""
+    """The DNS zone, e.g. `example.com`."""
     hosts: tuple[str, ...] = ()
-    """Of an Ingress: its names, in place of a Service's."""
+    """The hosts of an Ingress or HTTPRoute, used instead of the Service names."""
 
     @property
     def global_name(self) -> str:
@@ -78,27 +77,27 @@ class FederatedService:
 
 
 @dataclass(frozen=True, slots=True)
-class Memory:
-    """What the next decision needs to know of the last. Times are seconds on one clock."""
+class DnsState:
+    """The state carried from one DNS decision to the next. Times are seconds on one clock."""
 
     records: tuple[RecordSet, ...] = ()
-    well_since: Mapping[str, float] = field(default_factory=dict)
+    healthy_since: Mapping[str, float] = field(default_factory=dict)
     losses: Mapping[str, tuple[float, ...]] = field(default_factory=dict)
-    """When a cluster stopped to serve while others went on, within the last ten minutes."""
-    unwell_since: float | None = None
-    """Since when no member serves though some might."""
+    """When each cluster stopped serving while others continued, within the last ten minutes."""
+    unhealthy_since: float | None = None
+    """Since when no member has been serving, although some might be."""
     chosen: str = ""
-    """Of failover: whom the name points at."""
+    """The active cluster under the Failover strategy."""
     again: float | None = None
-    """When time alone may change the decision."""
+    """When the decision may change even without an event."""
 
     @property
     def clusters(self) -> frozenset[str]:
-        """Those that are answered."""
+        """The clusters that are published."""
         return frozenset(target.cluster for record in self.records for target in record.targets if target.cluster)
 
-    def said_of(self, cluster: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """(addresses, hostnames) that are answered for it."""
+    def published_for(self, cluster: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        """Return the (addresses, hostnames) published for a cluster."""
         found = [
             (record.type, target.value)
             for record in self.records
@@ -109,9 +108,9 @@ class Memory:
         return tuple(dict.fromkeys(value for rtype, value in found if rtype != "CNAME")), tuple(hostnames)
 
 
-def remembered(records: Sequence[RecordSet]) -> Memory:
-    """After a restart: what the stored records tell. Failback starts to count anew."""
-    memory = Memory(records=tuple(records))
+def state_from_records(records: Sequence[RecordSet]) -> DnsState:
+    """Rebuild the state from stored records after a restart. Failback timers start over."""
+    memory = DnsState(records=tuple(records))
     return replace(memory, chosen=min(memory.clusters)) if len(memory.clusters) == 1 else memory
 
 
@@ -119,46 +118,46 @@ def decide(
     service: FederatedService,
     members: Iterable[MemberFacts],
     policy: DnsPolicy = DEFAULT,
-    memory: Memory | None = None,
+    memory: DnsState | None = None,
     *,
     now: float,
     isolated: bool = False,
     default_ttl: int = 5,
-) -> Memory:
+) -> DnsState:
     """
-    The records from now on, in the memory for the next time.
+    Compute the new records and return them in the state for the next decision.
 
     Args:
-        members: those the Service is placed in, whatever their health; none: nothing is left.
-        isolated: the federation takes itself to be cut off. Nothing is taken away or changed.
-        default_ttl: seconds, when the policy has none.
+        members: all clusters where the Service is placed, healthy or not.
+        isolated: the federation considers itself cut off, so existing records stay unchanged.
+        default_ttl: seconds, used if the policy sets no TTL.
     """
-    memory = memory or Memory()
+    memory = memory or DnsState()
     placed = sorted((one for one in members if one.phase != LEAVING), key=lambda member: member.cluster)
     if isolated and memory.records:
         return memory
     serving = [member for member in placed if member.serves]
-    well = {member.cluster: memory.well_since.get(member.cluster, now) for member in serving}
-    losses = _losses(memory, placed, well, now)
+    healthy = {member.cluster: memory.healthy_since.get(member.cluster, now) for member in serving}
+    losses = _losses(memory, placed, healthy, now)
     if not serving:
-        return _without_anybody(placed, policy, memory, losses, now)
+        return _without_serving_members(placed, policy, memory, losses, now)
     due: list[float] = []
-    steady = _steady(serving, policy, memory, well, losses, now, due)
-    chosen = _choose(serving, policy, memory, well, now, due) if policy.strategy == FAILOVER else ""
+    steady = _steady(serving, policy, memory, healthy, losses, now, due)
+    chosen = _choose(serving, policy, memory, healthy, now, due) if policy.strategy == FAILOVER else ""
     ttl = default_ttl if policy.ttl is None else policy.ttl
     records = _records(service, placed, serving if chosen else steady, policy, chosen, ttl)
-    return Memory(records, well, losses, None, chosen, min(due, default=None))
+    return DnsState(records, healthy, losses, None, chosen, min(due, default=None))
 
 
 def _losses(
-    memory: Memory, placed: Sequence[MemberFacts], well: Mapping[str, float], now: float
+    memory: DnsState, placed: Sequence[MemberFacts], healthy: Mapping[str, float], now: float
 ) -> dict[str, tuple[float, ...]]:
     found = {}
     for member in placed:
         name = member.cluster
-        times = tuple(at for at in memory.losses.get(name, ()) if now - at < LOSSES_COUNT)
-        if well and name in memory.well_since and name not in well:
-            times = (*times, now)[-MOST_LOSSES:]
+        times = tuple(at for at in memory.losses.get(name, ()) if now - at < LOSS_WINDOW_SECONDS)
+        if healthy and name in memory.healthy_since and name not in healthy:
+            times = (*times, now)[-MAX_LOSSES:]
         if times:
             found[name] = times
     return found
@@ -167,22 +166,22 @@ def _losses(
 def _steady(
     serving: Sequence[MemberFacts],
     policy: DnsPolicy,
-    memory: Memory,
-    well: Mapping[str, float],
+    memory: DnsState,
+    healthy: Mapping[str, float],
     losses: Mapping[str, tuple[float, ...]],
     now: float,
     due: list[float],
 ) -> list[MemberFacts]:
     """
-    Without those that came back just now: what flaps does not come in again each time. Better them than nobody.
+    Exclude clusters that have just recovered, unless no other cluster serves.
 
-    A name whose answer changes every ten seconds is worse than one that does without a cluster for a while.
+    This dampens flapping: a record that changes every ten seconds is worse than one that omits a cluster for a while.
     """
     steady = []
     for member in serving:
         times = losses.get(member.cluster, ())
-        wait = min(policy.failback_seconds, FIRST_RETURN * 2.0 ** (len(times) - 1)) if times else 0.0
-        back = well[member.cluster] + wait
+        wait = min(policy.failback_seconds, FIRST_FAILBACK_SECONDS * 2.0 ** (len(times) - 1)) if times else 0.0
+        back = healthy[member.cluster] + wait
         if member.cluster in memory.clusters or back <= now:
             steady.append(member)
         else:
@@ -190,36 +189,36 @@ def _steady(
     return steady or list(serving)
 
 
-def _without_anybody(
+def _without_serving_members(
     placed: Sequence[MemberFacts],
     policy: DnsPolicy,
-    memory: Memory,
+    memory: DnsState,
     losses: Mapping[str, tuple[float, ...]],
     now: float,
-) -> Memory:
-    """Keep the last answer for a while, unless the endpoints are known to be gone in every member."""
-    since = now if memory.unwell_since is None else memory.unwell_since
+) -> DnsState:
+    """Keep the last records for a while, unless every member is known to have no endpoints."""
+    since = now if memory.unhealthy_since is None else memory.unhealthy_since
     until = since + policy.stale_seconds
     if not memory.records or now >= until or all(member.surely_empty for member in placed):
-        return Memory(losses=losses, unwell_since=since if placed else None)
+        return DnsState(losses=losses, unhealthy_since=since if placed else None)
     kept = tuple(record._replace(stale=True) for record in memory.records)
-    return Memory(kept, {}, losses, since, memory.chosen, until)
+    return DnsState(kept, {}, losses, since, memory.chosen, until)
 
 
 def _choose(
     serving: Sequence[MemberFacts],
     policy: DnsPolicy,
-    memory: Memory,
-    well: Mapping[str, float],
+    memory: DnsState,
+    healthy: Mapping[str, float],
     now: float,
     due: list[float],
 ) -> str:
-    """The first in order, but one that comes back has to stay well for a while before it takes over again."""
+    """Return the first cluster in failover order. A recovered cluster must stay healthy for a while to take over."""
     names = [member.cluster for member in _next_in_order(serving, policy, "")]
     if memory.chosen not in names:
         return names[0]
     better = names[: names.index(memory.chosen)]
-    back = {name: well[name] + policy.failback_seconds for name in better}
+    back = {name: healthy[name] + policy.failback_seconds for name in better}
     due += [at for at in back.values() if at > now]
     return next((name for name in better if back[name] <= now), memory.chosen)
 
@@ -232,28 +231,28 @@ def _records(
     chosen: str,
     ttl: int,
 ) -> tuple[RecordSet, ...]:
-    last = _at_the_end(serving, policy, chosen)
+    last = _global_targets(serving, policy, chosen)
     standby = _next_in_order(serving, policy, chosen) if chosen else ()
     names = service.hosts or (service.global_name, *_hosts(policy, service.domain))
-    found = [_answers(name, last, policy, ttl, standby=standby) for name in names]
+    found = [_records_for(name, last, policy, ttl, standby=standby) for name in names]
     if service.hosts:
         return tuple(record for records in found for record in records)
     for region in sorted({member.region for member in placed if member.region}):
         near = _in_region(region, serving, policy)
-        found.append(_answers(service.region_name(region), near, policy, ttl, otherwise=service.global_name))
+        found.append(_records_for(service.region_name(region), near, policy, ttl, otherwise=service.global_name))
         zones = {zone for member in placed if member.region == region for zone in member.zones}
         for zone in sorted(zones):
             here = [member for member in near if zone in member.zones] if policy.strategy == LOCALITY else []
             name = service.zone_name(zone, region)
-            found.append(_answers(name, here, policy, ttl, otherwise=service.region_name(region)))
+            found.append(_records_for(name, here, policy, ttl, otherwise=service.region_name(region)))
     return tuple(record for records in found for record in records)
 
 
-def _at_the_end(serving: Sequence[MemberFacts], policy: DnsPolicy, chosen: str) -> list[MemberFacts]:
+def _global_targets(serving: Sequence[MemberFacts], policy: DnsPolicy, chosen: str) -> list[MemberFacts]:
     if policy.strategy == FAILOVER:
         return [member for member in serving if member.cluster == chosen]
     if policy.strategy == WEIGHTED:
-        # Weight 0 drains a member, but better that one than nobody.
+        # Weight 0 drains a member, unless no other member serves.
         return [member for member in serving if policy.weights.get(member.cluster, 1)] or list(serving)
     return list(serving)
 
@@ -273,12 +272,12 @@ def _in_region(region: str, serving: Sequence[MemberFacts], policy: DnsPolicy) -
 
 
 def _hosts(policy: DnsPolicy, domain: str) -> list[str]:
-    """A policy's hosts as whole names, each once; `www` and `www.example.com` are the same in `example.com`."""
+    """Return a policy's hosts as unique, fully qualified names. In `example.com`, `www` equals `www.example.com`."""
     names = (host.rstrip(".").lower() for host in policy.hosts)
     return list(dict.fromkeys(n if n == domain or n.endswith(f".{domain}") else f"{n}.{domain}" for n in names if n))
 
 
-def _answers(
+def _records_for(
     name: str,
     members: Sequence[MemberFacts],
     policy: DnsPolicy,
@@ -297,7 +296,7 @@ def _answers(
             for rtype in sorted(targets)
         ]
     if hostnames:
-        # A name has one CNAME at most: of several, the first while none could be resolved yet.
+        # A name can have only one CNAME. Use the first hostname until the hostnames are resolved.
         hostname, member = hostnames[0]
         return [RecordSet(name, "CNAME", ttl, (Target(hostname.rstrip(".").lower(), member.cluster),))]
     return [RecordSet(name, "CNAME", ttl, (Target(otherwise.lower()),))] if otherwise else []

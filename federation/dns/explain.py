@@ -1,11 +1,11 @@
-"""A plan in words: what would be changed at which name, from what to what, and why. Pure."""
+"""Describes a DNS plan for users: each change with its old value, new value and reason. Pure."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from federation.dns.plan import Change, Plan
 from federation.dns.recordsets import Group, RecordSet, Target
-from federation.dns.ways_in import spoken
+from federation.dns.routes import display_name
 
 CREATE, CHANGE, REMOVE, REFUSED, HELD = "create", "change", "remove", "refused", "held"
 
@@ -14,20 +14,17 @@ CREATE, CHANGE, REMOVE, REFUSED, HELD = "create", "change", "remove", "refused",
 class Step:
     name: str
     action: str
-    """One of CREATE, CHANGE, REMOVE, or REFUSED, HELD: nothing is done."""
+    """CREATE, CHANGE or REMOVE; or REFUSED or HELD, which change nothing."""
     of: str
     """namespace/name of the Service."""
     before: tuple[str, ...]
-    """`A 5 192.0.2.1`, one a value."""
+    """One string per value, such as `A 5 192.0.2.1`."""
     after: tuple[str, ...]
     why: str
 
 
 def explain(plan: Plan, services: Mapping[str, str]) -> list[Step]:
-    """
-    Args:
-        services: name -> the Service that wants it, for names that are refused or held.
-    """
+    """Return the steps of a plan. `services` maps rejected or held names to the Service that requests them."""
     steps = [_step(change) for change in plan.changes]
     steps += [Step(name, REFUSED, services.get(name, ""), (), (), why) for name, why in plan.refused.items()]
     steps += [Step(name, HELD, services.get(name, ""), (), (), plan.why_held) for name in plan.held]
@@ -38,9 +35,9 @@ def _step(change: Change) -> Step:
     old = change.before.group if change.before else {}
     before, after = lines(old), lines(change.after)
     if change.before is None:
-        return Step(change.name, CREATE, change.obj, before, after, f"{spoken(change.obj)} has this name now")
+        return Step(change.name, CREATE, change.obj, before, after, f"{display_name(change.obj)} now uses this name")
     if not change.after:
-        why = f"{spoken(change.obj)} does not want it any more, or is gone"
+        why = f"{display_name(change.obj)} no longer uses this name or was deleted"
         return Step(change.name, REMOVE, change.obj, before, after, why)
     return Step(change.name, CHANGE, change.obj, before, after, _difference(old, change.after))
 
@@ -74,7 +71,7 @@ def _difference(before: Group, after: Group) -> str:
         if old and new and old.ttl != new.ttl:
             values.append(f"TTL {old.ttl} to {new.ttl}")
         if old and new and old.check != new.check:
-            values.append("another health check")
+            values.append("health check changed")
         if values:
             said.append(f"{rtype} {', '.join(values)}")
     return "; ".join(said)

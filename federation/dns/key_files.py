@@ -1,7 +1,7 @@
 """
-TSIG keys in files, as `tsig-keygen` writes them and BIND reads them: `key "NAME" { algorithm A; secret "S"; };`.
+Reads and writes TSIG key files in `tsig-keygen` and BIND format: `key "NAME" { algorithm A; secret "S"; };`.
 
-Secrets come from files alone, and no error, log line or repr shows one.
+Secrets come only from files and never appear in an error, log line or repr.
 """
 
 import base64
@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster import text_file
 
 ALGORITHMS = {"hmac-sha256": "sha256", "hmac-sha384": "sha384", "hmac-sha512": "sha512"}
-"""TSIG's name -> hashlib's. MD5 and SHA-1 are left away."""
+"""TSIG algorithm names mapped to hashlib names. MD5 and SHA-1 are not supported."""
 MIN_SECRET = 16  # bytes
 MAX_FILE = 64 << 10  # bytes
 
@@ -26,7 +26,7 @@ _QUOTED_OR_COMMENT = re.compile(r'("[^"\n]*")|(?:#|//)[^\n]*|/\*.*?\*/', re.DOTA
 
 
 class KeyFileError(ValueError):
-    """The file has no usable key. Says which file and what is wrong, never what is in it."""
+    """The file has no usable key. The message names the file and the problem, never the content."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,10 +40,9 @@ class TsigSecret:
 
 def read_key_file(path: Path) -> tuple[TsigSecret, ...]:
     """
-    Every key of the file, in its order.
+    Return all keys in the file, in order.
 
-    Raises:
-        KeyFileError: it cannot be read, has no key, or one that is too weak or garbled.
+    Raises KeyFileError if the file is unreadable, has no key, or has a weak or malformed key.
     """
     try:
         text = text_file.read(path)
@@ -54,12 +53,12 @@ def read_key_file(path: Path) -> tuple[TsigSecret, ...]:
         raise KeyFileError(f"{path} has {len(text)} bytes; a TSIG key file has at most {MAX_FILE}")
     found = [_read_key(path, *match.groups()) for match in _KEY.finditer(_without_comments(text))]
     if not found:
-        raise KeyFileError(f"{path} holds no TSIG key; `tsig-keygen NAME` prints one in the right form")
+        raise KeyFileError(f"{path} contains no TSIG key; generate one with `tsig-keygen NAME`")
     return tuple(found)
 
 
 def _without_comments(text: str) -> str:
-    """A secret may hold `//`: what is in quotes is no comment."""
+    """Strip comments outside quotes. A quoted secret may contain `//`."""
     return _QUOTED_OR_COMMENT.sub(lambda match: match[1] or " ", text)
 
 
@@ -80,19 +79,19 @@ def _read_key(path: Path, name: str, body: str) -> TsigSecret:
 
 
 def write_new_key(path: Path, name: str) -> None:
-    """A new random key, for its owner alone; a file that is there stays. Raises OSError."""
+    """Write a new random key, readable only by its owner, unless the file exists. Raises OSError."""
     secret = base64.b64encode(secrets.token_bytes(32)).decode()
     text = f'key "{name}" {{\n\talgorithm hmac-sha256;\n\tsecret "{secret}";\n}};\n'
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    beside = path.with_name(f".{path.name}.{os.getpid()}")
-    handle = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     try:
         with os.fdopen(handle, "w") as file:
             file.write(text)
             file.flush()
             os.fsync(file.fileno())
-        os.link(beside, path)  # unlike a rename, this never replaces a key that somebody uses
+        os.link(temporary, path)  # unlike a rename, a link never replaces an existing key
     except FileExistsError:
         return
     finally:
-        beside.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)

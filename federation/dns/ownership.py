@@ -1,10 +1,10 @@
 """
-Whose a name in a zone is: a TXT record below it. Pure.
+Owner records: a TXT record below each name identifies who manages it. Pure.
 
     _fedowner.web.shop.fed.svc.example.com  TXT  "heritage=hanse,owner=<federation uid>,gen=<n>,obj=shop/web"
 
-Below the name, not at it, so that it may stand beside a CNAME. The generation only grows: its upper part is the
-leader's epoch, so that whoever led before cannot write any more.
+The record is on a subdomain because a CNAME cannot share its name. The generation only increases, and its high bits are
+the leader's epoch, which fences earlier leaders.
 """
 
 import secrets
@@ -12,13 +12,13 @@ from dataclasses import dataclass
 
 PREFIX = "_fedowner."
 EPOCH_SIZE = 1 << 32
-"""Changes within one leader's time."""
+"""Number of generations available to one leader."""
 
 
 @dataclass(frozen=True, slots=True)
 class Owner:
     federation: str
-    """UID."""
+    """UID of the federation."""
     generation: int
     obj: str
     """namespace/name of the Service."""
@@ -31,13 +31,13 @@ def owner_name(name: str) -> str:
     return PREFIX + name
 
 
-def nobodys_name(beside: str) -> str:
-    """One that nobody has: what is answered there is a wildcard's, and would be answered at any free name beside it."""
-    return f"_{secrets.token_hex(8)}.{beside.partition('.')[2]}"
+def unused_sibling_name(name: str) -> str:
+    """Return a random unused sibling name. Any records returned for it come from a wildcard."""
+    return f"_{secrets.token_hex(8)}.{name.partition('.')[2]}"
 
 
 def read_owner(text: str) -> Owner | None:
-    """What an owner record says; None when it is somebody else's text."""
+    """Parse an owner record. Return None for an unrelated TXT value."""
     fields = dict(part.split("=", 1) for part in text.split(",") if "=" in part)
     number = fields.get("gen", "")
     if fields.get("heritage") != "hanse" or not fields.get("owner") or not (number.isascii() and number.isdigit()):
@@ -45,18 +45,18 @@ def read_owner(text: str) -> Owner | None:
     return Owner(fields["owner"], int(number), fields.get("obj", ""))
 
 
-def foreign(name: str, owner: Owner | None) -> str:
-    """Why a name that is not ours is left as it is. `owner`: None where what is there has no record of one."""
-    holder = f"federation {owner.federation}" if owner else "somebody who left no owner record"
+def foreign_owner_message(name: str, owner: Owner | None) -> str:
+    """Return the message for a name that has another owner. `owner` is None if it has no owner record."""
+    holder = f"federation {owner.federation}" if owner else "an unknown owner (no owner record)"
     return f"the name {name} belongs to {holder}; remove it there, or choose another name"
 
 
 def next_generation(epoch: int | None, before: int | None) -> int | None:
     """
-    The generation for a change by the leader of `epoch` after `before` (None: nobody's name).
+    Return the generation that the leader of `epoch` writes after `before`, which is None for a new name.
 
-    None when `before` is of a later leader: this one has been replaced and must not write. Without an election,
-    epoch None, there is one writer alone, who goes on from whatever there is.
+    Return None if `before` is from a later leader, in which case this one must not write. Without leader election
+    (`epoch` is None) there is a single writer, which increments the existing generation.
     """
     if epoch is None:
         return 0 if before is None else before + 1

@@ -1,18 +1,18 @@
 """
-What has to be changed in a zone: desired - observed, with what must not be touched left away. Pure.
+Computes the changes to a zone from the desired and observed records, skipping names with other owners. Pure.
 
-Nothing is taken away on the word of a source that is not complete, nor more than half of the names at once.
+No name is removed while the sources are not synced, or if more than half of the names would be removed together.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from federation.dns.ownership import Owner, foreign
+from federation.dns.ownership import Owner, foreign_owner_message
 from federation.dns.recordsets import Group
-from federation.dns.ways_in import spoken
+from federation.dns.routes import display_name
 
 BRAKE_ABOVE = 20
-"""Names; fewer removals are carried out whatever share of the zone they are."""
+"""Up to this many removals are always allowed, regardless of their share of the zone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,26 +26,26 @@ class Desired:
 class Observed:
     group: Group
     owner: Owner | None
-    """None with a group that is not empty: somebody else's."""
+    """None for a non-empty group means that the records are not managed by a federation."""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
     name: str
     after: Group
-    """Empty: the name goes away."""
+    """Empty if the name is removed."""
     obj: str
     before: Observed | None = None
-    """None: the name is new."""
+    """None if the name is new."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
     changes: tuple[Change, ...]
     refused: Mapping[str, str]
-    """Name -> why nothing is done about it."""
+    """The reason for each name that cannot be changed."""
     held: tuple[str, ...] = ()
-    """Names that would go away."""
+    """Names whose removal is blocked."""
     why_held: str = ""
 
 
@@ -58,53 +58,55 @@ def plan_changes(
     confirmed: bool = False,
 ) -> Plan:
     """
+    Plan the changes to a zone.
+
     Args:
-        desired: name -> what it shall answer.
-        observed: name -> what the zone has there, of every name that we know of.
-        federation: our UID.
-        synced: everything that `desired` is made of is known; else nothing is taken away.
-        confirmed: an operator agreed to a plan that takes many names away.
+        desired: the desired records by name.
+        observed: the zone's current records for every known name.
+        federation: the federation's UID.
+        synced: whether all inputs to `desired` are known. If not, nothing is removed.
+        confirmed: an operator has approved a mass removal.
     """
     changes: list[Change] = []
     removals: list[Change] = []
     refused: dict[str, str] = {}
-    ours = 0
+    owned = 0
     for name in sorted({*desired, *observed}):
         there, wanted = observed.get(name), desired.get(name)
         if there is not None and there.owner is not None and there.owner.federation == federation:
-            ours += 1
+            owned += 1
             if wanted is None or not wanted.group:
                 removals.append(Change(name, {}, there.owner.obj, there))
             elif there.owner.obj != wanted.obj:
-                holder, other = spoken(there.owner.obj), spoken(wanted.obj)
+                holder, other = display_name(there.owner.obj), display_name(wanted.obj)
                 refused[name] = f"the name {name} belongs to {holder}; give {other} another host"
             elif content(there.group) != content(wanted.group):
                 changes.append(Change(name, wanted.group, wanted.obj, there))
         elif wanted is None or not wanted.group:
             continue
         elif there is not None and (there.group or there.owner):
-            refused[name] = foreign(name, there.owner)
+            refused[name] = foreign_owner_message(name, there.owner)
         else:
             changes.append(Change(name, wanted.group, wanted.obj))
-    held = _why_held(len(removals), ours, synced=synced, confirmed=confirmed)
+    held = _why_held(len(removals), owned, synced=synced, confirmed=confirmed)
     if held:
         return Plan(tuple(changes), refused, tuple(change.name for change in removals), held)
-    # What goes away comes first: a new host may take the name's place in a CNAME chain.
+    # Removals come first, because a new host may replace the name in a CNAME chain.
     return Plan((*removals, *changes), refused)
 
 
-def _why_held(removals: int, ours: int, *, synced: bool, confirmed: bool) -> str:
+def _why_held(removals: int, owned: int, *, synced: bool, confirmed: bool) -> str:
     if not removals:
         return ""
     if not synced:
-        return f"{removals} names would go away, but the list of Services is not complete yet: none does"
-    if removals > BRAKE_ABOVE and removals * 2 > ours and not confirmed:
-        return f"{removals} of {ours} names would go away at once: confirm it, or bring the Services back"
+        return f"{removals} name removals are postponed until the list of Services is complete"
+    if removals > BRAKE_ABOVE and removals * 2 > owned and not confirmed:
+        return f"{removals} of {owned} names would be removed together: confirm it, or restore the Services"
     return ""
 
 
 def content(group: Group) -> dict[str, object]:
-    """What counts of it when two are compared, by type; the order of values does not."""
+    """Return the comparable content of a group by type, ignoring the order of values."""
     return {
         rtype: (
             record.ttl,

@@ -1,4 +1,4 @@
-"""Which DNSPolicy is in force for a Service, and what it says. Pure."""
+"""Selects and parses the DNSPolicy for a Service. Pure."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -23,14 +23,14 @@ class DnsPolicy:
     strategy: str = LOCALITY
     hosts: tuple[str, ...] = ()
     ttl: int | None = None
-    """Seconds; None: the default of whoever serves the zone."""
+    """Seconds. None uses the publisher's default."""
     weights: Mapping[str, int] = field(default_factory=dict)
     order: tuple[str, ...] = ()
     failback_seconds: int = 60
     geo: Mapping[str, Geo] = field(default_factory=dict)
     stale_seconds: int = 300
     addresses: str = AUTO
-    """Where addresses come from: federation.dns.addresses."""
+    """The address source; see federation.dns.addresses."""
     check: HealthCheck | None = None
 
 
@@ -38,7 +38,7 @@ DEFAULT = DnsPolicy()
 
 
 def read_policy(spec: Object) -> DnsPolicy:
-    """A DNSPolicy's (or ClusterDNSPolicy's) spec, which its schema has checked."""
+    """Parse the schema-validated spec of a DNSPolicy or ClusterDNSPolicy."""
     return DnsPolicy(
         strategy=spec.get("strategy") or LOCALITY,
         hosts=tuple(spec.get("hosts") or ()),
@@ -72,7 +72,7 @@ def _health_check(spec: Object | None) -> HealthCheck | None:
 
 
 def policy_for(service: Object, namespaced: Iterable[Object], cluster_wide: Iterable[Object]) -> DnsPolicy:
-    """The first by name that selects the Service: of its namespace, else of the whole federation, else the default."""
+    """Return the first policy by name that selects the Service: namespaced, else cluster-wide, else the default."""
     metadata = service["metadata"]
     local = [one for one in namespaced if one["metadata"].get("namespace") == metadata["namespace"]]
     for candidates in (local, list(cluster_wide)):
@@ -83,7 +83,7 @@ def policy_for(service: Object, namespaced: Iterable[Object], cluster_wide: Iter
 
 
 def selects(spec: Object, name: str, labels: Mapping[str, str]) -> bool:
-    """Whether a policy means this Service: by name or by labels; one that names nothing means all."""
+    """Return whether a policy selects the Service by name or labels. A policy with neither selects all."""
     names, selector = spec.get("serviceNames") or (), spec.get("services") or {}
     if names:
         return name in names

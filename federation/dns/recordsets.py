@@ -1,4 +1,4 @@
-"""Records as they are planned: names in text without a final dot, lower case. Pure."""
+"""Planned DNS records. Names are lower-case strings without a trailing dot. Pure."""
 
 from collections.abc import Iterable
 from typing import Any, NamedTuple
@@ -7,20 +7,20 @@ from cluster.machinery.objects import Object
 
 
 class Target(NamedTuple):
-    """One value of a record, and of which cluster it is."""
+    """One value of a record, and the cluster it belongs to."""
 
     value: str
     cluster: str = ""
     weight: int | None = None
-    """How often it is the one that is answered, in relation to the others; None: all are answered."""
+    """Relative probability that this value is returned. None returns all values."""
     networks: tuple[str, ...] = ()
-    """CIDRs of the clients that get it first."""
+    """CIDRs of the clients that prefer this value."""
     places: tuple[str, ...] = ()
-    """`country/DE`, `continent/EU`: where those clients are, for providers that know where clients are."""
+    """Locations of those clients, such as `country/DE` or `continent/EU`, for providers with geolocation."""
 
 
 class HealthCheck(NamedTuple):
-    """How a provider that can look itself finds out whether a cluster serves."""
+    """A health check for providers that can probe clusters themselves."""
 
     protocol: str
     """HTTP, HTTPS or TCP."""
@@ -39,14 +39,14 @@ class RecordSet(NamedTuple):
     """Seconds."""
     targets: tuple[Target, ...]
     stale: bool = False
-    """Every cluster looks unwell: this is what was answered last."""
+    """Every cluster appears unhealthy, so these are the last known targets."""
     standby: tuple[Target, ...] = ()
-    """Of failover: who is next, best first, for providers that fail over by themselves. Answered by nobody else."""
+    """The failover candidates, best first. Used only by providers that fail over by themselves."""
     check: HealthCheck | None = None
 
 
 Group = dict[str, RecordSet]
-"""Type -> the records at one name."""
+"""The records of one name, by type."""
 
 
 def by_name(records: Iterable[RecordSet]) -> dict[str, Group]:
@@ -57,7 +57,7 @@ def by_name(records: Iterable[RecordSet]) -> dict[str, Group]:
 
 
 def from_spec(spec: Object) -> tuple[RecordSet, ...]:
-    """The records of a DNSRecordSet's spec."""
+    """Parse the records in a DNSRecordSet's spec."""
     return tuple(
         RecordSet(
             each["name"].rstrip(".").lower(),
@@ -78,7 +78,7 @@ def _target(raw: Object) -> Target:
 
 
 def to_spec(records: Iterable[RecordSet]) -> Object:
-    """A DNSRecordSet's spec; what is empty is left away."""
+    """Build a DNSRecordSet's spec, omitting empty fields."""
     return {"records": [_record_object(record) for record in records]}
 
 

@@ -1,4 +1,4 @@
-"""Other name servers that follow the federation's zone, as they are written on command lines. Pure."""
+"""Parses the command-line form of the zone's secondary name servers. Pure."""
 
 from dataclasses import dataclass
 
@@ -11,7 +11,7 @@ class Secondary:
     address: str
     port: int = DNS_PORT
     name: str = ""
-    """What it is called in the zone's NS records; empty: it is not among them."""
+    """Its name in the zone's NS records. If empty, it is not listed there."""
 
     def __str__(self) -> str:
         return f"[{self.address}]:{self.port}" if ":" in self.address else f"{self.address}:{self.port}"
@@ -19,9 +19,9 @@ class Secondary:
 
 def read_secondary(text: str) -> Secondary:
     """
-    `192.0.2.1`, `192.0.2.1:53`, `2001:db8::1`, `[2001:db8::1]:53`, each with `ns2.example.com=` in front or not.
+    Parse `192.0.2.1`, `192.0.2.1:53`, `2001:db8::1` or `[2001:db8::1]:53`, optionally prefixed by `ns2.example.com=`.
 
-    Raises ValueError, which says what is wrong.
+    Raises ValueError.
     """
     name, found, rest = text.rpartition("=")
     try:

@@ -40,8 +40,8 @@ def key_file(text: str) -> tuple[TsigSecret, ...]:
 
 def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="federation-dns", description=__doc__)
-    parser.add_argument("--kubeconfig", required=True, help="of the federation's apiserver")
-    parser.add_argument("--zone", required=True, help="e.g. example.com")
+    parser.add_argument("--kubeconfig", required=True, help="kubeconfig for the federation API server")
+    parser.add_argument("--zone", required=True, help="DNS zone to serve, e.g. example.com")
     parser.add_argument("--bind-address", default="127.0.0.1")
     parser.add_argument("--port", type=port, default=53)
     parser.add_argument(
@@ -53,7 +53,7 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         help="a name server of the zone, this one first; may be repeated; default ns1.ZONE=BIND-ADDRESS",
     )
     parser.add_argument(
-        "--rate-limit", type=int, default=1000, help="UDP answers a second to one network (/24, /56); 0: no limit"
+        "--rate-limit", type=int, default=1000, help="UDP responses per second per network (/24, /56); 0: no limit"
     )
     parser.add_argument(
         "--secondary",
@@ -61,7 +61,7 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         action="append",
         default=[],
         metavar="[NAME=]ADDRESS[:PORT]",
-        help="a server that is told of every change by NOTIFY, and with a name stands in NS records; may be repeated",
+        help="secondary to NOTIFY of changes, listed in NS records if it has a name; may be repeated",
     )
     parser.add_argument(
         "--transfer-key-file",
@@ -69,7 +69,7 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         action="append",
         default=[],
         metavar="FILE",
-        help="TSIG keys that may transfer the zone, as tsig-keygen writes them; the first one signs; may be repeated",
+        help="TSIG keys for zone transfers, in tsig-keygen format; the first one signs; may be repeated",
     )
     parser.add_argument(
         "--allow-transfer",
@@ -77,7 +77,7 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
         action="append",
         default=[],
         metavar="NETWORK",
-        help="where signed transfers may come from; default the secondaries, else everywhere; may be repeated",
+        help="network allowed to request signed transfers (default: the secondaries, else any); may be repeated",
     )
     parser.add_argument("--v", "-v", type=int, default=0)
     return parser.parse_args(argv)
@@ -86,7 +86,7 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
 async def run(flags: argparse.Namespace) -> None:
     servers: dict[str, list[str]] = {}
     for name, address in flags.name_server or [(f"ns1.{flags.zone.rstrip('.').lower()}", flags.bind_address)]:
-        # "Any address" is one to listen on, not one to give out.
+        # A wildcard bind address must not be published.
         servers.setdefault(name, []).extend([address] if address and not ip_address(address).is_unspecified else [])
     for each in flags.secondary:
         if each.name:

@@ -1,4 +1,4 @@
-"""The client's network that a resolver passes on (RFC 7871, option 8): read strictly, sent back with its scope."""
+"""EDNS Client Subnet (RFC 7871, option 8): strict parsing, and the response option with its scope."""
 
 import struct
 from ipaddress import IPv4Address, IPv6Address
@@ -7,29 +7,29 @@ from typing import NamedTuple
 from cluster.dns.wire import MAX_UDP_EDNS, BadQuery, Rcode, Type
 
 OPTION = 8
-MOST_BITS = {1: 24, 2: 56}
-"""More of an address than this is nobody's business (RFC 7871 §11.1)."""
+MAX_BITS = {1: 24, 2: 56}
+"""Maximum prefix length used per address family, for privacy (RFC 7871 §11.1)."""
 _SIZES = {1: 4, 2: 16}
 
 
 class ClientSubnet(NamedTuple):
     family: int
     source: int
-    """Prefix length that the resolver gave."""
+    """Source prefix length sent by the resolver."""
     given: bytes
-    """The address as far as the prefix goes."""
+    """The address bytes covered by the prefix."""
 
     @property
     def address(self) -> IPv4Address | IPv6Address:
-        """Zero behind the bits that are used."""
+        """The address with all unused bits set to zero."""
         size = _SIZES[self.family]
-        bits = min(self.source, MOST_BITS[self.family])
+        bits = min(self.source, MAX_BITS[self.family])
         number = int.from_bytes(self.given.ljust(size, b"\0"), "big") >> (size * 8 - bits) << (size * 8 - bits)
         return IPv4Address(number) if self.family == 1 else IPv6Address(number)
 
     def option(self, *, tailored: bool) -> bytes:
-        """The OPT record of the answer. Scope 0 says that the answer is good for everybody."""
-        scope = min(self.source, MOST_BITS[self.family]) if tailored else 0
+        """Return the response's OPT record. Scope 0 means that the response is valid for all clients."""
+        scope = min(self.source, MAX_BITS[self.family]) if tailored else 0
         data = struct.pack("!HBB", self.family, self.source, scope) + self.given
         head = struct.pack("!BHHBBHH", 0, Type.OPT, MAX_UDP_EDNS, 0, 0, 0, len(data) + 4)
         return head + struct.pack("!HH", OPTION, len(data)) + data
@@ -37,10 +37,9 @@ class ClientSubnet(NamedTuple):
 
 def read_client_subnet(options: bytes) -> ClientSubnet | None:
     """
-    Find it among the OPT record's options; source length 0 (privacy) and none at all both give None.
+    Find the client subnet in the OPT record's options. Return None if it is absent or its source length is 0.
 
-    Raises:
-        BadQuery: FORMERR, for options that lie about their length and addresses that do not fit their prefix.
+    Raises BadQuery (FORMERR) for an invalid option length or an address that does not match its prefix.
     """
     offset = 0
     while offset < len(options):

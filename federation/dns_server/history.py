@@ -1,7 +1,7 @@
 """
-What changed in the zone from serial to serial, as far back as is worth keeping. Pure.
+A bounded journal of zone changes between serials, for incremental transfers. Pure.
 
-Serial numbers go round at 2^32 and are compared as RFC 1982 says.
+Serial numbers wrap at 2^32 and are compared according to RFC 1982.
 """
 
 from collections import deque
@@ -11,19 +11,19 @@ from cluster.dns.wire import Record
 
 MAX_CHANGES = 2_000
 MAX_RECORDS = 20_000
-"""Both together are about 4 MB; whoever is farther behind gets the whole zone."""
+"""Together these limit the journal to about 4 MB. A secondary that is further behind gets a full transfer."""
 _HALF = 1 << 31
 MASK = (1 << 32) - 1
 
 
 def is_newer(serial: int, than: int) -> bool:
-    """RFC 1982 §3.2; serials that are half the circle apart are neither newer nor older."""
+    """Compare serials by RFC 1982 §3.2. Serials exactly 2^31 apart are neither newer nor older."""
     return 0 < (serial - than) & MASK < _HALF
 
 
 class Change(NamedTuple):
     before: int
-    """Serial that the change leads away from."""
+    """The serial before the change."""
     after: int
     deleted: tuple[Record, ...]
     added: tuple[Record, ...]
@@ -35,7 +35,7 @@ class History:
         self._records = 0
 
     def add(self, change: Change) -> None:
-        """Raises ValueError when it does not go on from the last one."""
+        """Append a change. Raises ValueError if it does not follow the previous one."""
         if self._changes and self._changes[-1].after != change.before:
             raise ValueError(f"a change from serial {change.before} does not follow {self._changes[-1].after}")
         self._changes.append(change)
@@ -48,7 +48,7 @@ class History:
         self._records = 0
 
     def since(self, serial: int) -> list[Change] | None:
-        """Changes from that serial to now, oldest first; None: it is not known any more, or never was."""
+        """Return the changes since a serial, oldest first, or None if the serial is not in the journal."""
         found = list(self._changes)
         for index, change in enumerate(found):
             if change.before == serial:

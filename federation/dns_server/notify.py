@@ -1,8 +1,8 @@
 """
-Tells secondaries that the zone changed, at once, until each has asked for what is new.
+Sends NOTIFY to secondaries as soon as the zone changes, until each has requested the new serial.
 
-A secondary that said yes may still have failed to fetch the zone (we were just started, its clock is off, a packet
-was lost), and would look again much later: it is told again, a few times, until it is seen asking.
+A secondary can acknowledge and still fail to transfer (server restart, clock skew, packet loss), and would retry only
+much later. NOTIFY is therefore repeated a few times until its request arrives.
 Source: RFC 1996.
 """
 
@@ -26,21 +26,23 @@ from federation.dns_server.zone import APEX_TTL, FederationZone
 log = logging.getLogger(__name__)
 
 NOTIFIED = Counter("federation_dns_notifies_total", "NOTIFY messages sent, by secondary and result.", ("to", "result"))
-BEHIND = Gauge("federation_dns_secondaries_behind", "Secondaries that have not asked for the zone as it is now.")
+BEHIND = Gauge("federation_dns_secondaries_behind", "Secondaries that have not requested the current serial.")
 
 START_PAUSE = 1.1
-"""Seconds: what a secondary signs in the second of our start is not accepted (federation.dns_server.tsig)."""
-FIRST_WAIT = 0.5  # seconds for an answer; doubles up to the last
+"""Seconds to wait at startup. Requests signed in the first second are rejected (federation.dns_server.tsig)."""
+FIRST_WAIT = 0.5  # seconds to wait for a response; doubles up to LAST_WAIT
 LAST_WAIT = 15.0
 REMIND = (2.0, 5.0, 15.0, 30.0, 60.0)
-"""Seconds after a NOTIFY was answered: then it is sent again, unless the secondary came for the zone."""
+"""Delays in seconds for repeating an acknowledged NOTIFY until the secondary requests the zone."""
 
 
 class Notifier:
     """
+    Notifies the secondaries.
+
     Args:
-        source: address that is sent from, since secondaries know us by it; empty: whatever leads there.
-        key: signs; None: unsigned, as secondaries that know us by address alone accept.
+        source: source address, by which secondaries identify the primary. If empty, the route determines it.
+        key: TSIG key. None sends unsigned messages, for secondaries that check only the address.
     """
 
     def __init__(self, zone: FederationZone, secondaries: Iterable[Secondary], source: str, key: Key | None) -> None:
@@ -52,18 +54,18 @@ class Notifier:
         BEHIND.set_function(lambda: float(sum(each.is_behind(zone.serial) for each in self._followers)))
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         await asyncio.sleep(START_PAUSE)
         async with asyncio.TaskGroup() as tasks:
             for follower in self._followers:
                 tasks.create_task(self._follow(follower))
 
     def served(self, address: str, serial: int) -> None:
-        """A secondary was told the serial, and fetches what it lacks."""
+        """Record that a secondary received this serial and will fetch any missing changes."""
         for follower in self._followers:
             if follower.secondary.address == address:
                 follower.serial = serial
-                follower.came.set()
+                follower.requested.set()
 
     def _changed(self) -> None:
         for follower in self._followers:
@@ -74,13 +76,13 @@ class Notifier:
             await follower.changed.wait()
             follower.changed.clear()
             for pause in (*REMIND, None):
-                if not await self._told(follower):
-                    break  # meanwhile, it changed again
-                if pause is None or not await follower.stays_away(self._zone.serial, pause):
+                if not await self._send_until_acknowledged(follower):
+                    break  # the zone changed again
+                if pause is None or not await follower.stays_behind(self._zone.serial, pause):
                     break
 
-    async def _told(self, follower: "_Follower") -> bool:
-        """Send until it is answered; False: there is a newer serial to tell of."""
+    async def _send_until_acknowledged(self, follower: "_Follower") -> bool:
+        """Send NOTIFY until it is acknowledged. Return False if the serial changed in the meantime."""
         wait = FIRST_WAIT
         while True:
             sent = time.monotonic()
@@ -100,7 +102,7 @@ class Notifier:
             wait = min(wait * 2, LAST_WAIT)
 
     async def _exchange(self, to: Secondary) -> None:
-        """One NOTIFY and its answer. Raises OSError."""
+        """Send one NOTIFY and wait for the response. Raises OSError."""
         loop = asyncio.get_running_loop()
         identity = secrets.token_bytes(2)
         message = notify_message(self._zone, identity)
@@ -125,20 +127,20 @@ class _Follower:
     def __init__(self, secondary: Secondary) -> None:
         self.secondary = secondary
         self.changed = asyncio.Event()
-        self.came = asyncio.Event()
+        self.requested = asyncio.Event()
         self.serial: int | None = None
-        """What it was told last when it asked."""
+        """The serial last sent in response to its request."""
 
     def is_behind(self, serial: int) -> bool:
         return self.serial is None or is_newer(serial, self.serial)
 
-    async def stays_away(self, serial: int, seconds: float) -> bool:
-        """Whether the time passes without it having asked, or another change."""
+    async def stays_behind(self, serial: int, seconds: float) -> bool:
+        """Return whether the time passes with neither a request from the secondary nor another change."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 while self.is_behind(serial):
-                    self.came.clear()
-                    await _first(self.came, self.changed)
+                    self.requested.clear()
+                    await _first(self.requested, self.changed)
                     if self.changed.is_set():
                         return False
         return self.is_behind(serial)
@@ -178,7 +180,7 @@ class _Answer(asyncio.DatagramProtocol):
 
 
 def notify_message(zone: FederationZone, identity: bytes) -> bytes:
-    """With our SOA, so that a secondary that has it need not ask (RFC 1996 §3.7)."""
+    """Build a NOTIFY that includes the SOA, so that a current secondary can skip its query (RFC 1996 §3.7)."""
     question = zone.apex + struct.pack("!HH", Type.SOA, CLASS_IN)
     body = encode_records(zone.apex, [zone.soa(APEX_TTL)])
     return identity + b"\x24\0\0\1\0\1\0\0\0\0" + question + body

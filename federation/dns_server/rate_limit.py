@@ -1,8 +1,8 @@
 """
-How much is answered over UDP, where a source address may be forged and the answers aimed at somebody. Pure.
+Response rate limiting for UDP, where a forged source address could direct responses at a victim. Pure.
 
-Counted by network, since whoever is flooded shares a line with their neighbours, and an attacker can forge all of
-a network's addresses.
+Responses are counted per network, because a victim shares its link with its neighbours and an attacker can forge every
+address in a network.
 """
 
 import time
@@ -17,15 +17,12 @@ _UPPER_56 = ((1 << 128) - 1) ^ ((1 << 72) - 1)
 class Admission(Enum):
     ANSWER = 1
     OVER_TCP = 2
-    """Say that the answer does not fit: a real client comes back over TCP, a forged one never saw it."""
+    """Send a truncated response. A real client retries over TCP, and a spoofing one never receives it."""
     NOTHING = 3
 
 
 class RateLimit:
-    """
-    Args:
-        limit: answers a second to one network (/24, /56); 0: as many as are asked for.
-    """
+    """Allows `limit` responses per second per network (/24, /56). 0 means unlimited."""
 
     def __init__(self, limit: int, clock: Callable[[], float] = time.monotonic) -> None:
         self.limit = limit
@@ -35,7 +32,7 @@ class RateLimit:
         self._networks: dict[str, str] = {}
 
     def admits(self, source: str) -> Admission:
-        """Of what is too much, every second question is sent to TCP."""
+        """Decide how to handle a query. Over the limit, every other query is redirected to TCP."""
         if not self.limit:
             return Admission.ANSWER
         second = int(self._clock())
@@ -54,7 +51,7 @@ class RateLimit:
 
 
 def network_of(source: str) -> str:
-    """What addresses are counted together by."""
+    """Return the key of the network that an address is counted under."""
     if ":" not in source:
         return source.rpartition(".")[0]
     return str(IPv6Address(int(IPv6Address(source.partition("%")[0])) & _UPPER_56))

@@ -1,8 +1,7 @@
 """
-Questions in, answers of the federation's zone out. Nothing a client sends raises out of here.
+Responds to queries for the federation's zone, as received by cluster.dns.server. Client input never raises.
 
-A question that was asked before is answered without being parsed.
-Called by   the sockets of cluster.dns.server.
+A repeated query is served from the cache without being parsed.
 """
 
 import logging
@@ -31,10 +30,10 @@ from federation.dns_server.zone import APEX_TTL, DynamicAnswer, FederationZone
 
 log = logging.getLogger(__name__)
 
-ANSWERED = Counter("federation_dns_responses_total", "Answers by rcode, those from compiled bytes aside.", ("rcode",))
-LIMITED = Counter("federation_dns_rate_limited_total", "Questions that went unanswered, or were sent to TCP.")
-TRANSFERS = Counter("federation_dns_transfers_total", "Requests for the whole zone or its changes.", ("result",))
-SIGNATURES = Counter("federation_dns_refused_signatures_total", "Signed messages not accepted, by why.", ("error",))
+ANSWERED = Counter("federation_dns_responses_total", "Responses by rcode, excluding the fast path.", ("rcode",))
+LIMITED = Counter("federation_dns_rate_limited_total", "Queries that were dropped or redirected to TCP.")
+TRANSFERS = Counter("federation_dns_transfers_total", "Full and incremental zone transfer requests.", ("result",))
+SIGNATURES = Counter("federation_dns_refused_signatures_total", "Rejected signed messages, by error.", ("error",))
 
 WARN_EACH = 5.0  # seconds
 Served = Callable[[str, int], None]
@@ -42,10 +41,12 @@ Served = Callable[[str, int], None]
 
 class FederationResponder:
     """
+    Handles queries and zone transfers.
+
     Args:
-        keys: whose signatures count; without any, nothing is transferred.
-        may_transfer: whether an address may have the whole zone; its request has to be signed besides.
-        served: hears (address, serial) when a signed request was told the zone's serial.
+        keys: the accepted TSIG keys. Without any, transfers are disabled.
+        may_transfer: returns whether an address may transfer the zone. The request must also be signed.
+        served: called with (address, serial) when a signed request receives the zone's serial.
     """
 
     def __init__(
@@ -87,7 +88,7 @@ class FederationResponder:
             return None
 
     async def close(self) -> None:
-        """Nothing is under way: every answer is given at once."""
+        """Do nothing. Responses are synchronous, so no work is pending."""
 
     def _spliced(self, data: bytes, source: str, datagram: bool) -> bytes | None:
         asked = read_ordinary(data)
@@ -103,7 +104,7 @@ class FederationResponder:
         return answer.message(data[:2], asked.flags, asked.question, asked.opt)
 
     def _answer(self, data: bytes, source: str, send: Send, datagram: bool) -> Iterator[bytes] | None:
-        """Raises BadQuery."""
+        """Parse and handle a message. Raises BadQuery."""
         if len(data) < HEADER or data[2] & 0x80:
             raise BadQuery(None)
         verified, signer = None, None
@@ -113,7 +114,7 @@ class FederationResponder:
                 verified = self._keys.verify(data, at)
             except Refused as refused:
                 SIGNATURES.inc(refused.error.name)
-                self._warn("a signed message of %s is not accepted: %s", source, refused.error.name)
+                self._warn("rejected a signed message from %s: %s", source, refused.error.name)
                 send(refused.response)
                 return None
             data, signer = verified.message, self._keys.signer(verified)
@@ -132,7 +133,7 @@ class FederationResponder:
         return None
 
     def _plain(self, data: bytes, source: str, datagram: bool, taken: int) -> bytes:
-        """The answer to a question, with `taken` bytes of the room left free. Raises BadQuery."""
+        """Return the response to a query, leaving `taken` bytes free for a signature. Raises BadQuery."""
         query = parse_query(data)
         subnet = _subnet_of(data, query)
         found = self._zone.compiled(query.key) or self._zone.answer(query.name, query.type, query.key)
@@ -153,17 +154,17 @@ class FederationResponder:
     def _transfer(
         self, request: TransferRequest, verified: Verified | None, source: str, send: Send, datagram: bool
     ) -> Iterator[bytes] | None:
-        why = self._why_not(request, source, datagram) if verified else "it is not signed with a transfer key"
+        why = self._denial_reason(request, source, datagram) if verified else "it is not signed with a transfer key"
         if verified is None or why:
             TRANSFERS.inc("refused")
-            self._warn("no transfer to %s: %s", source, why)
+            self._warn("denied a zone transfer to %s: %s", source, why)
             rcode = Rcode.REFUSED if self._zone.synced else Rcode.SERVFAIL
             raise BadQuery(rcode, request.opt, request.question)
         signer = self._keys.signer(verified)
         self._served(source, self._zone.serial)
         soa = self._zone.soa(APEX_TTL)
         if datagram or is_current(request, self._zone.serial):
-            # Over UDP our SOA says whether it is worth to ask over TCP (RFC 1995 §2).
+            # Over UDP only the SOA is returned, which shows whether a TCP transfer is needed (RFC 1995 §2).
             send(signer.sign(next(messages(request, [soa]))))
             return None
         changes = None if request.serial is None else self._zone.history.since(request.serial)
@@ -173,18 +174,18 @@ class FederationResponder:
         TRANSFERS.inc("changes")
         return map(signer.sign, messages(request, differences(soa, changes)))
 
-    def _why_not(self, request: TransferRequest, source: str, datagram: bool) -> str:
-        """Empty: it may have the zone."""
+    def _denial_reason(self, request: TransferRequest, source: str, datagram: bool) -> str:
+        """Return why the transfer is denied, or an empty string if it is allowed."""
         if request.zone != self._zone.apex:
-            return "it asks for another zone"
+            return "the request is for another zone"
         if not self._zone.synced:
             return "the zone is not complete yet"
         if not self._may_transfer(source):
-            return "the address is not among those that may transfer"
-        return "everything does not go over UDP" if datagram and request.serial is None else ""
+            return "the address is not allowed to transfer"
+        return "a full transfer requires TCP" if datagram and request.serial is None else ""
 
     def _warn(self, text: str, *values: str) -> None:
-        """Anybody can cause these: one in a while is enough to find a mistake by, and does not fill the disk."""
+        """Log a rate-limited warning. Any client can trigger these, and they must not fill the disk."""
         now = time.monotonic()
         if now >= self._quiet_until:
             self._quiet_until = now + WARN_EACH
@@ -205,7 +206,7 @@ class FederationResponder:
 
 
 def _subnet_of(data: bytes, query: Query) -> ClientSubnet | None:
-    """Raises BadQuery, with what is needed to answer."""
+    """Return the query's client subnet. Raises BadQuery with the data needed for an error response."""
     options = data[HEADER + len(query.question) + 11 :]
     if not options:
         return None

@@ -1,4 +1,4 @@
-"""Where the records of a message are, whatever they are. What lies about its lengths is refused. Pure."""
+"""Locates the records in a DNS message regardless of their type, and rejects inconsistent lengths. Pure."""
 
 import struct
 
@@ -8,10 +8,9 @@ from cluster.dns.wire import HEADER, BadQuery, Rcode, read_question
 
 def record_starts(data: bytes) -> list[int]:
     """
-    Offset of each record behind the questions; the last one ends the message.
+    Return the offset of each record after the question section.
 
-    Raises:
-        BadQuery: FORMERR: there are not as many as the header says, or something follows them.
+    Raises BadQuery (FORMERR) if the count differs from the header or data follows the last record.
     """
     questions, *sections = struct.unpack_from("!HHHH", data, 4)
     offset = HEADER
@@ -30,13 +29,13 @@ def record_starts(data: bytes) -> list[int]:
 
 
 def record_type(data: bytes, start: int) -> int:
-    """Of a record that `record_starts` found."""
+    """Return the type of a record that `record_starts` found."""
     offset = skip_name(data, start)
     return data[offset] << 8 | data[offset + 1]
 
 
 def skip_name(data: bytes, offset: int) -> int:
-    """Offset behind a name, which may be compressed. Raises BadQuery: FORMERR."""
+    """Return the offset after a name, which may be compressed. Raises BadQuery (FORMERR)."""
     end = name_end(data, offset)
     if end is None:
         raise BadQuery(Rcode.FORMERR)

@@ -1,4 +1,4 @@
-"""The zone's name server as a running service: an informer fills the zone, sockets answer from it."""
+"""Runs the embedded name server: an informer populates the zone, and the sockets serve it."""
 
 import asyncio
 import logging
@@ -26,7 +26,7 @@ from federation.dns_server.zone import FederationZone
 
 log = logging.getLogger(__name__)
 
-READY_AT_LAST = 30.0  # seconds; then systemd hears that we run, though every answer is SERVFAIL
+READY_TIMEOUT = 30.0  # seconds after which systemd is notified of readiness even if all responses are SERVFAIL
 RETRY = 1.0  # seconds
 Network = IPv4Network | IPv6Network
 
@@ -37,20 +37,21 @@ class DnsServerSettings:
     port: int
     zone: str
     servers: dict[str, list[str]]
-    """Name servers of the zone -> addresses; the first is this one."""
+    """Addresses of the zone's name servers by name. The first is this server."""
     rate_limit: int
-    """UDP answers a second to one network; 0: no limit."""
+    """UDP responses per second per network. 0 means unlimited."""
     keys: Sequence[TsigSecret] = ()
-    """Whoever has one may transfer the zone; the first signs what we send."""
+    """Keys that authorize zone transfers. The first also signs outgoing messages."""
     secondaries: Sequence[Secondary] = ()
-    """Told of every change."""
+    """Secondaries to notify of every change."""
     allow_transfer: Sequence[Network] = ()
-    """From where transfers may be asked for, signed, besides; none: from the secondaries, and if there are none, from
-    everywhere."""
+    """
+    Networks allowed to request signed transfers. The default is the secondaries, or any address if there are none.
+    """
 
 
 def feed(zone: FederationZone, record_sets: Informer) -> None:
-    """Keep the zone at what the informer knows. When the apiserver is away, that is what it said last."""
+    """Keep the zone in sync with the informer. While the API server is down, the last known state is served."""
 
     def changed(obj: Object) -> None:
         zone.put(key_of(obj), from_spec(obj.get("spec") or {}), _version(obj))
@@ -84,18 +85,18 @@ async def serve(settings: DnsServerSettings, client: ApiClient) -> None:
         tasks.create_task(record_sets.run())
         tasks.create_task(notifier.run())
         complete = tasks.create_task(_complete(zone, record_sets, client))
-        await asyncio.wait([complete], timeout=READY_AT_LAST)
+        await asyncio.wait([complete], timeout=READY_TIMEOUT)
         notify_ready()
 
 
-def _may_transfer(settings: DnsServerSettings) -> "Allowed":
+def _may_transfer(settings: DnsServerSettings) -> "TransferAcl":
     own = {secondary.address for secondary in settings.secondaries}
-    return Allowed(settings.allow_transfer, own)
+    return TransferAcl(settings.allow_transfer, own)
 
 
 @dataclass(frozen=True, slots=True)
-class Allowed:
-    """Whether an address may transfer."""
+class TransferAcl:
+    """Checks whether an address may transfer the zone."""
 
     networks: Sequence[Network]
     addresses: set[str]
@@ -109,20 +110,22 @@ class Allowed:
 
 async def _complete(zone: FederationZone, record_sets: Informer, client: ApiClient) -> None:
     await record_sets.wait_synced()
-    zone.epoch = await _born(client)
+    zone.epoch = await _creation_time(client)
     zone.complete(_number(record_sets.last_version))
     log.info("the zone is complete: %s names, serial %s", zone.names, zone.serial)
 
 
-async def _born(client: ApiClient) -> int:
+async def _creation_time(client: ApiClient) -> int:
     """
-    When the federation was made. Serials count on from there: a federation that is made again, whose store starts
-    with version 1, is not behind what secondaries have of the one before.
+    Return the federation's creation time, which is the base of its serials.
+
+    A recreated federation restarts at resource version 1, and its serials must still exceed those that secondaries
+    have.
     """
     while True:
         try:
             namespace = await client.get(resources.NAMESPACES, "kube-system")
             return int(datetime.fromisoformat(namespace["metadata"]["creationTimestamp"]).timestamp())
         except (ApiError, ValueError) as error:
-            log.warning("cannot tell when the federation was made, trying again: %s", error)
+            log.warning("cannot read the federation's creation time, retrying: %s", error)
             await asyncio.sleep(RETRY)

@@ -1,7 +1,7 @@
 """
-The whole zone, or what changed since a serial, as the messages of a transfer. Pure.
+Encodes full and incremental zone transfers. Pure.
 
-Source: RFC 5936 (AXFR), RFC 1995 (IXFR; §4: the form of differences, and when the whole zone goes instead).
+Source: RFC 5936 (AXFR), RFC 1995 (IXFR; §4 covers the format and the fallback to a full transfer).
 """
 
 import struct
@@ -32,8 +32,8 @@ from cluster.dns.wire import (
 )
 from federation.dns_server.history import Change, is_newer
 
-MAX_BODY = 12_000  # bytes of records a message: names can be pointed to in its first 16 KiB only
-_RECORD = 16  # bytes of a record, beside its name and data, at most
+MAX_BODY = 12_000  # bytes of records per message; name compression reaches only the first 16 KiB
+_RECORD = 16  # maximum bytes of a record in addition to its name and data
 
 
 class TransferRequest(NamedTuple):
@@ -42,16 +42,15 @@ class TransferRequest(NamedTuple):
     zone: bytes
     """Lower case."""
     serial: int | None
-    """IXFR: what the secondary has. None: it wants everything."""
+    """The secondary's serial for IXFR, or None for AXFR."""
     opt: bytes
 
 
 def read_transfer(data: bytes) -> TransferRequest | None:
     """
-    The request, if it is one for a transfer; it may have any additional records.
+    Parse a transfer request, which may have additional records. Return None for any other message.
 
-    Raises:
-        BadQuery: FORMERR, an IXFR that does not say from where.
+    Raises BadQuery (FORMERR) for an IXFR without a starting serial.
     """
     if len(data) < HEADER + 5 or data[2] & 0xF8 or data[4:6] != b"\0\1":
         return None
@@ -82,12 +81,14 @@ def _serial(data: bytes) -> int:
 
 
 def is_current(request: TransferRequest, serial: int) -> bool:
-    """Whether the secondary has all there is, or more: its IXFR is answered with our SOA alone."""
+    """Return whether the secondary is up to date or ahead. Its IXFR then gets only the SOA."""
     return request.serial is not None and not is_newer(serial, request.serial)
 
 
 def differences(soa: Record, changes: list[Change]) -> Iterable[Record]:
-    """What an IXFR is answered with; each change starts with the SOA before it and has the one after it between."""
+    """
+    Return the records of an IXFR response. Each change has its old SOA first and its new SOA before the additions.
+    """
     return chain([soa], *(chain(change.deleted, change.added) for change in changes), [soa])
 
 
@@ -96,7 +97,7 @@ def size_of(changes: list[Change]) -> int:
 
 
 def messages(request: TransferRequest, records: Iterable[Record]) -> Iterator[bytes]:
-    """The messages that carry the records; made one by one as they are asked for."""
+    """Lazily yield the messages that carry the records."""
     some: list[Record] = []
     size = 0
     for record in records:

@@ -22,7 +22,7 @@ from federation.host.member_kubeconfig import is_loopback, load_member_config, r
 from federation.membership import invite as inviting, join as joining, leave as leaving
 from federation.membership.agent_manifest import agent_objects, arguments, manifest
 from federation.membership.bootstrap_tokens import LIFETIME
-from federation.membership.corefile import MemberDnsError, Names
+from federation.membership.corefile import MemberDnsError, MemberDnsSettings
 from federation.membership.member_dns import configure
 
 READY_WAIT = 15.0  # maximum seconds to wait for Ready after joining
@@ -53,7 +53,7 @@ async def join(home: Home, name: str, kubeconfig: Path | None, context: str | No
             ) from error
 
 
-def member_dns_settings(home: Home, servers: Sequence[str]) -> Names | None:
+def member_dns_settings(home: Home, servers: Sequence[str]) -> MemberDnsSettings | None:
     """
     Return the DNS settings for members, or None if no usable name server is known.
 
@@ -71,7 +71,7 @@ def member_dns_settings(home: Home, servers: Sequence[str]) -> Names | None:
         usable = [one for one in found if not ip_address(one.address).is_unspecified]
         if not usable:
             return None
-        return Names(home.name, description.dns_zone, tuple((one.address, one.port) for one in usable))
+        return MemberDnsSettings(home.name, description.dns_zone, tuple((one.address, one.port) for one in usable))
     except (ValueError, MemberDnsError) as error:
         raise WrongInputError(
             "invalid name server for members",
@@ -80,7 +80,7 @@ def member_dns_settings(home: Home, servers: Sequence[str]) -> Names | None:
         ) from error
 
 
-async def configure_dns(name: str, kubeconfig: Path | None, context: str | None, names: Names) -> str:
+async def configure_dns(name: str, kubeconfig: Path | None, context: str | None, names: MemberDnsSettings) -> str:
     """Configure cluster DNS and return the changed ConfigMap. On FederateError the cluster remains a member."""
     async with ApiClient(await load_member_config(name, kubeconfig, context), user_agent=joining.USER_AGENT) as member:
         try:

@@ -10,7 +10,7 @@ from cluster.apiserver.negotiation import OBJECT, TABLE, View
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.apiserver.views import cluster_label
-from federation.apiserver.views.member_request import UnansweredError, accept, ask
+from federation.apiserver.views.member_request import UnansweredError, accept, get_from_member
 from federation.errors import UnreachableError, WrongInputError
 from federation.host.fleet import Fleet
 from federation.host.kinds import find_kind, served
@@ -53,7 +53,7 @@ async def get(fleet: Fleet, query: Query, *, as_table: bool) -> QueryResult:
 
     async def one(member: Member) -> tuple[str, Object] | None:
         try:
-            return member.name, await ask(member, path, params, form)
+            return member.name, await get_from_member(member, path, params, form)
         except NotFound as error:
             absent.append(member.name)
             if not query.name:

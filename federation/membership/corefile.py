@@ -1,35 +1,35 @@
 """
-CoreDNS' settings as text: a server block of a federation's zone, in the Corefile or beside it. Pure.
+Edits CoreDNS configuration: a server block for the federation's zone, in the Corefile or an imported file. Pure.
 
-Two blocks of one zone, and CoreDNS does not start: whatever somebody else wrote about the zone is an error.
+CoreDNS does not start with two blocks for one zone, so an existing unmanaged block for the zone is an error.
 """
 
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-CACHE = 5  # seconds that CoreDNS keeps answers
+CACHE = 5  # seconds that CoreDNS caches responses
 _SERVER = ".server"
 _IMPORT = re.compile(r"^import\s+\S*custom\S*\.server\s*$", re.MULTILINE)
-"""Of server blocks; within a block it would be of plugins."""
+"""A top-level import of server blocks. An import inside a block would import plugins."""
 
 
 class MemberDnsError(Exception):
-    """The member's DNS is as it was. The message says why and what to do."""
+    """The member's DNS was not changed. The message gives the reason and the next step."""
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
-    """What a member shall resolve."""
+class MemberDnsSettings:
+    """The federation's DNS settings for a member."""
 
     federation: str
     zone: str
     servers: tuple[tuple[str, int], ...]
-    """Name servers of the zone, address and port. Empty: the zone is found as every other."""
+    """(address, port) of the zone's name servers. If empty, the zone is resolved through normal recursion."""
 
     def __post_init__(self) -> None:
         if any(":" in address for address, _ in self.servers):
-            raise MemberDnsError("a member's DNS is told of IPv4 name servers alone")
+            raise MemberDnsError("member DNS supports only IPv4 name servers")
 
     @property
     def texts(self) -> list[str]:
@@ -37,16 +37,15 @@ class Names:
 
 
 def imports_servers(corefile: str) -> bool:
-    """Whether it takes server blocks from the ConfigMap coredns-custom, as those of AKS and k3s do."""
+    """Return whether the Corefile imports server blocks from the coredns-custom ConfigMap, as on AKS and k3s."""
     return _IMPORT.search(corefile) is not None
 
 
-def with_server(data: Mapping[str, str], corefile: str, names: Names) -> dict[str, str]:
+def with_server(data: Mapping[str, str], corefile: str, names: MemberDnsSettings) -> dict[str, str]:
     """
-    The keys of coredns-custom with ours among them. Pure.
+    Return the data of coredns-custom with the federation's key added.
 
-    Args:
-        corefile: what imports them: two blocks of one zone, and CoreDNS does not start.
+    `corefile` is the importing Corefile, which is checked for a duplicate block.
     """
     rest = {key: text for key, text in data.items() if key != server_key(names.federation)}
     if not names.servers:
@@ -60,20 +59,20 @@ def server_key(federation: str) -> str:
     return f"federation-{federation}{_SERVER}"
 
 
-def with_block(corefile: str, names: Names) -> str:
-    """The Corefile with our server block at its end, once. Raises MemberDnsError. Pure."""
+def with_block(corefile: str, names: MemberDnsSettings) -> str:
+    """Return the Corefile with exactly one federation server block at its end. Raises MemberDnsError."""
     if not names.servers:
         return without_block(corefile, names.federation)
     rest = without_block(corefile, names.federation)
     for line in rest.splitlines():
         served = line.partition("#")[0].split("{")[0].replace(",", " ").split() if "{" in line else []
         if any(_zone_of(word) == names.zone for word in served) and not line.startswith((" ", "\t")):
-            raise MemberDnsError(f"the Corefile serves {names.zone} already: remove that block first")
+            raise MemberDnsError(f"the Corefile already serves {names.zone}: remove that block first")
     return rest.rstrip("\n") + "\n" + "\n".join(block(names)) + "\n"
 
 
 def without_block(corefile: str, federation: str) -> str:
-    """Pure."""
+    """Return the Corefile without the federation's server block."""
     begin, end = _marks(federation)
     lines = corefile.splitlines()
     if begin not in lines or end not in lines[lines.index(begin) :]:
@@ -83,7 +82,7 @@ def without_block(corefile: str, federation: str) -> str:
     return "\n".join([*lines[:first], *lines[last + 1 :]]) + "\n"
 
 
-def block(names: Names) -> list[str]:
+def block(names: MemberDnsSettings) -> list[str]:
     begin, end = _marks(names.federation)
     servers = " ".join(names.texts)
     return [begin, f"{names.zone}:53 {{", "    errors", f"    cache {CACHE}", f"    forward . {servers}", "}", end]

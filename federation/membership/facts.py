@@ -1,9 +1,8 @@
 """
-What a member is and can hold, for Cluster.status: version, APIs, nodes, zones, room.
+Collects a member's facts for Cluster.status: version, APIs, nodes, zones and capacity.
 
-`collect` asks the member; counting is pure. Quantities are sums over Ready nodes that take Pods.
-A member may have a hundred thousand Pods, and all members are asked by one event loop: every page is counted and
-forgotten before the next one is asked for, so that a large member holds nobody up.
+Only `collect` does I/O. Quantities are summed over Ready, schedulable nodes. A member may have 100,000 Pods and one
+event loop serves all members, so each page is counted and discarded before the next is requested.
 """
 
 import asyncio
@@ -43,14 +42,14 @@ class Amounts:
 
 @dataclass(slots=True)
 class Nodes:
-    """What the nodes come to that were counted so far."""
+    """Running totals over the nodes counted so far."""
 
     total: int = 0
     ready: int = 0
     zones: set[str] = field(default_factory=set)
     regions: set[str] = field(default_factory=set)
-    taking: set[str] = field(default_factory=set)
-    """Names of those that are Ready and take Pods."""
+    schedulable: set[str] = field(default_factory=set)
+    """Names of the Ready, schedulable nodes."""
     allocatable: Amounts = field(default_factory=Amounts)
 
     def count(self, nodes: Iterable[Object]) -> None:
@@ -63,14 +62,18 @@ class Nodes:
                 continue
             self.ready += 1
             if not (node.get("spec") or {}).get("unschedulable"):
-                self.taking.add(node["metadata"]["name"])
-                room = (node.get("status") or {}).get("allocatable") or {}
-                self.allocatable.add(_milli(room.get("cpu")), _whole(room.get("memory")), _whole(room.get("pods")))
+                self.schedulable.add(node["metadata"]["name"])
+                allocatable = (node.get("status") or {}).get("allocatable") or {}
+                self.allocatable.add(
+                    _milli(allocatable.get("cpu")),
+                    _integer(allocatable.get("memory")),
+                    _integer(allocatable.get("pods")),
+                )
 
 
 @dataclass(slots=True)
 class Pods:
-    """What the Pods ask for that were counted so far, by node: which of those take Pods may not be known yet."""
+    """Running totals of Pod requests, kept per node because the schedulable nodes may not be known yet."""
 
     by_node: dict[str, Amounts] = field(default_factory=dict)
 
@@ -81,10 +84,10 @@ class Pods:
                 continue
             known = self.by_node.setdefault(spec["nodeName"], Amounts())
             known.pods += 1
-            # Whoever runs before the containers asks for no more in what counts here.
+            # Init containers are ignored, on the assumption that they request no more.
             for container in spec.get("containers") or ():
-                asked = (container.get("resources") or {}).get("requests") or {}
-                known.add(_milli(asked.get("cpu")), _whole(asked.get("memory")), 0)
+                requests = (container.get("resources") or {}).get("requests") or {}
+                known.add(_milli(requests.get("cpu")), _integer(requests.get("memory")), 0)
 
     def on(self, nodes: Iterable[str]) -> Amounts:
         found = Amounts()
@@ -95,7 +98,7 @@ class Pods:
 
 
 async def collect(client: ApiClient) -> Object:
-    """The facts as fields of Cluster.status. Raises ApiError when the member cannot be asked."""
+    """Return the facts as fields of Cluster.status. Raises ApiError."""
     nodes, pods, shortages = Nodes(), Pods(), Shortages(dt.datetime.now(dt.UTC))
 
     async def count_nodes() -> None:
@@ -129,15 +132,15 @@ def facts_of(version: str, served: Iterable[Resource], nodes: Nodes, pods: Pods)
     kinds: dict[str, set[str]] = {}
     for resource in served:
         kinds.setdefault(resource.api_version, set()).add(resource.kind)
-    requested = pods.on(nodes.taking)
+    requested = pods.on(nodes.schedulable)
     return {
         "kubernetesVersion": version,
         "zones": sorted(nodes.zones - {""}),
         "region": min(nodes.regions - {""}, default=""),
         "nodes": {"total": nodes.total, "ready": nodes.ready},
         "resources": {
-            "allocatable": _told(nodes.allocatable),
-            "requested": _told(requested),
+            "allocatable": _as_quantities(nodes.allocatable),
+            "requested": _as_quantities(requested),
             "pods": max(0, nodes.allocatable.pods - requested.pods),
         },
         "apis": [{"groupVersion": version, "kinds": sorted(kinds[version])} for version in sorted(kinds)],
@@ -149,19 +152,19 @@ def _is_ready(node: Object) -> bool:
     return any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
 
 
-def _told(amounts: Amounts) -> dict[str, str]:
-    """As quantities."""
+def _as_quantities(amounts: Amounts) -> dict[str, str]:
+    """Format the amounts as Kubernetes quantities."""
     cores, odd = divmod(amounts.cpu, 1000)
     return {"cpu": f"{amounts.cpu}m" if odd else str(cores), "memory": str(amounts.memory)}
 
 
 def _milli(value: Any) -> int:
-    """Millicores; what cannot be read is nothing."""
+    """Parse millicores. An invalid quantity counts as 0."""
     return _parsed(value).milli
 
 
-def _whole(value: Any) -> int:
-    """Bytes, or Pods; what cannot be read is nothing."""
+def _integer(value: Any) -> int:
+    """Parse bytes or a Pod count. An invalid quantity counts as 0."""
     return _parsed(value).value
 
 

@@ -1,41 +1,41 @@
 """
-What probes say about members, as phases: Ready, Suspect, Unreachable. Pure; the clock is an argument.
+Derives member phases (Ready, Suspect, Unreachable) from probe results. Pure; the time is passed in.
 
-Eviction and DNS go by the same phases. Two misses make a member Suspect, eight seconds without an answer Unreachable,
-one answer Ready again. When half of the members and more than one turn doubtful within one window, or the last that
-answered, the federation takes itself to be cut off: it stays `isolated` until fewer of them are doubtful, and those
-that are left then have had the time that every member has to answer.
+Eviction and DNS use the same phases. Two missed probes make a member Suspect, eight seconds without a response
+Unreachable, and one response Ready again. If at least half of the members (and more than one), or the last reachable
+one, fail within one window, the federation considers itself isolated. Isolation ends when fewer are failing and the
+rest have had the usual time to respond.
 """
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 
 PROBE_INTERVAL = 2.0
-"""Seconds between probes; one that takes longer than this is a miss."""
+"""Seconds between probes. A probe that takes longer is a miss."""
 MISSES = 2
 UNREACHABLE_AFTER = 7.5
-"""Seconds since the last answer: the probe after eight seconds decides, although it is a little early now and then."""
+"""Seconds since the last response. Just under eight, because the deciding probe is sometimes slightly early."""
 WINDOW = 10.0
-"""Seconds within which members that turn doubtful count as lost at once."""
+"""Members that fail within this many seconds count as failing together."""
 
 PENDING, READY, SUSPECT, UNREACHABLE = "Pending", "Ready", "Suspect", "Unreachable"
 LEAVING = "Leaving"
-"""The phase of a member that is being let go; whoever lets it go says so, and nobody else speaks then."""
+"""The phase of a member that is being unregistered. The leave procedure sets it, and nothing overrides it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """One member's. Times are seconds of a monotonic clock."""
+    """The health of one member. Times are seconds on a monotonic clock."""
 
     phase: str = PENDING
     answered: float | None = None
-    """When the question was sent that it answered last; None: none since we look."""
+    """When the last successful probe was sent. None if there has been none since startup."""
     misses: int = 0
     since: float = 0.0
     """Start of the phase."""
     doubted: float | None = None
-    """When it stopped being Ready."""
-    first_look: float | None = None
+    """When the member stopped being Ready."""
+    first_probe: float | None = None
     message: str = ""
 
 
@@ -46,13 +46,13 @@ def after_answer(health: Health, now: float) -> Health:
 
 def after_miss(health: Health, now: float, message: str, *, vouched: bool = False) -> Health:
     """
-    `vouched`: somebody else has reached the member meanwhile; then it stays Suspect, whatever the clock says.
+    Return the health after a missed probe. If other agents reach the member (`vouched`), it stays Suspect.
 
-    A member that has never answered since we look is counted from our first look, so that a restart of ours is no
-    reason to give it up at once.
+    For a member that has not responded since startup, time counts from the first probe, so a controller restart does
+    not immediately mark it Unreachable.
     """
-    first = health.first_look if health.first_look is not None else now
-    missed = replace(health, misses=health.misses + 1, message=message, first_look=first)
+    first = health.first_probe if health.first_probe is not None else now
+    missed = replace(health, misses=health.misses + 1, message=message, first_probe=first)
     last = health.answered if health.answered is not None else first
     if now - last >= UNREACHABLE_AFTER and missed.misses >= MISSES and not vouched:
         phase = UNREACHABLE
@@ -68,27 +68,27 @@ def after_miss(health: Health, now: float, message: str, *, vouched: bool = Fals
 
 @dataclass(frozen=True, slots=True)
 class Isolation:
-    """Whether the federation takes itself to be cut off."""
+    """Whether the federation considers itself cut off from its members."""
 
     isolated: bool = False
     doubtful: Collection[str] = field(default_factory=frozenset)
-    """Members lost since it is so, or within the window before."""
+    """The members that failed during the isolation or in the window before it."""
     since: float = 0.0
     returned: float | None = None
-    """When so many had answered again that the others alone would be no reason for it."""
+    """When enough members had recovered that the remaining failures alone would not imply isolation."""
 
 
 def isolation_of(before: Isolation, members: Mapping[str, Health], now: float) -> Isolation:
-    """Who was lost earlier, by itself, does not count: neither for its beginning nor for its end."""
+    """Return the new isolation state. Members that failed earlier on their own affect neither its start nor its end."""
     known = {name: health for name, health in members.items() if health.phase != PENDING}
     doubtful = {name for name, health in known.items() if health.phase != READY}
     since = before.since if before.isolated else now
-    at_once = {name for name in doubtful if (known[name].doubted or now) >= since - WINDOW}
-    standing = len(known) - len(doubtful - at_once)
+    failed_together = {name for name in doubtful if (known[name].doubted or now) >= since - WINDOW}
+    standing = len(known) - len(doubtful - failed_together)
     is_last = standing == 1 < len(known)
-    if at_once and 2 * len(at_once) >= standing and (len(at_once) > 1 or is_last):
-        return Isolation(True, frozenset(at_once), since)
+    if failed_together and 2 * len(failed_together) >= standing and (len(failed_together) > 1 or is_last):
+        return Isolation(True, frozenset(failed_together), since)
     returned = now if before.returned is None else before.returned
-    if before.isolated and at_once and now - returned < UNREACHABLE_AFTER:
-        return Isolation(True, frozenset(at_once), since, returned)
+    if before.isolated and failed_together and now - returned < UNREACHABLE_AFTER:
+        return Isolation(True, frozenset(failed_together), since, returned)
     return Isolation()

@@ -1,7 +1,7 @@
 """
-When members in pull mode were last heard. Pure; the clock is an argument.
+Tracks the last heartbeat of each pull-mode member. Pure; the time is passed in.
 
-A heartbeat is a change of the member's Lease, seen by our clock: what the member's clock says does not matter.
+A heartbeat is a change to the member's Lease, timed by the local clock. The member's clock is irrelevant.
 """
 
 import datetime as dt
@@ -13,33 +13,33 @@ from cluster.machinery.timestamps import parse_time
 from federation.membership.health import PROBE_INTERVAL
 
 LATE = 1.5 * PROBE_INTERVAL
-"""Seconds after which a heartbeat counts as missed: two that come on time may fall into one round of ours."""
+"""Seconds after which a heartbeat is missed. Two punctual heartbeats may fall into the same probe round."""
 NEW = 10.0
-"""Seconds for which a Lease that we see for the first time proves by its age that somebody is there."""
+"""A Lease seen for the first time counts as a heartbeat if it is younger than this many seconds."""
 
 
 @dataclass(slots=True)
 class Heartbeats:
     _renewed: dict[str, str] = field(default_factory=dict)
-    """By member, what its Lease said last."""
-    _heard: dict[str, float] = field(default_factory=dict)
+    """The last seen renewTime of each member's Lease."""
+    _last_seen: dict[str, float] = field(default_factory=dict)
 
-    def hear(self, name: str, lease: Object | None, now: float, clock: dt.datetime) -> float | None:
-        """When the member was heard last, as seen by `now`; None: not since we listen. `clock` is the wall's."""
+    def observe(self, name: str, lease: Object | None, now: float, clock: dt.datetime) -> float | None:
+        """Return the time of the last heartbeat on the `now` clock, or None if none was seen. `clock` is wall time."""
         if lease is None:
-            return self._heard.get(name)
+            return self._last_seen.get(name)
         renewed = str((lease.get("spec") or {}).get("renewTime") or "")
         before = self._renewed.get(name)
         self._renewed[name] = renewed
         if before is None and not _is_new(lease, clock):
-            # It may have been silent for long; the next one tells.
-            return self._heard.get(name)
+            # The Lease may be stale, so wait for its next renewal.
+            return self._last_seen.get(name)
         if before != renewed:
-            self._heard[name] = now
-        return self._heard.get(name)
+            self._last_seen[name] = now
+        return self._last_seen.get(name)
 
     def forget_others(self, names: Collection[str]) -> None:
-        for known in (self._renewed, self._heard):
+        for known in (self._renewed, self._last_seen):
             for name in [one for one in known if one not in names]:
                 del known[name]
 

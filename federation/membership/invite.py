@@ -1,6 +1,8 @@
 """
-Invite a cluster to be a member in pull mode: a Cluster, a bootstrap token for its agent, and the federation's CA where
-the agent can see it before it has a login. Called by the command line; undone when it fails, safe to repeat.
+Registers a pull-mode member: creates its Cluster and a bootstrap token, and publishes the federation's CA for anonymous
+discovery.
+
+Rolls back on failure and is safe to repeat.
 """
 
 import base64
@@ -21,11 +23,11 @@ from federation.api.kinds import CLUSTER_VERSION
 from federation.api.resources import CLUSTERS
 from federation.membership.agents import is_pull
 from federation.membership.bootstrap_tokens import LIFETIME, BootstrapToken, make_token, token_secret
-from federation.membership.join import JoinError, addresses_of, member_identity, refuse_twin
+from federation.membership.join import JoinError, addresses_of, member_identity, reject_duplicate
 from federation.membership.tokens import authority_data
 
 PUBLIC, INFO = "kube-public", "cluster-info"
-"""Namespace and ConfigMap; kubeadm's, so that tools which know it find it."""
+"""The namespace and ConfigMap that kubeadm uses, so that existing tools can find it."""
 INFO_PATH = f"/api/v1/namespaces/{PUBLIC}/configmaps/{INFO}"
 _READERS = "kubeadm:bootstrap-signer-clusterinfo"
 _RBAC = "rbac.authorization.k8s.io"
@@ -33,11 +35,11 @@ _RBAC = "rbac.authorization.k8s.io"
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
-    """What an agent needs to become one. Its repr holds no secret."""
+    """The data that an agent needs to bootstrap. Its repr contains no secret."""
 
     cluster: str
     server: str
-    """The federation's."""
+    """URL of the federation API server."""
     pins: tuple[str, ...]
     token: BootstrapToken
 
@@ -51,21 +53,21 @@ async def invite(
     lifetime: dt.timedelta = LIFETIME,
 ) -> Invitation:
     """
-    A new invitation, good for a day unless it is said otherwise.
+    Register the cluster and create a bootstrap token, valid for a day by default.
 
     Args:
-        federation: Allowed to write Clusters, Secrets and roles.
-        name: What the member is called from now on.
-        member: A login at it, when there is one: its identity is then settled now, else by its agent.
+        federation: A client that may write Clusters, Secrets and roles.
+        name: The member's name.
+        member: Credentials for the member. If given, its identity is recorded now instead of by its agent.
 
     Raises JoinError.
     """
-    if faults := dns_subdomain(name):
-        raise JoinError(f"{name!r} is no name for a cluster: {faults[0]}")
+    if errors := dns_subdomain(name):
+        raise JoinError(f"{name!r} is not a valid cluster name: {errors[0]}")
     spec: Object = {"syncMode": "Pull", "serverAddressByClientCIDRs": []}
     if member is not None:
         identity = await member_identity(name, member)
-        await refuse_twin(federation, name, identity)
+        await reject_duplicate(federation, name, identity)
         spec |= {"uid": identity, "serverAddressByClientCIDRs": addresses_of(member.servers)}
     try:
         if member is not None and (authority := authority_data(member)):
@@ -74,7 +76,7 @@ async def invite(
         await _publish(federation)
         cluster, made = await _cluster(federation, name, spec, labels or {})
     except (ApiError, OSError, PkiError) as error:
-        raise JoinError(f"cluster {name} cannot be invited: {error}") from error
+        raise JoinError(f"cannot register cluster {name}: {error}") from error
     token = make_token()
     secret = token_secret(token, name, cluster["metadata"]["uid"], dt.datetime.now(dt.UTC), lifetime)
     try:
@@ -82,12 +84,12 @@ async def invite(
     except ApiError as error:
         if made:
             await federation.delete(CLUSTERS, name)
-        raise JoinError(f"cluster {name} cannot be invited: {error}") from error
+        raise JoinError(f"cannot register cluster {name}: {error}") from error
     return Invitation(name, federation.config.servers[0], pins, token)
 
 
 def authority_of(config: ClientConfig) -> bytes:
-    """PEM of the CAs by which a server is known. Raises OSError; PkiError when it is known by none of its own."""
+    """Return the server's CAs in PEM format. Raises OSError, or PkiError if the configuration has no CA."""
     found = authority_data(config)
     if not found:
         raise PkiError("the federation's kubeconfig names no CA (certificate-authority-data)")
@@ -95,7 +97,7 @@ def authority_of(config: ClientConfig) -> bytes:
 
 
 async def _cluster(federation: ApiClient, name: str, spec: Object, labels: dict[str, str]) -> tuple[Object, bool]:
-    """The Cluster, and whether it is new. Raises ApiError, JoinError."""
+    """Create or update the Cluster, and return it with whether it is new. Raises ApiError or JoinError."""
     wanted: Object = {
         "apiVersion": CLUSTER_VERSION,
         "kind": "Cluster",
@@ -107,10 +109,10 @@ async def _cluster(federation: ApiClient, name: str, spec: Object, labels: dict[
     except AlreadyExists:
         present = await federation.get(CLUSTERS, name)
     if not is_pull(present):
-        raise JoinError(f"cluster {name} is a member in push mode: let it leave first")
+        raise JoinError(f"cluster {name} is a push-mode member: unregister it first")
     known = present["spec"].get("uid")
     if known and spec.get("uid", known) != known:
-        raise JoinError(f"there is another member called {name}: choose another name, or let that one leave first")
+        raise JoinError(f"another member is named {name}: choose a different name, or unregister that member first")
     change: Object = {"metadata": {"labels": labels}}
     if spec.get("uid"):
         change["spec"] = spec
@@ -118,7 +120,7 @@ async def _cluster(federation: ApiClient, name: str, spec: Object, labels: dict[
 
 
 async def _publish(federation: ApiClient) -> None:
-    """The federation's CA and its servers, for everybody; who knows the CA's pin believes it."""
+    """Publish the federation's CA and servers for anonymous clients, which verify the CA by its pin."""
     servers = federation.config.servers
     cluster: Object = {
         "server": servers[0],

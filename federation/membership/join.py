@@ -1,8 +1,7 @@
 """
-Make a cluster a member, in push mode: a login for us in it, then a Secret and a Cluster in the federation.
+Registers a push-mode member: creates the federation's ServiceAccount in it, then a Secret and a Cluster.
 
-Called by the command line with a kubeconfig of the user's. Undone when it fails; safe to repeat, which also renews
-the credentials.
+Uses the user's kubeconfig. Rolls back on failure, and is safe to repeat, which also renews the credentials.
 """
 
 import asyncio
@@ -23,8 +22,8 @@ from federation.membership.api_endpoints import MAX_SERVERS, all_servers
 from federation.membership.tokens import (
     Token,
     authority_data,
+    create_credentials,
     kubeconfig_with,
-    make_login,
     remove,
     request_token,
     secret_of,
@@ -34,54 +33,54 @@ from federation.membership.tokens import (
 log = logging.getLogger(__name__)
 
 USER_AGENT = "hanse-federation-join"
-LOOK = 0.2  # seconds between looks at whether a new member is Ready
+POLL_SECONDS = 0.2  # seconds between checks of whether a new member is Ready
 
 
 class JoinError(Exception):
-    """The cluster did not become a member and everything is as before. The message says why and what to do."""
+    """The cluster did not join and nothing was changed. The message gives the reason and the next step."""
 
 
 async def join(
     federation: ApiClient, name: str, config: ClientConfig, *, labels: dict[str, str] | None = None
 ) -> Object:
     """
-    The Cluster object of the new member.
+    Register the cluster and return its Cluster object.
 
     Args:
-        federation: Client of the federation's apiserver, allowed to write Clusters and Secrets.
-        name: What the member is called from now on.
-        config: A login at the member that may make ServiceAccounts and ClusterRoles.
+        federation: A client that may write Clusters and Secrets.
+        name: The member's name.
+        config: Credentials for the member that may create ServiceAccounts and ClusterRoles.
 
     Raises JoinError.
     """
-    if faults := dns_subdomain(name):
-        raise JoinError(f"{name!r} is no name for a cluster: {faults[0]}")
+    if errors := dns_subdomain(name):
+        raise JoinError(f"{name!r} is not a valid cluster name: {errors[0]}")
     identity = await member_identity(name, config)
-    await refuse_twin(federation, name, identity)
+    await reject_duplicate(federation, name, identity)
     async with ApiClient(config, user_agent=USER_AGENT) as user:
         try:
-            made = await make_login(user)
+            made = await create_credentials(user)
         except ApiError as error:
-            raise JoinError(f"cannot make the federation's login in cluster {name}: {error}") from error
+            raise JoinError(f"cannot create the federation's ServiceAccount in cluster {name}: {error}") from error
         try:
             config = dataclasses.replace(config, servers=await all_servers(user))
             token = await request_token(user)
             kubeconfig = kubeconfig_with(config, token.text)
-            await _try_out(config, token)
+            await _check_token(config, token)
             return await _register(federation, name, identity, config, kubeconfig, token, labels or {})
         except (ApiError, OSError, JoinError) as error:
             try:
                 await remove(user, made)
             except ApiError as left:
-                raise JoinError(f"cluster {name} did not join: {error}; not all could be undone: {left}") from error
+                raise JoinError(f"cluster {name} did not join: {error}; the rollback also failed: {left}") from error
             raise JoinError(f"cluster {name} did not join: {error}") from error
 
 
 async def wait_ready(federation: ApiClient, name: str, seconds: float) -> Object:
     """
-    The Cluster once its phase is Ready, else as it is after so many seconds.
+    Return the Cluster once it is Ready, or in its current state after the timeout. Raises ApiError.
 
-    What is created before that is placed without it, and its replicas stay where they are. Raises ApiError.
+    Workloads created before that are placed without the cluster, and their replicas do not move later.
     """
     deadline = asyncio.get_running_loop().time() + seconds
     while True:
@@ -89,35 +88,35 @@ async def wait_ready(federation: ApiClient, name: str, seconds: float) -> Object
         is_ready = (cluster.get("status") or {}).get("phase") == "Ready"
         if is_ready or asyncio.get_running_loop().time() >= deadline:
             return cluster
-        await asyncio.sleep(LOOK)
+        await asyncio.sleep(POLL_SECONDS)
 
 
 async def member_identity(name: str, config: ClientConfig) -> str:
-    """The uid of its Namespace kube-system. Raises JoinError."""
+    """Return the UID of the cluster's kube-system Namespace. Raises JoinError."""
     async with ApiClient(config, user_agent=USER_AGENT) as client:
         try:
             system = await client.get(resources.NAMESPACES, "kube-system")
         except ApiError as error:
-            raise JoinError(f"cluster {name} does not answer: {error}") from error
+            raise JoinError(f"cluster {name} is unreachable: {error}") from error
     return str(system["metadata"]["uid"])
 
 
-async def refuse_twin(federation: ApiClient, name: str, identity: str) -> None:
-    """Raises JoinError when the cluster is a member by another name, or the name is another cluster's."""
+async def reject_duplicate(federation: ApiClient, name: str, identity: str) -> None:
+    """Raise JoinError if the cluster is already a member under another name, or the name is taken."""
     try:
         known = (await federation.list(CLUSTERS)).get("items") or ()
     except ApiError as error:
-        raise JoinError(f"the federation does not answer: {error}") from error
+        raise JoinError(f"the federation is unreachable: {error}") from error
     for cluster in known:
         uid, other = (cluster.get("spec") or {}).get("uid"), cluster["metadata"]["name"]
         if uid == identity and other != name:
-            raise JoinError(f"this cluster is a member already, as {other} (kube-system has the uid {identity})")
+            raise JoinError(f"this cluster is already a member as {other} (kube-system UID {identity})")
         if other == name and uid and uid != identity:
-            raise JoinError(f"there is another member called {name}: choose another name, or let that one leave first")
+            raise JoinError(f"another member is named {name}: choose a different name, or unregister that member first")
 
 
-async def _try_out(config: ClientConfig, token: Token) -> None:
-    """The new login reaches the member. Raises ApiError."""
+async def _check_token(config: ClientConfig, token: Token) -> None:
+    """Check that the new token works against the member. Raises ApiError."""
     async with ApiClient(with_token(config, token.text), user_agent=USER_AGENT) as client:
         await client.get(resources.NAMESPACES, SYSTEM_NAMESPACE)
 
@@ -131,7 +130,7 @@ async def _register(
     token: Token,
     labels: dict[str, str],
 ) -> Object:
-    """The Secret first: a Cluster without one could not be asked anything. A new Secret goes again if that fails."""
+    """Create the Secret, then the Cluster that needs it. A new Secret is deleted if the second step fails."""
     secret_name = f"cluster-{name}"
     secret = secret_of(secret_name, kubeconfig, token)
     new = await _put_secret(federation, secret)
@@ -162,12 +161,12 @@ async def _register(
 
 
 def addresses_of(servers: Sequence[str]) -> list[Object]:
-    """As a Cluster names them."""
+    """Convert server URLs to a Cluster's serverAddressByClientCIDRs."""
     return [{"clientCIDR": "0.0.0.0/0", "serverAddress": server} for server in servers[:MAX_SERVERS]]
 
 
 async def _put_secret(federation: ApiClient, secret: Object) -> bool:
-    """Whether it was not there before."""
+    """Create or update the Secret and return whether it is new."""
     try:
         await federation.create(resources.SECRETS, secret)
     except AlreadyExists:
@@ -177,7 +176,7 @@ async def _put_secret(federation: ApiClient, secret: Object) -> bool:
 
 
 async def renew(federation: ApiClient, member: ApiClient, secret: Object) -> None:
-    """A new token into the member's Secret. Raises ApiError; NotFound when the member has left meanwhile."""
+    """Store a new token in the member's Secret. Raises ApiError, or NotFound if the member has left."""
     token = await request_token(member)
     renewed = secret_of(secret["metadata"]["name"], kubeconfig_with(member.config, token.text), token)
     await _replace(federation, renewed)
@@ -185,9 +184,9 @@ async def renew(federation: ApiClient, member: ApiClient, secret: Object) -> Non
 
 async def follow_masters(federation: ApiClient, name: str, member: ApiClient, secret: Object) -> None:
     """
-    Masters that a member has got since are known by its Secret and its Cluster; `secret` is one that joining made.
+    Add newly discovered API servers to the member's Cluster and to the Secret that joining created.
 
-    Raises ApiError; NotFound when the member has left meanwhile.
+    Raises ApiError, or NotFound if the member has left.
     """
     config = member.config
     servers = await all_servers(member)
@@ -195,7 +194,7 @@ async def follow_masters(federation: ApiClient, name: str, member: ApiClient, se
         return
     text = kubeconfig_with(dataclasses.replace(config, servers=servers), config.token)
     data = {"kubeconfig": base64.b64encode(text).decode()}
-    # Not over a newer token: somebody else may lead by now.
+    # Write conditionally, because a new leader may have stored a newer token.
     metadata = {"resourceVersion": secret["metadata"]["resourceVersion"]}
     await federation.patch(
         resources.SECRETS,

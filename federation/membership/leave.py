@@ -1,8 +1,8 @@
 """
-Let a member go: its Cluster and Secret in the federation, and in the member what joining made.
+Unregisters a member: deletes its Cluster and Secret, and the objects that joining created in it.
 
-What runs there keeps running unless `delete_workloads` is asked for. `force` is for a member that is dead: it is given
-five seconds and then forgotten.
+Workloads keep running unless `delete_workloads` is set. With `force`, an unreachable member is removed after five
+seconds.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from federation.membership.agents import is_pull, lease_name
 from federation.membership.health import LEAVING
 from federation.membership.left_behind import MANAGED, left_behind
 from federation.membership.member_clients import MemberClients, MemberError, secret_name
-from federation.membership.member_dns import take_back
+from federation.membership.member_dns import unconfigure
 from federation.membership.remove_login import remove_login
 from federation.membership.tokens import ACCOUNT
 
@@ -30,15 +30,15 @@ log = logging.getLogger(__name__)
 
 FORCED_SECONDS = 5.0
 AGENT_SECONDS = 10.0
-"""How long a member gets: one that is dead, and an agent that has to hear of it first."""
-HEARD_SECONDS = 5.0
-"""Until the federation's controllers know that a member leaves."""
-LOOK = 0.2  # seconds between looks whether the agent is gone, or who leaves is let go of
+"""Timeouts for a forced leave, and for an agent, which first has to notice the Leaving phase."""
+UNASSIGN_TIMEOUT = 5.0
+"""Seconds to wait for the federation's controllers to notice that a member is leaving."""
+POLL_SECONDS = 0.2  # seconds between checks of the agent's heartbeat or of the member's Placements
 PAGE = 500
 
 
 class LeaveError(Exception):
-    """The member is still one. The message says why and what to do."""
+    """The cluster is still a member. The message gives the reason and the next step."""
 
 
 async def leave(
@@ -51,18 +51,18 @@ async def leave(
     keeps: Callable[[str], None] = lambda _: None,
 ) -> list[str]:
     """
-    What could not be taken back in the member, in words; empty when all was. Without `force` that is an error.
+    Unregister a member and return messages about cleanup that failed. Without `force`, such a failure raises.
 
     Args:
-        called: the federation's name; what was put into the member's DNS for it goes, too.
-        keeps: hears in sentences what the member keeps on purpose.
+        called: the federation's name, used to remove its entries from the member's DNS.
+        keeps: receives a message for everything that the member keeps by design.
 
-    Raises LeaveError; NotFound when there is no such member.
+    Raises LeaveError, or NotFound if there is no such member.
     """
     cluster = await federation.get(CLUSTERS, name)
     if delete_workloads and is_pull(cluster):
         raise LeaveError(
-            f"what runs in cluster {name} cannot be deleted from here: it is in pull mode; let it leave first"
+            f"cannot delete the workloads of pull-mode cluster {name} from the federation; unregister it first"
         )
     secret = await _secret(federation, cluster)
     left: list[str] = []
@@ -70,53 +70,53 @@ async def leave(
     try:
         if is_pull(cluster):
             async with asyncio.timeout(FORCED_SECONDS if force else AGENT_SECONDS):
-                await _let_agent_go(federation, name)
+                await _wait_for_agent(federation, name)
         else:
             async with asyncio.timeout(FORCED_SECONDS if force else None):
                 member = clients.member(cluster, secret).client
-                # It stops being written to before it is emptied: the federation would put back what is taken away.
-                await _say(federation, name, LEAVING)
+                # Stop propagation before cleaning up, or the federation would recreate the deleted objects.
+                await _set_phase(federation, name, LEAVING)
                 if delete_workloads:
-                    await _until_heard(federation, name)
+                    await _wait_until_unassigned(federation, name)
                     await _delete_workloads(member)
                 if called:
-                    await take_back(member, called)
+                    await unconfigure(member, called)
                 kept = await left_behind(member)
                 left += await remove_login(member, ACCOUNT)
-                for sentence in kept:
-                    keeps(sentence)
+                for message in kept:
+                    keeps(message)
     except (ApiError, MemberError, TimeoutError) as error:
-        why = str(error).rstrip(".") or f"no answer within {FORCED_SECONDS if force else AGENT_SECONDS:g} s"
+        why = str(error).rstrip(".") or f"no response within {FORCED_SECONDS if force else AGENT_SECONDS:g} s"
         if not force:
-            await _say(federation, name, (cluster.get("status") or {}).get("phase"))
+            await _set_phase(federation, name, (cluster.get("status") or {}).get("phase"))
             raise LeaveError(
-                f"cluster {name} did not leave: {why}. With --force it is forgotten, and what joining made stays in it."
+                f"cluster {name} did not leave: {why}. Use --force to unregister it without cleaning it up."
             ) from error
-        left.append(f"what joining made in cluster {name} is still there: {why}")
+        left.append(f"the objects created by joining remain in cluster {name}: {why}")
     finally:
         await clients.close()
-    await _forget(federation, cluster)
+    await _delete_cluster(federation, cluster)
     return left
 
 
-async def _say(federation: ApiClient, name: str, phase: str | None) -> None:
+async def _set_phase(federation: ApiClient, name: str, phase: str | None) -> None:
     await federation.patch(CLUSTERS, name, {"status": {"phase": phase}}, subresource="status")
 
 
-async def _let_agent_go(federation: ApiClient, name: str) -> None:
-    """The agent takes away what joining made, and its heartbeat last. One that never came has nothing to take."""
+async def _wait_for_agent(federation: ApiClient, name: str) -> None:
+    """Wait for the agent to clean up and delete its heartbeat. An agent that never connected is skipped."""
 
-    async def is_heard() -> bool:
+    async def has_heartbeat() -> bool:
         try:
             await federation.get(resources.LEASES, lease_name(name), namespace=SYSTEM_NAMESPACE)
         except NotFound:
             return False
         return True
 
-    if await is_heard():
-        await _say(federation, name, LEAVING)
-        while await is_heard():  # noqa: ASYNC110  (what is waited for happens in another cluster)
-            await asyncio.sleep(LOOK)
+    if await has_heartbeat():
+        await _set_phase(federation, name, LEAVING)
+        while await has_heartbeat():  # noqa: ASYNC110 - polls the state of another cluster
+            await asyncio.sleep(POLL_SECONDS)
 
 
 async def _secret(federation: ApiClient, cluster: Object) -> Object | None:
@@ -128,22 +128,22 @@ async def _secret(federation: ApiClient, cluster: Object) -> Object | None:
         return None
 
 
-async def _forget(federation: ApiClient, cluster: Object) -> None:
+async def _delete_cluster(federation: ApiClient, cluster: Object) -> None:
     try:
         await federation.delete(CLUSTERS, cluster["metadata"]["name"])
     except NotFound:
-        log.info("cluster %s is gone already", cluster["metadata"]["name"])
+        log.info("Cluster %s was already deleted", cluster["metadata"]["name"])
     if secret_name(cluster):
         try:
             await federation.delete(resources.SECRETS, secret_name(cluster), namespace=SYSTEM_NAMESPACE)
         except NotFound:
-            log.info("Secret %s is gone already", secret_name(cluster))
+            log.info("Secret %s was already deleted", secret_name(cluster))
     if is_pull(cluster):
-        await _forget_agent(federation, cluster["metadata"]["name"])
+        await _delete_agent_objects(federation, cluster["metadata"]["name"])
 
 
-async def _forget_agent(federation: ApiClient, name: str) -> None:
-    """Its heartbeat and invitations. Whatever else of it is about is worth nothing without its Cluster."""
+async def _delete_agent_objects(federation: ApiClient, name: str) -> None:
+    """Delete the agent's heartbeat and bootstrap tokens. Its other credentials are useless without the Cluster."""
     tokens = await federation.list(
         resources.SECRETS, namespace=bootstrap_tokens.NAMESPACE, label_selector=bootstrap_tokens.LABEL
     )
@@ -154,17 +154,17 @@ async def _forget_agent(federation: ApiClient, name: str) -> None:
         try:
             await federation.delete(resource, wanted, namespace=namespace)
         except NotFound:
-            log.debug("%s %s is gone already", resource.kind, wanted)
+            log.debug("%s %s was already deleted", resource.kind, wanted)
 
 
-async def _until_heard(federation: ApiClient, name: str) -> None:
-    """Until no Placement gives it anything any more; where no controller runs, nobody writes either."""
+async def _wait_until_unassigned(federation: ApiClient, name: str) -> None:
+    """Wait until no Placement assigns anything to the member. If no controller runs, nothing writes to it either."""
     try:
-        async with asyncio.timeout(HEARD_SECONDS):
-            while await _is_assigned(federation, name):  # noqa: ASYNC110  (the other side is a server)
-                await asyncio.sleep(LOOK)
+        async with asyncio.timeout(UNASSIGN_TIMEOUT):
+            while await _is_assigned(federation, name):  # noqa: ASYNC110 - polls a server
+                await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:
-        log.warning("Placements still name cluster %s: no controller of the federation seems to run", name)
+        log.warning("Placements still name cluster %s: the federation's controllers do not seem to be running", name)
 
 
 async def _is_assigned(federation: ApiClient, name: str) -> bool:
@@ -183,9 +183,9 @@ async def _is_assigned(federation: ApiClient, name: str) -> bool:
 
 async def _delete_workloads(member: ApiClient) -> None:
     """
-    Everything that the federation wrote; Namespaces and definitions last, because they take others with them.
+    Delete all managed objects, with Namespaces and CRDs last because their deletion cascades.
 
-    Twice: a write that was on its way may have come after the first time.
+    Runs twice, because a write in flight may arrive after the first pass.
     """
     for _ in range(2):
         await _delete_written(member)

@@ -1,4 +1,4 @@
-"""What a member that leaves keeps of the federation: it goes on running, and its administrator should know of it."""
+"""Summarizes the federated objects that stay in a cluster after it leaves, for its administrator."""
 
 import asyncio
 
@@ -9,33 +9,33 @@ from cluster.machinery.status_errors import ApiError
 from federation.wording import counted
 
 MANAGED = "federation.hanse.io/managed=true"
-MOST = 500
-"""Objects of a kind that are counted."""
+MAX_COUNT = 500
+"""Maximum number of objects counted per kind."""
 _COPIED = {"endpoints", "endpointslices.discovery.k8s.io"}
-"""Controllers of the member make them, with the labels of their Services."""
+"""The member's own controllers create these with the labels of their Services."""
 _DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 _MULTICLUSTER = "multicluster.x-k8s.io"
 
 
 async def left_behind(member: ApiClient) -> list[str]:
-    """In sentences; empty when there is nothing. What cannot be listed is not told of. Raises ApiError."""
+    """Return messages about the remaining objects, skipping kinds that cannot be listed. Raises ApiError."""
     found, _missing = await preferred_resources(member)
     asked = [one for one in found if {"list", "delete"} <= one.verbs and one.qualified not in _COPIED]
     counts = await asyncio.gather(*(_count(member, one) for one in asked))
     there = sorted((one.kind, count) for one, count in zip(asked, counts, strict=True) if count)
     said = []
     if there:
-        named = ", ".join(f"{count}{'+' if count == MOST else ''} {kind}" for kind, count in there)
+        named = ", ".join(f"{count}{'+' if count == MAX_COUNT else ''} {kind}" for kind, count in there)
         total = counted(sum(count for _, count in there), "object")
         said.append(f"It keeps {total} that the federation placed there, labelled {MANAGED}: {named}.")
     if any(one.group == _MULTICLUSTER for one in found) and any(one.qualified == _DEFINITIONS for one in found):
-        said.append(f"It keeps the kinds of {_MULTICLUSTER}; who needs them no more deletes their definitions.")
+        said.append(f"It keeps the {_MULTICLUSTER} CRDs; delete them if they are no longer needed.")
     return said
 
 
 async def _count(member: ApiClient, resource: Resource) -> int:
     try:
-        page = await member.list(resource, label_selector=MANAGED, limit=MOST, metadata_only=True)
+        page = await member.list(resource, label_selector=MANAGED, limit=MAX_COUNT, metadata_only=True)
     except ApiError:
-        return 0  # of a server behind it that is dead, or that this login may not read
+        return 0  # its aggregated API server is down, or listing is forbidden
     return len(page.get("items") or ())

@@ -1,8 +1,7 @@
 """
-Clients of member clusters, made from their Cluster objects and the Secrets these name; kept until one of both changes.
+API clients for member clusters, built from a Cluster and its Secret and cached until either changes.
 
-A Secret in `federation-system` holds a `kubeconfig`, or a `token` for the address and CA that the Cluster names.
-Used by   the apiserver's views, and every controller that talks to members.
+The Secret in `federation-system` holds either a `kubeconfig`, or a `token` for the address and CA in the Cluster.
 """
 
 from collections.abc import Collection, Mapping
@@ -23,40 +22,40 @@ KUBECONFIG, TOKEN, CA = "kubeconfig", "token", "ca.crt"
 
 
 class MemberError(Exception):
-    """The member cannot be reached as it is described. The message says what is missing and what to do."""
+    """The member's connection settings are unusable. The message says what is missing and how to fix it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One that can be asked."""
+    """A member cluster with a client."""
 
     name: str
     config: ClientConfig
     client: ApiClient
     dial: Dial | None = None
-    """Makes connections to it, where its config has no address for that."""
+    """Opens connections to the member if its configuration has no usable address."""
 
 
 def secret_name(cluster: Object) -> str:
-    """Of the Secret with the member's credentials; empty when the Cluster names none."""
+    """Return the name of the Secret with the member's credentials, or an empty string if there is none."""
     return str((cluster["spec"].get("secretRef") or {}).get("name") or "")
 
 
 def member_config(cluster: Object, secret: Object | None) -> ClientConfig:
     """
-    How to reach a member and as whom. Pure.
+    Return the client configuration for a member. Raises MemberError.
 
-    Raises MemberError. A kubeconfig that names files is refused: whoever may write Secrets of the federation would
-    otherwise read files of its hosts.
+    A kubeconfig that references files is rejected. Otherwise anyone who can write federation Secrets could read files
+    on its hosts.
     """
     name, spec = cluster["metadata"]["name"], cluster["spec"]
     if is_pull(cluster):
-        raise MemberError(f"cluster {name} is in pull mode: its agent comes to us, and we do not go to it")
+        raise MemberError(f"cluster {name} is in pull mode and cannot be contacted directly")
     wanted = secret_name(cluster)
     if not wanted:
-        raise MemberError(f"cluster {name} has no spec.secretRef: join it again to give us credentials")
+        raise MemberError(f"cluster {name} has no spec.secretRef: join it again to create credentials")
     if secret is None:
-        raise MemberError(f"Secret federation-system/{wanted} of cluster {name} is not there: join the cluster again")
+        raise MemberError(f"Secret federation-system/{wanted} of cluster {name} not found: join the cluster again")
     data = secret.get("data") or {}
     if KUBECONFIG in data:
         return _from_kubeconfig(name, _decoded(name, data, KUBECONFIG))
@@ -74,14 +73,14 @@ def _from_kubeconfig(name: str, text: bytes) -> ClientConfig:
         raise MemberError(str(error)) from error
     if config.ca_file or config.cert_file or config.key_file or config.token_file:
         raise MemberError(
-            f"the kubeconfig of cluster {name} names files, which are not read: put their content into it "
+            f"the kubeconfig of cluster {name} references files, which is not allowed: embed their content "
             "(certificate-authority-data, client-certificate-data, client-key-data, token)"
         )
     return config
 
 
 def servers_of(spec: Mapping[str, Any]) -> tuple[str, ...]:
-    """Where a Cluster says that its API is, as base URLs."""
+    """Return the base URLs of a Cluster's API servers."""
     found = [str(one["serverAddress"]) for one in spec["serverAddressByClientCIDRs"]]
     return tuple(one if "://" in one else f"https://{one}" for one in found)
 
@@ -90,26 +89,20 @@ def _decoded(name: str, data: Mapping[str, Any], key: str) -> bytes:
     try:
         return from_base64(str(data.get(key) or ""))
     except ValueError as error:
-        raise MemberError(f"{key} of cluster {name} is no base64: {error}") from error
+        raise MemberError(f"{key} of cluster {name} is not valid base64: {error}") from error
 
 
-def way_to_pull(cluster: Object, federation: ClientConfig) -> ClientConfig:
-    """
-    How to reach a member in pull mode: over the tunnels that its agent holds, by the federation's API. Pure.
-
-    There is one to each server.
-    """
+def tunnel_config(cluster: Object, federation: ClientConfig) -> ClientConfig:
+    """Return the configuration that reaches a pull-mode member through its tunnel on any federation API server."""
     path = CLUSTERS.path("", cluster["metadata"]["name"], "proxy")
     return replace(federation, servers=tuple(server.rstrip("/") + path for server in federation.servers))
 
 
 class MemberClients:
     """
-    Keeps one `ApiClient` a member. Owned by one event loop.
+    Caches one `ApiClient` per member. Not thread-safe.
 
-    Args:
-        federation: A login at the federation that may use `clusters/proxy`; without it, members in pull mode are out of
-            reach.
+    `federation` holds credentials that may use `clusters/proxy`. Without it, pull-mode members are unreachable.
     """
 
     def __init__(self, user_agent: str, federation: ClientConfig | None = None) -> None:
@@ -117,11 +110,11 @@ class MemberClients:
         self._federation = federation
         self._known: dict[str, Member] = {}
         self._seen: dict[str, tuple[str, ...]] = {}
-        """uid and generation of the Cluster, and version of the Secret, that a client was made from."""
+        """The Cluster UID and generation and the Secret version that each client was built from."""
         self._retired: list[ApiClient] = []
 
     def member(self, cluster: Object, secret: Object | None) -> Member:
-        """The member's client, a new one when what it was made from has changed. Raises MemberError."""
+        """Return the member's client, rebuilding it if its inputs changed. Raises MemberError."""
         metadata = cluster["metadata"]
         name = metadata["name"]
         version = secret["metadata"].get("resourceVersion", "") if secret is not None else ""
@@ -131,7 +124,7 @@ class MemberClients:
             return known
         try:
             if self._federation is not None and is_pull(cluster):
-                config = way_to_pull(cluster, self._federation)
+                config = tunnel_config(cluster, self._federation)
             else:
                 config = member_config(cluster, secret)
         except MemberError:
@@ -149,12 +142,12 @@ class MemberClients:
         if known is not None:
             self._retired.append(known.client)
 
-    async def tidy(self, names: Collection[str]) -> None:
-        """Close clients that were replaced, and those of members that are none of these."""
+    async def close_unused(self, names: Collection[str]) -> None:
+        """Close replaced clients and the clients of members not in `names`."""
         for name in [one for one in self._known if one not in names]:
             self._retire(name)
         while self._retired:
             await self._retired.pop().close()
 
     async def close(self) -> None:
-        await self.tidy(())
+        await self.close_unused(())

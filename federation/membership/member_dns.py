@@ -1,11 +1,10 @@
 """
-Makes a member's own DNS lead to the federation's names, when its administrator asks for that, and takes it back.
+Configures a member's cluster DNS to resolve federation names on request, and reverts that configuration.
 
-Hanse's cluster DNS and kube-dns take settings from the ConfigMap kube-system/kube-dns, by key: the federation's name
-and zone (`federations`), and who is asked about the zone (`stubDomains`). CoreDNS has one text, the Corefile, in which
-only the lines between our marks are ever touched. Where it belongs to a provider, who puts it back (AKS within a
-minute, k3s at each start), it imports what others have to say from the ConfigMap kube-system/coredns-custom: there a
-key is ours. Whatever somebody else wrote about the zone stays, and is an error.
+Hanse cluster DNS and kube-dns read the ConfigMap kube-system/kube-dns: `federations` has the federation's name and
+zone, and `stubDomains` its name servers. For CoreDNS, only the Corefile lines between the federation's markers are
+changed. If the provider manages the Corefile and resets it (AKS within a minute, k3s at each start), a key is added to
+kube-system/coredns-custom, which it imports. Existing unmanaged settings for the zone are kept and cause an error.
 """
 
 import json
@@ -19,7 +18,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import Conflict, NotFound
 from federation.membership.corefile import (
     MemberDnsError,
-    Names,
+    MemberDnsSettings,
     block,
     imports_servers,
     server_key,
@@ -31,24 +30,24 @@ from federation.membership.corefile import (
 NAMESPACE = "kube-system"
 KUBE_DNS, COREDNS, CUSTOM = "kube-dns", "coredns", "coredns-custom"
 FEDERATIONS, STUBS, COREFILE = "federations", "stubDomains", "Corefile"
-OURS = "federation.hanse.io/dns"
-"""Annotation of the ConfigMap: by federation the zone that was put there for it, as JSON."""
+MANAGED_ZONES = "federation.hanse.io/dns"
+"""ConfigMap annotation: a JSON object with the zone that was configured for each federation."""
 _RECONCILED = ("addonmanager.kubernetes.io/mode", "Reconcile")
-"""Label of what a provider's add-on manager puts back."""
+"""Label on objects that a provider's add-on manager resets."""
 TRIES = 5
 
 
-def advice(names: Names) -> list[str]:
-    """What to add by hand, for who did not ask us to."""
+def advice(names: MemberDnsSettings) -> list[str]:
+    """Return instructions for configuring the member's DNS manually."""
     if names.servers and all(ip_address(address).is_loopback for address, _ in names.servers):
         return [
-            f"Pods in it do not know the names of {names.zone}: its name server listens on loopback, which in a Pod is",
-            "the Pod itself. Join again with --dns-server=ADDRESS[:PORT], an address that Pods reach.",
+            f"Its Pods cannot resolve {names.zone}: the name server listens on loopback, which in a Pod is",
+            "the Pod itself. Join again with --dns-server=ADDRESS[:PORT], using an address that Pods can reach.",
         ]
     keys = [f'  {FEDERATIONS}: "{names.federation}={names.zone}"']
     keys += [f"  {STUBS}: '{json.dumps({names.zone: names.texts})}'"] if names.servers else []
     return [
-        f"Pods in it do not know the names of {names.zone} yet. --configure-dns adds them to its DNS; or by hand,",
+        f"Its Pods cannot resolve {names.zone} yet. Use --configure-dns, or add the zone manually",
         f"in the ConfigMap {NAMESPACE}/{KUBE_DNS} (Hanse, kube-dns):",
         *keys,
         f"or in the Corefile of {NAMESPACE}/{COREDNS}:",
@@ -58,11 +57,11 @@ def advice(names: Names) -> list[str]:
     ]
 
 
-async def configure(member: ApiClient, names: Names) -> str:
+async def configure(member: ApiClient, names: MemberDnsSettings) -> str:
     """
-    The ConfigMap that holds it now, as namespace/name. Safe to repeat.
+    Configure the member's DNS and return the ConfigMap as namespace/name. Safe to repeat.
 
-    Raises MemberDnsError; ApiError.
+    Raises MemberDnsError or ApiError.
     """
     for _ in range(TRIES):
         name, found, changed = await _change(member, names)
@@ -72,38 +71,39 @@ async def configure(member: ApiClient, names: Names) -> str:
             elif changed != found:
                 await member.update(resources.CONFIG_MAPS, changed)
         except Conflict:
-            continue  # somebody else wrote it, or made it, just now
+            continue  # another client just created or updated it
         return f"{NAMESPACE}/{name}"
-    raise MemberDnsError(f"somebody else keeps changing {NAMESPACE}/{name}: try again")
+    raise MemberDnsError(f"another client keeps changing {NAMESPACE}/{name}: try again")
 
 
-async def _change(member: ApiClient, names: Names) -> tuple[str, Object | None, Object]:
-    """Which ConfigMap holds it here, as it is and as it shall be."""
+async def _change(member: ApiClient, names: MemberDnsSettings) -> tuple[str, Object | None, Object]:
+    """Return the name of the ConfigMap to change, with its current and desired content."""
     coredns = await _config_map(member, COREDNS)
     corefile = (coredns or {}).get("data", {}).get(COREFILE)
     if coredns is None or corefile is None:
         found = await _config_map(member, KUBE_DNS)
         present = found or _empty(KUBE_DNS)
-        ours = _ours(present).get(names.federation)
-        changed = {**present, "data": with_keys(present.get("data") or {}, names, ours)}
-        changed["metadata"] = _annotated(present, {**_ours(present), names.federation: names.zone})
+        managed = _managed_zones(present).get(names.federation)
+        changed = {**present, "data": with_keys(present.get("data") or {}, names, managed)}
+        changed["metadata"] = _annotated(present, {**_managed_zones(present), names.federation: names.zone})
         return KUBE_DNS, found, changed
     if not imports_servers(corefile):
         if _RECONCILED in (coredns["metadata"].get("labels") or {}).items():
             raise MemberDnsError(
-                f"{NAMESPACE}/{COREDNS} belongs to the add-on manager of the cluster's provider, who puts it back. "
-                f"Name {', '.join(names.texts)} as servers of {names.zone} in the provider's own settings for DNS"
+                f"{NAMESPACE}/{COREDNS} is managed by the provider's add-on manager, which reverts changes. "
+                f"Set {', '.join(names.texts)} as the servers for {names.zone} in the provider's DNS settings"
             )
         return COREDNS, coredns, {**coredns, "data": {**coredns["data"], COREFILE: with_block(corefile, names)}}
-    if (bare := without_block(corefile, names.federation)) != corefile:  # from before it imported anything
+    # left over from before the Corefile had the import
+    if (bare := without_block(corefile, names.federation)) != corefile:
         await member.update(resources.CONFIG_MAPS, {**coredns, "data": {**coredns["data"], COREFILE: bare}})
     found = await _config_map(member, CUSTOM)
     present = found or _empty(CUSTOM)
     return CUSTOM, found, {**present, "data": with_server(present.get("data") or {}, bare, names)}
 
 
-async def take_back(member: ApiClient, federation: str) -> None:
-    """Whatever `configure` put there for this federation is gone. Raises ApiError."""
+async def unconfigure(member: ApiClient, federation: str) -> None:
+    """Remove everything that `configure` added for this federation. Raises ApiError."""
     for name in (COREDNS, KUBE_DNS, CUSTOM):
         for _ in range(TRIES):
             found = await _config_map(member, name)
@@ -119,8 +119,8 @@ async def take_back(member: ApiClient, federation: str) -> None:
 
 def _without(found: Object, federation: str) -> Object:
     data = dict(found.get("data") or {})
-    ours = _ours(found)
-    zone = ours.pop(federation, None)
+    managed = _managed_zones(found)
+    zone = managed.pop(federation, None)
     if zone is not None:
         kept = [one for one in _pairs(data) if one != f"{federation}={zone}"]
         stubs = {name: servers for name, servers in _stubs(data).items() if name != zone}
@@ -131,23 +131,23 @@ def _without(found: Object, federation: str) -> Object:
     data.pop(server_key(federation), None)
     if data == (found.get("data") or {}):
         return found
-    return {**found, "data": data, "metadata": _annotated(found, ours)}
+    return {**found, "data": data, "metadata": _annotated(found, managed)}
 
 
-def with_keys(data: Mapping[str, str], names: Names, ours: str | None) -> dict[str, str]:
-    """kube-dns' keys with the federation among them; `ours`: the zone that we put there before. Pure."""
+def with_keys(data: Mapping[str, str], names: MemberDnsSettings, managed: str | None) -> dict[str, str]:
+    """Return the kube-dns data with the federation added. `managed` is the previously configured zone. Pure."""
     try:
         present = read_config_map(data)
     except ConfigError as error:
-        raise MemberDnsError(f"ConfigMap {NAMESPACE}/{KUBE_DNS} cannot be read as it is: {error}") from error
+        raise MemberDnsError(f"cannot parse ConfigMap {NAMESPACE}/{KUBE_DNS}: {error}") from error
     other = present.federations.get(names.federation)
-    if other not in (None, names.zone, ours):
-        raise MemberDnsError(f"{FEDERATIONS} says that {names.federation} is at {other}: remove that first")
+    if other not in (None, names.zone, managed):
+        raise MemberDnsError(f"{FEDERATIONS} already maps {names.federation} to {other}: remove that first")
     stubs = _stubs(data)
-    if ours != names.zone and names.servers and stubs.get(names.zone) not in (None, names.texts):
+    if managed != names.zone and names.servers and stubs.get(names.zone) not in (None, names.texts):
         raise MemberDnsError(f"{STUBS} has other servers for {names.zone}: remove them first")
-    if ours:
-        stubs.pop(ours, None)
+    if managed:
+        stubs.pop(managed, None)
     if names.servers:
         stubs[names.zone] = names.texts
     pairs = [one for one in _pairs(data) if one.partition("=")[0].strip() != names.federation]
@@ -170,8 +170,8 @@ def _put(data: dict[str, str], key: str, value: str) -> dict[str, str]:
     return {**rest, key: value} if value else rest
 
 
-def _ours(config_map: Object) -> dict[str, str]:
-    text = (config_map["metadata"].get("annotations") or {}).get(OURS) or ""
+def _managed_zones(config_map: Object) -> dict[str, str]:
+    text = (config_map["metadata"].get("annotations") or {}).get(MANAGED_ZONES) or ""
     try:
         found = json.loads(text) if text else {}
     except ValueError:
@@ -179,11 +179,11 @@ def _ours(config_map: Object) -> dict[str, str]:
     return {str(key): str(value) for key, value in found.items()} if isinstance(found, dict) else {}
 
 
-def _annotated(config_map: Object, ours: Mapping[str, str]) -> Object:
+def _annotated(config_map: Object, managed: Mapping[str, str]) -> Object:
     metadata = config_map["metadata"]
-    annotations = {key: text for key, text in (metadata.get("annotations") or {}).items() if key != OURS}
-    if ours:
-        annotations[OURS] = json.dumps(dict(sorted(ours.items())))
+    annotations = {key: text for key, text in (metadata.get("annotations") or {}).items() if key != MANAGED_ZONES}
+    if managed:
+        annotations[MANAGED_ZONES] = json.dumps(dict(sorted(managed.items())))
     return {
         **{key: value for key, value in metadata.items() if key != "annotations"},
         **({"annotations": annotations} if annotations else {}),

@@ -1,4 +1,4 @@
-"""One probe of a member: does its API answer? I/O alone; what answers mean is decided in health.py."""
+"""Probes a member's API server once. health.py interprets the results."""
 
 import asyncio
 
@@ -8,13 +8,13 @@ from federation.membership.health import PROBE_INTERVAL
 
 
 async def probe(client: ApiClient) -> str:
-    """Empty when the member is well, else why not."""
+    """Return an empty string if the member is healthy, otherwise the error."""
     try:
         async with asyncio.timeout(PROBE_INTERVAL):
             await client.request("GET", "/readyz")
     except TimeoutError:
-        client.pass_over()  # a host that is gone says nothing; another master may be well
-        return f"no answer to GET /readyz within {PROBE_INTERVAL:g} s"
+        client.pass_over()  # a dead host never responds, so try another master next time
+        return f"no response to GET /readyz within {PROBE_INTERVAL:g} s"
     except ApiError as error:
         return str(error)[:1024]
     return ""

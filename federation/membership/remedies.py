@@ -1,4 +1,4 @@
-"""Which remedies are in force for a member: taints, and no traffic, while its conditions ask for it. Pure."""
+"""Computes which ClusterRemedies are active for a member from its conditions. They add taints or stop traffic. Pure."""
 
 import datetime as dt
 from collections.abc import Iterable, Mapping
@@ -14,26 +14,30 @@ _UNKNOWN = "Unknown"
 @dataclass(frozen=True, slots=True)
 class InForce:
     entries: tuple[Object, ...]
-    """For Cluster.status.remedies, by name."""
+    """The entries for Cluster.status.remedies, sorted by name."""
     again: float | None = None
-    """Seconds after which time alone may change it."""
+    """Seconds until the result may change even without an event."""
 
 
-def in_force(cluster: Object, meant: Iterable[Object], now: dt.datetime) -> InForce:
-    """`meant`: the ClusterRemedies that mean this cluster."""
+def in_force(cluster: Object, selecting: Iterable[Object], now: dt.datetime) -> InForce:
+    """Return the active entries. `selecting` has the ClusterRemedies that select this cluster."""
     status = cluster.get("status") or {}
     conditions = {one["type"]: one for one in status.get("conditions") or ()}
     before = {one["name"]: one for one in status.get("remedies") or ()}
     entries, again = [], None
-    for remedy in sorted(meant, key=lambda one: str(one["metadata"]["name"])):
+    for remedy in sorted(selecting, key=lambda one: str(one["metadata"]["name"])):
         spec, name = remedy["spec"], remedy["metadata"]["name"]
         known = before.get(name)
         if known is not None:
-            goes_on = not _hold(spec["until"], conditions) if spec.get("until") else _hold(spec.get("when"), conditions)
-            if goes_on:
+            still_active = (
+                not _conditions_match(spec["until"], conditions)
+                if spec.get("until")
+                else _conditions_match(spec.get("when"), conditions)
+            )
+            if still_active:
                 entries.append(_entry(name, spec, known["since"]))
             continue
-        if not _hold(spec.get("when"), conditions):
+        if not _conditions_match(spec.get("when"), conditions):
             continue
         left = _seconds_left(spec, conditions, now)
         if left <= 0:
@@ -56,7 +60,7 @@ def _entry(name: str, spec: Object, since: str) -> Object:
     return entry
 
 
-def _hold(wanted: Iterable[Object] | None, conditions: Mapping[str, Object]) -> bool:
+def _conditions_match(wanted: Iterable[Object] | None, conditions: Mapping[str, Object]) -> bool:
     for one in wanted or ():
         status = conditions.get(one["condition"], {}).get("status") or _UNKNOWN
         if (status == one["status"]) != ((one.get("operator") or "Equal") == "Equal"):
@@ -65,7 +69,7 @@ def _hold(wanted: Iterable[Object] | None, conditions: Mapping[str, Object]) -> 
 
 
 def _seconds_left(spec: Object, conditions: Mapping[str, Object], now: dt.datetime) -> float:
-    """Until all that is asked for has been so for long enough; a condition without a time has always been so."""
+    """Return the seconds until all conditions have held long enough. One without a timestamp always has."""
     times = [conditions.get(one["condition"], {}).get("lastTransitionTime") for one in spec.get("when") or ()]
     began = max((parse_time(time) for time in times if time), default=None)
     return 0.0 if began is None else (spec.get("forSeconds") or 0) - (now - began).total_seconds()

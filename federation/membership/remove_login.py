@@ -1,9 +1,9 @@
 """
-Take our login out of a member, with that login: its roles, their bindings and its ServiceAccount, each by its name.
+Removes the federation's roles, bindings and ServiceAccount from a member, using those same credentials.
 
-Nothing is left to the member's controllers, which may not run or may not get on: an APIService that is dead keeps
-every Namespace from ending. What grants a right cannot be deleted without one, so that the last steps are done with
-rights that end by themselves: a binding that may delete itself, and one that is worth nothing without its account.
+Each object is deleted by name rather than left to the member's controllers, which may be stuck: one dead APIService
+blocks every Namespace deletion. Deleting a grant requires a grant, so the last steps use two that end by themselves: a
+binding that may delete itself, and one that is useless without its ServiceAccount.
 """
 
 import asyncio
@@ -14,23 +14,24 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import AlreadyExists, ApiError, Forbidden, NotFound, Unauthorized
 from federation.api.kinds import SYSTEM_NAMESPACE
-from federation.membership.tokens import MEMBER_LABEL, is_ours
+from federation.membership.tokens import MEMBER_LABEL, is_created_by_join
 
 RBAC = "rbac.authorization.k8s.io"
 ROLES, ROLE_BINDINGS = resources.named(f"clusterroles.{RBAC}"), resources.named(f"clusterrolebindings.{RBAC}")
 NAMESPACED_BINDINGS = resources.named(f"rolebindings.{RBAC}")
 ADMIN = "cluster-admin"
-"""A role that every cluster has."""
-SECONDS = 10.0
-"""How long a server may take to hear of a right, and an object to go."""
-LOOK = 0.1  # seconds between two tries
+"""A ClusterRole that exists in every cluster."""
+TIMEOUT = 10.0
+"""Timeout for a permission to take effect, and for an object to be deleted."""
+POLL_SECONDS = 0.1  # seconds between attempts
 
 
 async def remove_login(member: ApiClient, account: str) -> list[str]:
     """
-    What stays, in words. `account`: the name of the ServiceAccount, of its ClusterRole and of their binding.
+    Remove the credentials and return messages about anything that remains.
 
-    May be done again after it was cut off. Raises ApiError where something could not be deleted.
+    `account` is the name of the ServiceAccount, its ClusterRole and their binding. Safe to repeat after an
+    interruption. Raises ApiError if an object cannot be deleted.
     """
     try:
         namespace = await member.get(resources.NAMESPACES, SYSTEM_NAMESPACE)
@@ -38,20 +39,20 @@ async def remove_login(member: ApiClient, account: str) -> list[str]:
         namespace = None
     leaving = f"{account}-leaving"
     if namespace is not None and not namespace["metadata"].get("deletionTimestamp"):
-        await _make(member, NAMESPACED_BINDINGS, _binding("RoleBinding", leaving, account, SYSTEM_NAMESPACE))
-    await _make(member, ROLE_BINDINGS, _binding("ClusterRoleBinding", leaving, account))
+        await _create(member, NAMESPACED_BINDINGS, _binding("RoleBinding", leaving, account, SYSTEM_NAMESPACE))
+    await _create(member, ROLE_BINDINGS, _binding("ClusterRoleBinding", leaving, account))
     await _delete(member, ROLE_BINDINGS, account)
     await _delete(member, ROLES, account)
     await _delete(member, ROLE_BINDINGS, leaving, last=True)
     if namespace is None:
         return []
-    ours = is_ours(namespace)
-    if ours:
-        await _ask_to_go(member)
+    managed = is_created_by_join(namespace)
+    if managed:
+        await _delete_namespace(member)
     await _delete(member, resources.SERVICE_ACCOUNTS, account, SYSTEM_NAMESPACE, last=True)
-    if ours:
+    if managed:
         return []
-    return [f"Namespace {SYSTEM_NAMESPACE} stays, which joining did not make, with the RoleBinding {leaving} to nobody"]
+    return [f"Namespace {SYSTEM_NAMESPACE} was not created by joining and remains, with unused RoleBinding {leaving}"]
 
 
 def _binding(kind: str, name: str, account: str, namespace: str = "") -> Object:
@@ -65,21 +66,21 @@ def _binding(kind: str, name: str, account: str, namespace: str = "") -> Object:
     }
 
 
-async def _make(member: ApiClient, resource: Resource, wanted: Object) -> None:
+async def _create(member: ApiClient, resource: Resource, wanted: Object) -> None:
     try:
         await member.create(resource, wanted)
     except AlreadyExists:
-        return  # left by a run that was cut off
+        return  # left over from an interrupted run
 
 
-async def _ask_to_go(member: ApiClient) -> None:
-    """The Namespace with all that is in it; it may take its time."""
-    async with asyncio.timeout(SECONDS):
+async def _delete_namespace(member: ApiClient) -> None:
+    """Request deletion of the Namespace and its content, without waiting for it to finish."""
+    async with asyncio.timeout(TIMEOUT):
         while True:
             try:
                 await member.delete(resources.NAMESPACES, SYSTEM_NAMESPACE)
             except Forbidden:
-                await asyncio.sleep(LOOK)
+                await asyncio.sleep(POLL_SECONDS)
             except NotFound:
                 return
             else:
@@ -88,23 +89,23 @@ async def _ask_to_go(member: ApiClient) -> None:
 
 async def _delete(member: ApiClient, resource: Resource, name: str, namespace: str = "", *, last: bool = False) -> None:
     """
-    Until it is gone. A server that has not heard yet of the right to do so is asked again.
+    Delete an object and wait until it is gone, retrying while the permission has not taken effect.
 
-    `last`: with it goes the right to ask; being told so after the deletion means that it is gone.
+    With `last`, the deletion revokes the caller's own access, so a later denial means success.
     """
-    asked, fault = False, "no answer"
+    requested, fault = False, "no response"
     try:
-        async with asyncio.timeout(SECONDS):
+        async with asyncio.timeout(TIMEOUT):
             while True:
                 try:
                     await member.delete(resource, name, namespace=namespace)
-                    asked = True
+                    requested = True
                 except NotFound:
                     return
                 except (Forbidden, Unauthorized) as refused:
-                    if last and (asked or isinstance(refused, Unauthorized)):
+                    if last and (requested or isinstance(refused, Unauthorized)):
                         return
                     fault = str(refused)
-                await asyncio.sleep(LOOK)
+                await asyncio.sleep(POLL_SECONDS)
     except TimeoutError:
-        raise ApiError(f"{resource.kind} {name} is still there after {SECONDS:g} s: {fault}") from None
+        raise ApiError(f"{resource.kind} {name} still exists after {TIMEOUT:g} s: {fault}") from None

@@ -1,8 +1,8 @@
 """
-How an agent whose certificate has expired proves that it is the one it was: a token that it signs with the same key.
+Proof of possession for an agent with an expired certificate: a token signed with the certificate's key. Pure.
 
-No TLS server accepts an expired certificate, and a bootstrap token has ended long before one. The token carries the
-certificate and is good for minutes, for asking for a new certificate and for nothing else. Pure.
+TLS servers reject expired certificates, and the bootstrap token has expired long before. The token embeds the
+certificate, is valid for minutes, and only allows requesting a new certificate.
 """
 
 import base64
@@ -24,55 +24,48 @@ from federation.membership import agents
 
 TYPE = "hanse-member-return+jwt"
 AUDIENCE = f"{API_GROUP}/return"
-GOOD_FOR = dt.timedelta(minutes=5)
-AWAY = dt.timedelta(days=365)
-"""How long ago the certificate may have ended."""
+LIFETIME = dt.timedelta(minutes=5)
+MAX_EXPIRED_AGE = dt.timedelta(days=365)
+"""Maximum time since the certificate expired."""
 MAX_BYTES = 8192
 
 
 class ProofError(ValueError):
-    """It proves nothing. The message says why."""
+    """The proof is invalid. The message gives the reason."""
 
 
 def make_proof(certificate_pem: bytes, key_pem: bytes, now: dt.datetime) -> str:
-    """Raises PkiError."""
+    """Sign a proof with the certificate's key. Raises PkiError."""
     try:
         certificate = x509.load_pem_x509_certificate(certificate_pem)
         key = serialization.load_pem_private_key(key_pem, password=None)
     except (ValueError, TypeError) as error:
         raise PkiError("the agent's certificate and key cannot be read") from error
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise PkiError("the agent's key is not one of those it makes")
+        raise PkiError("the agent's key is not an elliptic curve key")
     shown = base64.b64encode(certificate.public_bytes(serialization.Encoding.DER)).decode()
-    claims = {"aud": AUDIENCE, "iat": now, "exp": now + GOOD_FOR}
+    claims = {"aud": AUDIENCE, "iat": now, "exp": now + LIFETIME}
     return jwt.encode(claims, key, algorithm="ES256", headers={"typ": TYPE, "x5c": [shown]})
 
 
 def is_proof(token: str) -> bool:
-    """Whether it means to be one; others may know it if not."""
+    """Return whether the token claims to be a proof. Other tokens are left to other authenticators."""
     return len(token) <= MAX_BYTES and _header(token).get("typ") == TYPE
 
 
 def read_proof(token: str, authorities: Sequence[x509.Certificate], now: dt.datetime) -> tuple[str, tuple[str, ...]]:
-    """
-    (user, groups) of who returns.
-
-    Args:
-        authorities: CAs that agents' certificates are signed by.
-
-    Raises ProofError.
-    """
+    """Verify a proof against the agent CAs in `authorities` and return (user, groups). Raises ProofError."""
     certificate = _certificate(_header(token))
     if not any(_signed(certificate, one) for one in authorities):
-        raise ProofError("the certificate is not the federation's")
+        raise ProofError("the certificate was not issued by the federation")
     info = describe(certificate)
     name, groups = info.content.common_name, info.content.organizations
     if agents.cluster_of(name, groups) is None or Usage.CLIENT not in info.content.usages:
-        raise ProofError("the certificate is none of a member's agent")
+        raise ProofError("the certificate does not belong to a member's agent")
     if now < info.not_after:
-        raise ProofError("the certificate has not ended: use it")
-    if now > info.not_after + AWAY:
-        raise ProofError(f"the certificate has ended on {info.not_after:%Y-%m-%d}, too long ago: invite it again")
+        raise ProofError("the certificate has not expired: use it directly")
+    if now > info.not_after + MAX_EXPIRED_AGE:
+        raise ProofError(f"the certificate expired on {info.not_after:%Y-%m-%d}, too long ago: join the cluster again")
     uid = agents.uid_of(groups)
     _check(token, certificate, now)
     return name, (agents.RETURNING, agents.uid_group(uid))
@@ -81,9 +74,9 @@ def read_proof(token: str, authorities: Sequence[x509.Certificate], now: dt.date
 def _check(token: str, certificate: x509.Certificate, now: dt.datetime) -> None:
     key = certificate.public_key()
     if not isinstance(key, ec.EllipticCurvePublicKey):
-        raise ProofError("the certificate's key is not one of those agents make")
+        raise ProofError("the certificate's key is not an elliptic curve key")
     try:
-        # Times are compared below, with a clock that is given.
+        # Times are checked below against the given clock.
         claims = jwt.decode(
             token,
             key,
@@ -93,10 +86,10 @@ def _check(token: str, certificate: x509.Certificate, now: dt.datetime) -> None:
         )
         begins, ends = float(claims["iat"]), float(claims["exp"])
     except (jwt.PyJWTError, TypeError, ValueError) as error:
-        raise ProofError("it is not signed by the certificate's key") from error
+        raise ProofError("the proof is not signed by the certificate's key") from error
     seconds = now.timestamp()
-    if ends - begins > GOOD_FOR.total_seconds() or not begins - GOOD_FOR.total_seconds() <= seconds < ends:
-        raise ProofError("it is not of now: compare the clocks")
+    if ends - begins > LIFETIME.total_seconds() or not begins - LIFETIME.total_seconds() <= seconds < ends:
+        raise ProofError("the proof is not valid at this time: check the clocks")
 
 
 def _header(token: str) -> dict[str, Any]:
@@ -109,11 +102,11 @@ def _header(token: str) -> dict[str, Any]:
 def _certificate(header: dict[str, Any]) -> x509.Certificate:
     shown = header.get("x5c")
     if not isinstance(shown, list) or len(shown) != 1 or not isinstance(shown[0], str):
-        raise ProofError("it shows no certificate")
+        raise ProofError("the proof contains no certificate")
     try:
         return x509.load_der_x509_certificate(base64.b64decode(shown[0], validate=True))
     except ValueError as error:
-        raise ProofError("what it shows is no certificate") from error
+        raise ProofError("the proof contains an invalid certificate") from error
 
 
 def _signed(certificate: x509.Certificate, authority: x509.Certificate) -> bool:

@@ -1,4 +1,4 @@
-"""Taints of clusters as operators write them. Pure."""
+"""Parses and applies cluster taints in command-line form. Pure."""
 
 import re
 from collections.abc import Sequence
@@ -15,21 +15,23 @@ _TAINT = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One taint that is put on a cluster, or taken away."""
+    """The addition or removal of one taint."""
 
     key: str
     value: str
     effect: str
-    """Empty where all with this key go."""
+    """Empty to remove all taints with this key."""
     away: bool
 
 
 def read_change(text: str) -> Change:
-    """`KEY=VALUE:EFFECT`, `KEY:EFFECT`, `KEY:EFFECT-`, `KEY-`, as kubectl has them. Raises ValueError."""
+    """Parse `KEY=VALUE:EFFECT`, `KEY:EFFECT`, `KEY:EFFECT-` or `KEY-`, as kubectl does. Raises ValueError."""
     found = _TAINT.fullmatch(text)
     effect = (found["effect"] or "") if found else ""
     if found is None or not (effect in EFFECTS or (found["away"] and not effect)):
-        raise ValueError(f"{text!r} is neither KEY[=VALUE]:EFFECT nor KEY[:EFFECT]-, of {', '.join(EFFECTS)}")
+        raise ValueError(
+            f"{text!r} is neither KEY[=VALUE]:EFFECT nor KEY[:EFFECT]- with an effect of {', '.join(EFFECTS)}"
+        )
     return Change(found["key"], found["value"] or "", effect, bool(found["away"]))
 
 
@@ -40,10 +42,9 @@ def as_text(taint: Object) -> str:
 
 def changed(taints: Sequence[Object], changes: Sequence[Change], now: str) -> list[Object]:
     """
-    Taints after the changes, in their order. One with the same key and effect is replaced. Pure.
+    Return the taints after the changes, in order. A taint with the same key and effect is replaced.
 
-    Args:
-        now: since when what is not tolerated has to go.
+    `now` becomes the timeAdded of NoExecute taints.
     """
     found = list(taints)
     for change in changes:

@@ -1,7 +1,7 @@
 """
-The federation's login in a member: a ServiceAccount, what it may do, and short-lived tokens in a kubeconfig.
+The federation's credentials in a member: a ServiceAccount, its RBAC, and short-lived tokens in a kubeconfig.
 
-`join.py` makes it, the controller manager renews the token at two thirds of its life.
+`join.py` creates them, and the controller manager renews the token after two thirds of its lifetime.
 """
 
 import asyncio
@@ -21,21 +21,21 @@ from federation.api.kinds import SYSTEM_NAMESPACE
 ACCOUNT = "federation-controller"
 ROLE = "federation-controller"
 LIFETIME = 24 * 3600
-"""Seconds that are asked for; a member may grant fewer."""
+"""Requested token lifetime in seconds. A member may grant less."""
 RENEW_AT = 2 / 3
 ENDING_SECONDS = 60.0
-"""How long a Namespace may take to go that an earlier membership had."""
-LOOK = 0.2  # seconds between looks at it
+"""Timeout for the deletion of the Namespace from an earlier membership."""
+POLL_SECONDS = 0.2  # seconds between checks of that Namespace
 EXPIRES = "federation.hanse.io/token-expires"
 ISSUED = "federation.hanse.io/token-issued"
-"""Annotations of the Secret: RFC 3339."""
+"""Secret annotations with RFC 3339 times."""
 MEMBER_LABEL = "federation.hanse.io/joined-by"
-"""On everything that joining made in a member."""
+"""Label on every object that joining creates in a member."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Token:
-    """Never printed."""
+    """A ServiceAccount token. Must not be logged."""
 
     text: str
     issued: dt.datetime
@@ -46,8 +46,8 @@ class Token:
         return self.issued + (self.expires - self.issued) * RENEW_AT
 
 
-def login_objects() -> list[tuple[resources.Resource, Object]]:
-    """What the login consists of, in the order in which it is made."""
+def credential_objects() -> list[tuple[resources.Resource, Object]]:
+    """Return the objects that make up the credentials, in creation order."""
     labels = {MEMBER_LABEL: "federation"}
     subject = {"kind": "ServiceAccount", "name": ACCOUNT, "namespace": SYSTEM_NAMESPACE}
     everything = [
@@ -90,18 +90,18 @@ def login_objects() -> list[tuple[resources.Resource, Object]]:
     ]
 
 
-async def make_login(client: ApiClient) -> list[tuple[resources.Resource, Object]]:
-    """Make what is missing; what was made now, for who has to undo it. Raises ApiError after undoing it."""
+async def create_credentials(client: ApiClient) -> list[tuple[resources.Resource, Object]]:
+    """Create the missing objects and return them for rollback. Raises ApiError after rolling back."""
     made: list[tuple[resources.Resource, Object]] = []
     owner: list[Object] = []
     try:
-        for resource, wanted in login_objects():
+        for resource, wanted in credential_objects():
             if not resource.namespaced and owner:
-                # Whoever leaves deletes the Namespace, and the member's garbage collector the rest: with our own
-                # login we could not take away what gives us the right to do so.
+                # Leaving deletes the Namespace, and garbage collection removes the rest. The ServiceAccount could not
+                # otherwise delete the objects that grant its own access.
                 wanted["metadata"]["ownerReferences"] = owner
             if resource == resources.NAMESPACES:
-                await _until_ended(client, wanted["metadata"]["name"])
+                await _wait_until_deleted(client, wanted["metadata"]["name"])
             try:
                 created = await client.create(resource, wanted)
             except AlreadyExists:
@@ -114,7 +114,7 @@ async def make_login(client: ApiClient) -> list[tuple[resources.Resource, Object
                     continue
             else:
                 made.append((resource, wanted))
-            if resource == resources.NAMESPACES and is_ours(created):
+            if resource == resources.NAMESPACES and is_created_by_join(created):
                 owner = [{"apiVersion": "v1", "kind": "Namespace", **_identity(created)}]
     except ApiError:
         await remove(client, made)
@@ -122,8 +122,8 @@ async def make_login(client: ApiClient) -> list[tuple[resources.Resource, Object
     return made
 
 
-async def _until_ended(client: ApiClient, name: str) -> None:
-    """Whoever has just left leaves a Namespace that is being emptied: nothing can be made in it. Raises ApiError."""
+async def _wait_until_deleted(client: ApiClient, name: str) -> None:
+    """Wait for a terminating Namespace from an earlier membership to disappear. Raises ApiError."""
     namespace: Object = {}
     try:
         async with asyncio.timeout(ENDING_SECONDS):
@@ -131,25 +131,25 @@ async def _until_ended(client: ApiClient, name: str) -> None:
                 namespace = await client.get(resources.NAMESPACES, name)
                 if not namespace["metadata"].get("deletionTimestamp"):
                     return
-                await asyncio.sleep(LOOK)
+                await asyncio.sleep(POLL_SECONDS)
     except NotFound:
         return
     except TimeoutError:
-        since, why = namespace["metadata"]["deletionTimestamp"], _what_is_left(namespace)
+        since, why = namespace["metadata"]["deletionTimestamp"], _blocking_reasons(namespace)
         raise Conflict(
-            f"its Namespace {name} has been going since {since}, and nothing can be made in it until it is gone"
-            f"{why}: remove what holds it up, and join again"
+            f"its Namespace {name} has been terminating since {since}, and nothing can be created in it"
+            f"{why}: remove the objects that block it, and join again"
         ) from None
 
 
-def _what_is_left(namespace: Object) -> str:
+def _blocking_reasons(namespace: Object) -> str:
     conditions = (namespace.get("status") or {}).get("conditions") or ()
     said = [str(one.get("message") or "") for one in conditions if one.get("status") == "True"]
     return f" ({'; '.join(filter(None, said))})" if any(said) else ""
 
 
-def is_ours(namespace: Object) -> bool:
-    """Whether joining made the member's Namespace, so that leaving may take it away."""
+def is_created_by_join(namespace: Object) -> bool:
+    """Return whether joining created the member's Namespace, in which case leaving may delete it."""
     return MEMBER_LABEL in (namespace["metadata"].get("labels") or {})
 
 
@@ -158,7 +158,7 @@ def _identity(obj: Object) -> Object:
 
 
 async def remove(client: ApiClient, made: list[tuple[resources.Resource, Object]]) -> None:
-    """Take away, last first. Raises the first ApiError other than NotFound, after trying all."""
+    """Delete objects in reverse order. Tries all, then raises the first ApiError other than NotFound."""
     fault: ApiError | None = None
     for resource, wanted in reversed(made):
         metadata = wanted["metadata"]
@@ -172,7 +172,7 @@ async def remove(client: ApiClient, made: list[tuple[resources.Resource, Object]
 
 
 async def request_token(client: ApiClient, lifetime: int = LIFETIME) -> Token:
-    """A new token of the account. Raises ApiError."""
+    """Request a new token for the ServiceAccount. Raises ApiError."""
     wanted: Object = {
         "apiVersion": "authentication.k8s.io/v1",
         "kind": "TokenRequest",
@@ -186,16 +186,16 @@ async def request_token(client: ApiClient, lifetime: int = LIFETIME) -> Token:
         expires = dt.datetime.fromisoformat(status["expirationTimestamp"])
         return Token(str(status["token"]), dt.datetime.now(dt.UTC), expires)
     except (KeyError, TypeError, ValueError) as error:
-        raise ApiError(f"the answer to the request of a token makes no sense: {error!r}") from None
+        raise ApiError(f"invalid TokenRequest response: {error!r}") from None
 
 
 def authority_data(config: ClientConfig) -> bytes:
-    """PEM of the CAs that a server is known by; nothing where the system's are. Raises OSError."""
+    """Return the server's CAs in PEM format, or nothing if the system CAs are used. Raises OSError."""
     return config.ca_data or (config.ca_file.read_bytes() if config.ca_file is not None else b"")
 
 
 def with_token(config: ClientConfig, token: str) -> ClientConfig:
-    """The same servers, asked the same way, as who has the token. Raises OSError."""
+    """Return the same connection settings with this token as the only credential. Raises OSError."""
     return ClientConfig(
         servers=config.servers,
         ca_data=authority_data(config),
@@ -207,7 +207,7 @@ def with_token(config: ClientConfig, token: str) -> ClientConfig:
 
 
 def kubeconfig_with(config: ClientConfig, token: str) -> bytes:
-    """A kubeconfig that names no files, and every server. Raises OSError when the CA's file cannot be read."""
+    """Return a self-contained kubeconfig that lists all servers. Raises OSError if the CA file is unreadable."""
     authority = authority_data(config)
     cluster: Object = {
         "server": config.servers[0],
@@ -234,7 +234,7 @@ def kubeconfig_with(config: ClientConfig, token: str) -> bytes:
 
 
 def secret_of(name: str, kubeconfig: bytes, token: Token) -> Object:
-    """The Secret in federation-system that a Cluster's secretRef names."""
+    """Build the Secret in federation-system that a Cluster's secretRef references."""
     times = {ISSUED: token.issued.isoformat(timespec="seconds"), EXPIRES: token.expires.isoformat(timespec="seconds")}
     return {
         "apiVersion": "v1",
@@ -246,7 +246,7 @@ def secret_of(name: str, kubeconfig: bytes, token: Token) -> Object:
 
 
 def renewal_time(secret: Object) -> dt.datetime | None:
-    """When its token is to be renewed; None for credentials that we did not make."""
+    """Return when the token is due for renewal, or None for credentials that the federation did not create."""
     annotations = secret["metadata"].get("annotations") or {}
     try:
         issued, expires = (dt.datetime.fromisoformat(annotations[key]) for key in (ISSUED, EXPIRES))

@@ -1,7 +1,7 @@
 """
-Workloads of a member of which Pods cannot be scheduled, and how many Pods of them the member does run. Pure.
+Finds a member's workloads that have unschedulable Pods, and how many of their Pods are scheduled. Pure.
 
-Pods that wait for a minute count, as in v1 federation; before that a scheduler may be about to find room.
+A Pod counts after pending for a minute, as in Federation v1. Before that the scheduler may still find a node.
 Source: kubernetes-retired/federation, pkg/federation-controller/util/podanalyzer.
 """
 
@@ -14,8 +14,8 @@ from cluster.machinery.timestamps import parse_time
 from federation.api.refs import Ref, group_of
 
 UNSCHEDULABLE_AFTER = 60.0  # seconds
-MOST = 500
-"""Workloads that are told; more are cut off, the next look tells of those that are left."""
+MAX_ENTRIES = 500
+"""Maximum number of workloads reported. The rest appear in later reports as these are resolved."""
 
 
 @dataclass(slots=True)
@@ -25,14 +25,14 @@ class _Count:
 
 
 class Shortages:
-    """`count` a member's Pods, then ask for `entries`."""
+    """Call `count` with a member's Pods, then read `entries`."""
 
     def __init__(self, now: dt.datetime) -> None:
         self._now = now
         self._counts: dict[Ref, _Count] = {}
 
     def count(self, pods: Iterable[Object]) -> None:
-        """Some of its Pods; each of them once."""
+        """Count a batch of Pods. Pass each Pod only once."""
         for pod in pods:
             owner = workload_of(pod)
             if owner is None:
@@ -44,7 +44,7 @@ class Shortages:
                 known.stuck += 1
 
     def entries(self) -> list[Object]:
-        """Of Cluster.status.shortages, in order."""
+        """Return the sorted entries for Cluster.status.shortages."""
         short = sorted((owner, count.scheduled) for owner, count in self._counts.items() if count.stuck)
         return [
             {
@@ -54,12 +54,12 @@ class Shortages:
                 "name": owner.name,
                 "replicas": scheduled,
             }
-            for owner, scheduled in short[:MOST]
+            for owner, scheduled in short[:MAX_ENTRIES]
         ]
 
 
 def shortages_of(cluster: Object) -> dict[Ref, int]:
-    """Workload -> replicas that the member is able to run, from a Cluster object."""
+    """Return the number of replicas that the member can run for each workload with a shortage."""
     found = (cluster.get("status") or {}).get("shortages") or ()
     return {
         Ref(one.get("group") or "", one["kind"], one["namespace"], one["name"]): one.get("replicas") or 0
@@ -68,7 +68,7 @@ def shortages_of(cluster: Object) -> dict[Ref, int]:
 
 
 def workload_of(pod: Object) -> Ref | None:
-    """What a user knows a Pod by: of a ReplicaSet that a Deployment made, the Deployment."""
+    """Return a Pod's workload. For a ReplicaSet created by a Deployment, this is the Deployment."""
     metadata = pod["metadata"]
     owner = next((one for one in metadata.get("ownerReferences") or () if one.get("controller")), None)
     if owner is None:

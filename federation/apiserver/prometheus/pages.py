@@ -1,8 +1,8 @@
 """
-/prometheus/api/v1/…: what the Prometheus of every member knows, asked when somebody wants to know.
+Serves /prometheus/api/v1/… by querying every member's Prometheus on demand.
 
-Who may `get` or `post` a path is decided before, as for every other page. Members are asked by the federation's login.
-Decisions: federation/decisions/0011-members-keep-their-samples.md
+Requests are authorized by path and verb like any other non-resource URL. Members are queried with the federation's
+credentials. Decision record: federation/decisions/0011-members-keep-their-samples.md
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from cluster.apiserver.monitoring.connection import PREFIX
 from cluster.apiserver.router import Route
 from cluster.machinery.status_errors import ApiError, method_not_allowed
 from cluster.net.connection_errors import why
-from federation.apiserver.prometheus import questions
+from federation.apiserver.prometheus import queries
 from federation.apiserver.views.member_request import BROKEN, UnansweredError
 from federation.membership.member_clients import Member
 
@@ -28,19 +28,19 @@ _PAGES = frozenset({"query", "query_range", "series", "labels", "metadata", "ale
 _OF_A_LABEL = re.compile(r"label/[A-Za-z_][A-Za-z0-9_]*/values")
 _QUERIES = frozenset({"query", "match[]"})
 READY_SECONDS = 30.0
-"""A question about a month takes a while."""
+"""Timeout for a ready member. A query over a month can be slow."""
 LOST_SECONDS = 0.9
-"""For a member that is known to be away: a board of twenty panels shall not wait for it."""
+"""Timeout for a member known to be down, so that it does not stall a dashboard with many panels."""
 Refusal = tuple[int, bytes]
 
 
 class MemberPrometheus:
-    """Satisfies `cluster.apiserver.profile.Pages`."""
+    """Implements `cluster.apiserver.profile.Pages`."""
 
     def __init__(
         self, members: Callable[[list[str]], Awaitable[Sequence[Member]]], lost: Callable[[str], bool]
     ) -> None:
-        """`members`: those that can be asked; it adds a warning about each of the others. `lost`: by name."""
+        """`members` returns the usable members and warns about the rest. `lost` returns whether a member is down."""
         self._members = members
         self._lost = lost
 
@@ -48,9 +48,9 @@ class MemberPrometheus:
         return path.startswith(_API)
 
     async def serve(self, request: web.BaseRequest, found: Route) -> web.StreamResponse:
-        """Raises ApiError."""
+        """Query all members and merge the results. Raises ApiError."""
         page = found.path.removeprefix(_API).strip("/")
-        # A path that led elsewhere at the member would be asked for by a login that may do everything there.
+        # Allow only known paths, because the request reaches the member with full privileges.
         if page not in _PAGES and not _OF_A_LABEL.fullmatch(page):
             return responses.no_such_page(found.path)
         if found.method not in ("GET", "HEAD", "POST"):
@@ -60,8 +60,8 @@ class MemberPrometheus:
             given += parse_qsl((await request.read()).decode(errors="replace"), keep_blank_values=True)
         warnings: list[str] = []
         members = await self._members(warnings)
-        told = await asyncio.gather(*(self._ask(member, page, given) for member in members))
-        answers, refusals = {}, []
+        told = await asyncio.gather(*(self._query(member, page, given) for member in members))
+        results, refusals = {}, []
         for member, answer in zip(members, told, strict=True):
             if isinstance(answer, UnansweredError):
                 warnings.append(str(answer))
@@ -69,21 +69,20 @@ class MemberPrometheus:
                 refusals.append(answer)
                 warnings.append(str(UnansweredError(member.name, _reason(answer))))
             else:
-                answers[member.name] = answer
-        if answers:
-            data = questions.merged(page, answers)
+                results[member.name] = answer
+        if results:
+            data = queries.merged(page, results)
             return _json({"status": "success", "data": data, **({"warnings": warnings} if warnings else {})})
         status, error = (refusals[0][0], _reason(refusals[0])) if refusals else (503, "; ".join(warnings))
         kind = "bad_data" if status < 500 else "unavailable"
         return _json({"status": "error", "errorType": kind, "error": error or "the federation has no members"}, status)
 
-    async def _ask(self, member: Member, page: str, given: Iterable[tuple[str, str]]) -> Any:
-        """`data` of its answer, a Refusal, or an UnansweredError."""
+    async def _query(self, member: Member, page: str, given: Iterable[tuple[str, str]]) -> Any:
+        """Query one member. Return the response's `data`, a Refusal or an UnansweredError."""
         asked = [
-            (key, questions.as_member_reads_it(value, member.name) if key in _QUERIES else value)
-            for key, value in given
+            (key, queries.query_for_member(value, member.name) if key in _QUERIES else value) for key, value in given
         ]
-        theirs = "label/__name__/values" if page == f"label/{questions.LABEL}/values" else page
+        theirs = "label/__name__/values" if page == f"label/{queries.LABEL}/values" else page
         try:
             async with (
                 asyncio.timeout(LOST_SECONDS if self._lost(member.name) else READY_SECONDS),
@@ -101,11 +100,11 @@ class MemberPrometheus:
         try:
             return orjson.loads(body)["data"]
         except (orjson.JSONDecodeError, KeyError, TypeError):
-            return UnansweredError(member.name, "its Prometheus answered with what cannot be read")
+            return UnansweredError(member.name, "its Prometheus returned an unreadable response")
 
 
 def _reason(refusal: Refusal) -> str:
-    """In Prometheus' words, or the member's API's."""
+    """Return the error message from Prometheus or from the member's API server."""
     try:
         said = orjson.loads(refusal[1])
         return str(said.get("error") or said.get("message") or "")

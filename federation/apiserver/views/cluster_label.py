@@ -1,6 +1,4 @@
-"""
-Which cluster an object of a view is of: a label on objects, a column in tables. Pure; changes its arguments.
-"""
+"""Marks objects in a view with their cluster: a label on objects, a column in tables. Modifies its arguments."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -12,15 +10,15 @@ COLUMN: Object = {
     "name": "Cluster",
     "type": "string",
     "format": "",
-    "description": "Member cluster that this is of.",
+    "description": "Member cluster that contains this object.",
     "priority": 0,
 }
 _AT = 1
-"""Behind the name."""
+"""Position of the cluster column, after the name."""
 
 
 def mark(obj: Object, cluster: str, name: str = "") -> Object:
-    """`name` is what the client calls it, where that differs."""
+    """Add the cluster label. `name` replaces the object's name if the client used a qualified one."""
     metadata = obj.setdefault("metadata", {})
     metadata["labels"] = {**(metadata.get("labels") or {}), CLUSTER_LABEL: cluster}
     if name:
@@ -29,7 +27,7 @@ def mark(obj: Object, cluster: str, name: str = "") -> Object:
 
 
 class Columns:
-    """Of tables that several members make: the first one's count, the cells of others are put below these."""
+    """Merges tables from several members. The first table defines the columns, and later cells are aligned to them."""
 
     def __init__(self) -> None:
         self.definitions: list[Object] = []
@@ -37,10 +35,9 @@ class Columns:
 
     def take(self, table: Object, cluster: str, theirs: Sequence[str], name: str = "") -> list[Object]:
         """
-        The rows of a table, marked and in order.
+        Return a table's rows with the cluster column added and the cells aligned.
 
-        Args:
-            theirs: names of this member's columns; they come with its first table only.
+        `theirs` has this member's column names, which it sends only with its first table.
         """
         if not self.definitions and theirs:
             self._names = list(theirs)

@@ -1,9 +1,8 @@
 """
-LIST over members: all are asked at once, their items become one list, and who does not answer is named in a warning.
+LIST across members: queries all concurrently, merges their items and warns about members that do not respond.
 
-With a limit, each page takes a share from every member that has more, so no page waits for members one after another.
-What a member answers is marked and packed again at once: decoded, the items of all of them would take several times as
-much memory.
+With a limit, each page takes a share from every member that has more, so members are never queried sequentially. Each
+response is labelled and re-encoded immediately, because decoded items would use several times the memory.
 """
 
 import asyncio
@@ -17,13 +16,13 @@ from cluster.apiserver.negotiation import PARTIAL, TABLE, View
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, BadRequest, Gone
 from federation.apiserver.views import cluster_label, versions
-from federation.apiserver.views.member_request import UnansweredError, accept, ask
+from federation.apiserver.views.member_request import UnansweredError, accept, get_from_member
 from federation.membership.member_clients import Member
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
-    """One list, as every member is asked for it."""
+class ListRequest:
+    """The list request that is sent to every member."""
 
     resource: Resource
     path: str
@@ -33,35 +32,34 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True)
 class _Part:
-    """What one member answered."""
+    """One member's response."""
 
     name: str
     metadata: Object
     items: bytes = b""
-    """Marked, as JSON without its brackets."""
+    """The labelled items as JSON, without the enclosing brackets."""
     table: Object | None = None
-    """In place of the items, where the client wants one."""
+    """Set instead of `items` if the client requested a table."""
 
 
 async def listed(
-    wanted: Wanted,
+    wanted: ListRequest,
     members: Sequence[Member],
     limit: int,
     token: str,
     warnings: list[str],
-    ours: Object | None = None,
+    local: Object | None = None,
 ) -> list[bytes]:
     """
-    The answer's body, in pieces that need not be together in memory a second time.
+    Return the response body in chunks, which avoids a second copy in memory.
 
     Args:
-        ours: what the federation itself has to add to the first page, as a member would have answered it.
-        limit: items on a page, 0 for all; each page has at least one of every member that it asks.
-        token: of the page before.
+        limit: items per page, or 0 for all. Each page has at least one from every member that it queries.
+        token: the continue token of the previous page.
+        local: items that the federation adds to the first page, in the form of a member response.
 
-    Raises:
-        BadRequest: what all members refuse, and a token that is none.
-        Gone: the next page of a member is not to be had any more.
+    Raises BadRequest if all members reject the request or the token is invalid, and Gone if a member's next page has
+    expired.
     """
     pages, waiting = _pages(members, limit, versions.unpack_continue(token) if token else None)
     share = {"limit": str(max(1, limit // len(pages)))} if limit and pages else {}
@@ -78,15 +76,15 @@ async def listed(
     metadata = {"resourceVersion": versions.pack(seen)}
     if more:
         metadata["continue"] = versions.pack(more)
-    if ours is not None and not token:
-        parts.append(_part(wanted, "", ours))
+    if local is not None and not token:
+        parts.append(_part(wanted, "", local))
     return _body(wanted, parts, {**metadata, **({"remainingItemCount": remaining} if remaining else {})})
 
 
 def _pages(
     members: Sequence[Member], limit: int, where: Mapping[str, str] | None
 ) -> tuple[list[tuple[Member, str]], dict[str, str]]:
-    """Members of this page with their tokens, and those for whom there is no room on it."""
+    """Return the members on this page with their tokens, and those that do not fit on it."""
     left = (
         [(one, where.get(one.name, "")) for one in members if one.name in where]
         if where is not None
@@ -98,22 +96,22 @@ def _pages(
 
 
 async def _gather(
-    wanted: Wanted, pages: Sequence[tuple[Member, str]], share: Mapping[str, str], warnings: list[str]
+    wanted: ListRequest, pages: Sequence[tuple[Member, str]], share: Mapping[str, str], warnings: list[str]
 ) -> list[_Part]:
-    """What each member answers, in order; faults of single members become warnings."""
+    """Return each member's response in order. Errors from individual members become warnings."""
 
     async def one(member: Member, token: str) -> _Part | UnansweredError | ApiError:
         params = {**wanted.params, **share, **({"continue": token} if token else {})}
         try:
-            answer = await ask(member, wanted.path, params, accept(wanted.view, many=True))
+            answer = await get_from_member(member, wanted.path, params, accept(wanted.view, many=True))
         except (UnansweredError, ApiError) as error:
             return error
         return _part(wanted, member.name, answer)
 
     found: list[_Part] = []
     refusals: list[BadRequest] = []
-    answers = await asyncio.gather(*(one(member, token) for member, token in pages))
-    for (member, token), answer in zip(pages, answers, strict=True):
+    responses = await asyncio.gather(*(one(member, token) for member, token in pages))
+    for (member, token), answer in zip(pages, responses, strict=True):
         if isinstance(answer, Gone) and token:
             raise Gone(f"the list of cluster {member.name} cannot be continued: {answer.message}")
         if isinstance(answer, BadRequest):
@@ -129,7 +127,7 @@ async def _gather(
     return found
 
 
-def _part(wanted: Wanted, name: str, answer: Object) -> _Part:
+def _part(wanted: ListRequest, name: str, answer: Object) -> _Part:
     metadata = answer.get("metadata") or {}
     if wanted.view.shape == TABLE:
         return _Part(name, metadata, table=answer)
@@ -138,7 +136,7 @@ def _part(wanted: Wanted, name: str, answer: Object) -> _Part:
     )
 
 
-def _body(wanted: Wanted, parts: Sequence[_Part], metadata: Object) -> list[bytes]:
+def _body(wanted: ListRequest, parts: Sequence[_Part], metadata: Object) -> list[bytes]:
     view = wanted.view
     if view.shape == TABLE:
         columns = cluster_label.Columns()

@@ -1,6 +1,4 @@
-"""
-One question to one member: it begins to answer within a second, or counts as not reachable.
-"""
+"""Sends one request to one member. A member that does not start responding within a second counts as unreachable."""
 
 import asyncio
 from collections.abc import Mapping
@@ -15,37 +13,37 @@ from cluster.machinery.status_errors import ApiError, from_status
 from cluster.net.connection_errors import why
 from federation.membership.member_clients import Member
 
-ANSWER_SECONDS = 0.9
-"""Until the head of an answer: a dead member costs a client less than a second."""
+RESPONSE_TIMEOUT = 0.9
+"""Timeout for the response headers, so that a dead member delays a client by less than a second."""
 BODY_SECONDS = 30.0
 BROKEN = (aiohttp.ClientError, OSError, TimeoutError)
 
 
 class UnansweredError(Exception):
-    """The member did not answer, or not with what was asked for. The message says why, for a Warning."""
+    """The member did not respond, or its response was invalid. The message is used as a Warning."""
 
     def __init__(self, cluster: str, why: str) -> None:
-        super().__init__(f"cluster {cluster} is left out: {why}")
+        super().__init__(f"cluster {cluster} is omitted: {why}")
 
 
 def accept(view: View, *, many: bool) -> str:
-    """The Accept header for a form."""
+    """Return the Accept header for a view."""
     if view.shape == OBJECT:
         return "application/json"
     shape = "Table" if view.shape == TABLE else "PartialObjectMetadata" + ("List" if many else "")
     return f"application/json;as={shape};v={view.version};g=meta.k8s.io"
 
 
-async def ask(member: Member, path: str, params: Mapping[str, str], form: str) -> Object:
-    """GET. Raises ApiError for what the member refuses, UnansweredError for everything else."""
+async def get_from_member(member: Member, path: str, params: Mapping[str, str], form: str) -> Object:
+    """Send a GET. Raises ApiError if the member rejects it, and UnansweredError for any other failure."""
     try:
-        async with asyncio.timeout(ANSWER_SECONDS) as limit:
+        async with asyncio.timeout(RESPONSE_TIMEOUT) as limit:
             async with member.client.stream("GET", path, params=params, headers={"Accept": form}) as answer:
                 limit.reschedule(asyncio.get_running_loop().time() + BODY_SECONDS)
                 body = await answer.read()
                 status = answer.status
     except TimeoutError as error:
-        raise UnansweredError(member.name, "it does not answer in time") from error
+        raise UnansweredError(member.name, "it did not respond in time") from error
     except (aiohttp.ClientError, OSError) as error:
         raise UnansweredError(member.name, why(error)) from error
     except ApiError as error:
@@ -57,13 +55,13 @@ def _decoded(name: str, path: str, status: int, body: bytes) -> Object:
     try:
         found = orjson.loads(body)
     except orjson.JSONDecodeError:
-        if status == HTTPStatus.NOT_FOUND:  # a server's words for a path of which it knows nothing
+        if status == HTTPStatus.NOT_FOUND:  # a plain-text 404 means that the path is not served
             raise UnansweredError(name, _not_served(path)) from None
-        raise UnansweredError(name, f"it answered {status} with what is no JSON") from None
+        raise UnansweredError(name, f"it returned status {status} with a body that is not JSON") from None
     if status >= 400:
         raise from_status(found, status)
     if not isinstance(found, dict):
-        raise UnansweredError(name, "it answered with what is no object")
+        raise UnansweredError(name, "its response is not a JSON object")
     return found
 
 

@@ -1,7 +1,7 @@
 """
-Events about where a template is, made from its Placement for whoever asks for the Events of that one object.
+Generates placement Events from a template's Placement when a client requests the Events of that one object.
 
-Lists of all Events are left to members: they would hold some of these for every object of the federation.
+Unfiltered Event lists omit them, since they would include some for every federated object.
 """
 
 import datetime as dt
@@ -15,16 +15,18 @@ from cluster.machinery.timestamps import parse_time
 from federation.placement.status.events import events
 
 Placements = Callable[[str, Key], Sequence[Object]]
-"""Those of objects of a kind, whatever its group, with this namespace and name."""
+"""Returns the Placements of objects with this kind (in any group), namespace and name."""
 _SIMPLE = {"involvedObject": "regarding", "source": "deprecatedSource", "message": "note", "count": "deprecatedCount"}
 _SIMPLE |= {"firstTimestamp": "deprecatedFirstTimestamp", "lastTimestamp": "deprecatedLastTimestamp"}
 _SIMPLE |= {"reportingComponent": "reportingController"}
-"""Fields of events.k8s.io that are called otherwise in v1."""
+"""Core v1 Event fields that have different names in events.k8s.io."""
 _COLUMNS = ("Last Seen", "Type", "Reason", "Object", "Message")
 
 
-def told(resource: Resource, namespace: str, fields: str, view: View, placements: Placements) -> Object | None:
-    """What a member would answer that had these Events alone; None where one object is not asked for."""
+def placement_events_for(
+    resource: Resource, namespace: str, fields: str, view: View, placements: Placements
+) -> Object | None:
+    """Return the Events in the form of a member response, or None if the request is not for a single object."""
     about = _about(fields, namespace)
     if about is None:
         return None
@@ -41,7 +43,7 @@ def told(resource: Resource, namespace: str, fields: str, view: View, placements
 
 
 def _about(fields: str, namespace: str) -> tuple[str, list[Key]] | None:
-    """Kind, and what the object may be called, where a selector names one: it need not say the namespace."""
+    """Return the kind and possible keys of the object that a selector names. The namespace may be omitted."""
     values = {term.field: term.value for term in FieldSelector.parse(fields).terms if term.equal} if fields else {}
     for prefix in ("involvedObject", "regarding"):
         kind, name = values.get(f"{prefix}.kind"), values.get(f"{prefix}.name")
@@ -92,7 +94,7 @@ def _cells(event: Object) -> list[str]:
 
 
 def _age(passed: dt.timedelta) -> str:
-    """In the coarsest unit of which there are some."""
+    """Format a duration in the largest unit that fits at least twice."""
     seconds = max(0, int(passed.total_seconds()))
     for unit, length in (("d", 86400), ("h", 3600), ("m", 60)):
         if seconds >= 2 * length:

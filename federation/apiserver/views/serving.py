@@ -1,8 +1,8 @@
 """
-Pods, Nodes, Events, Endpoints and EndpointSlices at the federation's API: what the members have of them.
+Serves Pods, Nodes, Events, Endpoints and EndpointSlices at the federation API as live views of the members.
 
-Who may see them is decided by the federation's roles; members are asked with the federation's own credentials.
-Decisions: federation/decisions/0002-views-of-members.md
+The federation's RBAC controls access. Members are queried with the federation's own credentials.
+Decision record: federation/decisions/0002-views-of-members.md
 """
 
 import asyncio
@@ -39,14 +39,14 @@ from cluster.machinery.status_errors import (
 )
 from federation.api.kinds import GROUP, SYSTEM_NAMESPACE
 from federation.api.resources import placement_name
-from federation.apiserver.member_proxy import pass_on_all
+from federation.apiserver.member_proxy import proxy_to_member
 from federation.apiserver.prometheus.pages import MemberPrometheus
 from federation.apiserver.tunnels import Tunnels
 from federation.apiserver.views import cluster_label, versions
-from federation.apiserver.views.lists import Wanted, listed
-from federation.apiserver.views.member_request import UnansweredError, accept, ask
-from federation.apiserver.views.streams import pass_on
-from federation.apiserver.views.view_request import CLUSTER_LABEL, CLUSTER_PARAMETER, Asked, asked
+from federation.apiserver.views.lists import ListRequest, listed
+from federation.apiserver.views.member_request import UnansweredError, accept, get_from_member
+from federation.apiserver.views.streams import forward_stream
+from federation.apiserver.views.view_request import CLUSTER_LABEL, CLUSTER_PARAMETER, ViewRequest, parse_view_request
 from federation.apiserver.views.watches import MergedWatch
 from federation.membership.agents import is_pull
 from federation.membership.member_clients import Member, MemberClients, MemberError, secret_name
@@ -70,10 +70,10 @@ _STREAMS = frozenset({"log", "exec", "attach", "portforward", "proxy"})
 
 
 class MemberViews:
-    """Satisfies `cluster.apiserver.profile.Views`."""
+    """Implements `cluster.apiserver.profile.Views`."""
 
     def __init__(self, registry: Registry, authorizer: Authorizer, kubelets: Kubelets | None = None) -> None:
-        """`kubelets`: of this control plane, which has none."""
+        """`kubelets` is unused, because a federation has none."""
         self._registry = registry
         self._authorizer = authorizer
         self._clients = MemberClients("federation-apiserver")
@@ -87,27 +87,27 @@ class MemberViews:
             return await self._connect(call)
         names = self._names()
         if route.subresource in _STREAMS and route.name:
-            question = asked(route, names)
-            member, _ = await self._find(call, question)
-            return await pass_on(call, member, question.name)
+            request = parse_view_request(route, names)
+            member, _ = await self._find(call, request)
+            return await forward_stream(call, member, request.name)
         if route.verb not in call.kind.resource.verbs & READS or (route.subresource and route.subresource != "status"):
             raise _read_only(call)
-        question = asked(route, names)
+        request = parse_view_request(route, names)
         if route.verb == "get":
-            return await self._get(call, question)
-        return await (self._list(call, question) if route.verb == "list" else self._watch(call, question))
+            return await self._get(call, request)
+        return await (self._list(call, request) if route.verb == "list" else self._watch(call, request))
 
     async def run(self) -> None:
-        """Members are asked when somebody wants to know."""
+        """Do nothing. Members are queried on demand."""
 
     async def close(self) -> None:
-        """Watches end, and connections to members."""
+        """End all watches and close the connections to members."""
         self._stopped.set()
         await self._tunnels.close()
         await self._clients.close()
 
     async def _connect(self, call: Call) -> web.StreamResponse:
-        """`clusters/tunnel` and `clusters/proxy`."""
+        """Serve `clusters/tunnel` and `clusters/proxy`."""
         if call.route.subresource == "tunnel":
             return await self._tunnels.serve(call)
         name = call.route.name
@@ -118,7 +118,7 @@ class MemberViews:
             member = self._member(cluster)
         except MemberError as error:
             raise ServiceUnavailable(str(error)) from error
-        return await pass_on_all(call, member, self._authorizer)
+        return await proxy_to_member(call, member, self._authorizer)
 
     # Members.
 
@@ -128,7 +128,7 @@ class MemberViews:
 
     def _on_clusters(self, call: Callable[[], None]) -> Callable[[], None]:
         kind = self._registry.find(*_CLUSTERS)
-        assert kind is not None  # noqa: S101 - of our profile, and somebody has asked for one
+        assert kind is not None  # noqa: S101 - the federation profile always serves Clusters
         return kind.cache.subscribe(lambda *_: call(), lambda *_: call())
 
     def _clusters(self) -> Sequence[Object]:
@@ -143,9 +143,9 @@ class MemberViews:
         return frozenset(cluster["metadata"]["name"] for cluster in self._clusters())
 
     async def _members(self, names: Collection[str], warnings: list[str]) -> list[Member]:
-        """Those that can be asked; a warning about each of the others."""
+        """Return the usable members, and add a warning for each of the others."""
         clusters = {cluster["metadata"]["name"]: cluster for cluster in self._clusters()}
-        await self._clients.tidy(clusters.keys())
+        await self._clients.close_unused(clusters.keys())
         found = []
         for name in sorted(set(names) & clusters.keys()):
             try:
@@ -155,19 +155,19 @@ class MemberViews:
         return found
 
     def _member(self, cluster: Object) -> Member:
-        """Raises MemberError."""
+        """Return a member's client. Raises MemberError."""
         if is_pull(cluster):
             return self._tunnels.member(cluster)
         wanted = secret_name(cluster)
         secret = self._registry.get(resources.SECRETS, SYSTEM_NAMESPACE, wanted) if wanted else None
         return self._clients.member(cluster, secret)
 
-    # One object.
+    # Single objects.
 
-    async def _get(self, call: Call, question: Asked) -> web.Response:
+    async def _get(self, call: Call, request: ViewRequest) -> web.Response:
         view = call.view()
-        member, obj = await self._find(call, question)
-        name = question.shown_name if question.shown_name != question.name else ""
+        member, obj = await self._find(call, request)
+        name = request.shown_name if request.shown_name != request.name else ""
         if _is_metrics(call):
             obj = cluster_label.mark(obj, member.name, name)
             obj = metrics.table([obj], {}, view.version, _CLUSTER_COLUMN) if view.shape == TABLE else obj
@@ -181,70 +181,70 @@ class MemberViews:
         responses.add_warnings(response, call.warnings)
         return response
 
-    async def _find(self, call: Call, question: Asked) -> tuple[Member, Object]:
+    async def _find(self, call: Call, request: ViewRequest) -> tuple[Member, Object]:
         """
-        The member that has the object, and the object in the form that the client wants.
+        Return the member that has the object, and the object in the requested form.
 
-        Raises NotFound, Conflict when several have one of that name, ServiceUnavailable when nobody who answers has
-        it and not all do.
+        Raises NotFound, Conflict if several members have that name, or ServiceUnavailable if it was not found and some
+        members did not respond.
         """
         resource, route = call.kind.resource, call.route
-        members = await self._members(question.clusters, call.warnings)
+        members = await self._members(request.clusters, call.warnings)
         streams = route.subresource in _STREAMS
         form = "application/json" if streams or _is_metrics(call) else accept(call.view(), many=False)
-        params = {} if streams else _others(route.query)
-        path = resource.path(route.namespace, question.name, "" if streams else route.subresource)
+        params = {} if streams else _forwarded_params(route.query)
+        path = resource.path(route.namespace, request.name, "" if streams else route.subresource)
 
-        silent: list[str] = []
+        failures: list[str] = []
 
         async def one(member: Member) -> Object | None:
             try:
-                return await ask(member, path, params, form)
+                return await get_from_member(member, path, params, form)
             except NotFound:
                 return None
             except UnansweredError as error:
-                silent.append(str(error))
+                failures.append(str(error))
             except ApiError as error:
-                silent.append(str(UnansweredError(member.name, error.message)))
+                failures.append(str(UnansweredError(member.name, error.message)))
             return None
 
-        answers = await asyncio.gather(*(one(member) for member in members))
-        call.warnings += silent
-        found = [(member, answer) for member, answer in zip(members, answers, strict=True) if answer is not None]
-        what = f'{qualified(resource.group, resource.plural)} "{question.name}"'
+        results = await asyncio.gather(*(one(member) for member in members))
+        call.warnings += failures
+        found = [(member, answer) for member, answer in zip(members, results, strict=True) if answer is not None]
+        what = f'{qualified(resource.group, resource.plural)} "{request.name}"'
         if len(found) > 1:
             listed_names = ", ".join(member.name for member, _ in found)
             raise Conflict(
-                f"{what} is in several clusters: {listed_names}; say which, as in {found[0][0].name}:{question.name}"
+                f"{what} is in several clusters: {listed_names}; specify one, as in {found[0][0].name}:{request.name}"
             )
         if found:
             return found[0]
-        if silent:
-            raise ServiceUnavailable(f"{what} is in no cluster that answers; {'; '.join(silent)}")
-        raise not_found(resource.group, resource.plural, question.name)
+        if failures:
+            raise ServiceUnavailable(f"{what} was not found in any reachable cluster; {'; '.join(failures)}")
+        raise not_found(resource.group, resource.plural, request.name)
 
-    # Many.
+    # Lists and watches.
 
-    def _wanted(self, call: Call, question: Asked) -> Wanted:
-        params = _others(call.route.query)
-        if question.label_selector:
-            params["labelSelector"] = question.label_selector
-        fields = question.field_selector
-        if question.name:  # /api/v1/watch/…/NAME
-            fields = ",".join([part for part in (fields, f"metadata.name={question.name}") if part])
+    def _list_request(self, call: Call, request: ViewRequest) -> ListRequest:
+        params = _forwarded_params(call.route.query)
+        if request.label_selector:
+            params["labelSelector"] = request.label_selector
+        fields = request.field_selector
+        if request.name:  # /api/v1/watch/…/NAME
+            fields = ",".join([part for part in (fields, f"metadata.name={request.name}") if part])
         if fields:
             params["fieldSelector"] = fields
         view = View() if _is_metrics(call) else call.view()
-        return Wanted(call.kind.resource, call.kind.resource.path(call.route.namespace), params, view)
+        return ListRequest(call.kind.resource, call.kind.resource.path(call.route.namespace), params, view)
 
-    async def _list(self, call: Call, question: Asked) -> web.Response:
-        wanted = self._wanted(call, question)
+    async def _list(self, call: Call, request: ViewRequest) -> web.Response:
+        wanted = self._list_request(call, request)
         options = list_options.parse(replace(call.route, query=_numeric(call.route.query)))
         if options.match == list_options.EXACT:
-            raise BadRequest("resourceVersionMatch Exact cannot be had of several clusters; leave it out")
-        members = await self._members(question.clusters, call.warnings)
+            raise BadRequest("resourceVersionMatch Exact is not supported across clusters")
+        members = await self._members(request.clusters, call.warnings)
         token = call.route.query.get("continue", "")
-        pieces = await listed(wanted, members, options.limit, token, call.warnings, self._ours(call, wanted))
+        pieces = await listed(wanted, members, options.limit, token, call.warnings, self._local_events(call, wanted))
         if _is_metrics(call) and (view := call.view()).shape == TABLE:
             found = orjson.loads(b"".join(pieces))
             pieces = [orjson.dumps(metrics.table(found["items"], found["metadata"], view.version, _CLUSTER_COLUMN))]
@@ -252,17 +252,17 @@ class MemberViews:
         responses.add_warnings(response, call.warnings)
         return response
 
-    def _ours(self, call: Call, wanted: Wanted) -> Object | None:
-        """Events that the federation tells itself, where one object's are asked for."""
+    def _local_events(self, call: Call, wanted: ListRequest) -> Object | None:
+        """Return the federation's own placement Events, if the request is for the Events of one object."""
         if call.kind.resource.plural != "events" or CLUSTER_PARAMETER in call.route.query:
             return None
-        from federation.apiserver.views.placement_events import told  # few ask for it
+        from federation.apiserver.views.placement_events import placement_events_for  # imported late; rarely needed
 
         fields = wanted.params.get("fieldSelector", "")
-        return told(call.kind.resource, call.route.namespace, fields, wanted.view, self._placements)
+        return placement_events_for(call.kind.resource, call.route.namespace, fields, wanted.view, self._placements)
 
     def _placements(self, kind: str, key: Key) -> Sequence[Object]:
-        """Of objects of a kind, in whatever group it is."""
+        """Return the Placements of objects with this kind, in any API group."""
         placements = self._registry.find(GROUP, "v1beta1", "placements" if key.namespace else "clusterplacements")
         if placements is None:
             return ()
@@ -271,16 +271,16 @@ class MemberViews:
         found = [self._registry.get(placements.resource, key.namespace, name) for name in names]
         return [one for one in found if one is not None]
 
-    async def _watch(self, call: Call, question: Asked) -> web.StreamResponse:
-        wanted, query = self._wanted(call, question), call.route.query
+    async def _watch(self, call: Call, request: ViewRequest) -> web.StreamResponse:
+        wanted, query = self._list_request(call, request), call.route.query
         if wanted.view.yaml:
             raise not_acceptable(WATCHED)
         options = list_options.parse(replace(call.route, query=_numeric(query)))
         given = query.get("resourceVersion", "")
-        tell_end = query.get("sendInitialEvents") not in (None, "false", "0")
-        initial = tell_end or given in ("", "0")
+        mark_initial_end = query.get("sendInitialEvents") not in (None, "false", "0")
+        initial = mark_initial_end or given in ("", "0")
         seen = {} if initial else versions.unpack(given)
-        members = await self._members(question.clusters, call.warnings)
+        members = await self._members(request.clusters, call.warnings)
         response = web.StreamResponse(
             headers={"Content-Type": "application/json", "Cache-Control": "no-cache, private"}
         )
@@ -288,17 +288,17 @@ class MemberViews:
         response.enable_chunked_encoding()
         await response.prepare(call.http)
         merged = MergedWatch(wanted, options.allow_bookmarks, dict(seen or {}), response)
-        if seen is None or not seen.keys() <= set(question.clusters):
-            # Another server's, or from before a member left.
+        if seen is None or not seen.keys() <= set(request.clusters):
+            # The version is from another server, or from before a member left.
             await merged.error(Gone(f"too old resource version: {given}"))
         else:
             seconds = options.timeout_seconds or random.uniform(MIN_SECONDS, MAX_SECONDS)  # noqa: S311
-            await self._run(merged, merged.run(members, seconds, initial=initial, tell_end=tell_end))
+            await self._run(merged, merged.run(members, seconds, initial=initial, mark_initial_end=mark_initial_end))
         await response.write_eof()
         return response
 
     async def _run(self, merged: MergedWatch, running: Coroutine[None, None, None]) -> None:
-        """Until it ends, members come or go, or the server stops."""
+        """Run a watch until it ends, the set of members changes or the server stops."""
         kind = self._registry.find(*_CLUSTERS)
         if kind is None:
             running.close()
@@ -306,11 +306,11 @@ class MemberViews:
         before = self._names()
         changed = asyncio.Event()
 
-        def look(*_: object) -> None:
+        def check(*_: object) -> None:
             if self._names() != before:
                 changed.set()
 
-        stop = kind.cache.subscribe(look, look)
+        stop = kind.cache.subscribe(check, check)
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(stop)
             tasks = [asyncio.create_task(one) for one in (running, changed.wait(), self._stopped.wait())]
@@ -329,19 +329,19 @@ async def _end(tasks: Sequence["asyncio.Task[Any]"]) -> None:
 
 
 def _numeric(query: Mapping[str, str]) -> dict[str, str]:
-    """Without the tokens that are ours, which the usual checks do not know."""
+    """Remove the packed multi-cluster tokens, which the standard list option checks would reject."""
     left = {key: value for key, value in query.items() if key not in ("continue", "resourceVersion")}
     return {**left, "resourceVersion": "0"} if query.get("resourceVersion") else left
 
 
-def _others(query: Mapping[str, str]) -> dict[str, str]:
-    """What goes on to members as it is."""
+def _forwarded_params(query: Mapping[str, str]) -> dict[str, str]:
+    """Return the query parameters that are forwarded to members unchanged."""
     found = {key: query[key] for key in ("includeObject",) if key in query}
     return {**found, "resourceVersion": "0"} if query.get("resourceVersion") == "0" else found
 
 
 def _is_metrics(call: Call) -> bool:
-    """Of which members make no tables."""
+    """Return whether the request is for metrics, for which members do not render tables."""
     return call.route.group == metrics.GROUP
 
 
@@ -349,5 +349,5 @@ def _read_only(call: Call) -> MethodNotAllowed:
     what = call.kind.resource.qualified
     return MethodNotAllowed(
         f"{what} of the federation are a view of its member clusters and cannot be written here: "
-        "write the Deployment, Service or other object that they come from, or go to the member cluster itself"
+        "change the Deployment, Service or other object that they come from, or use the member cluster directly"
     )

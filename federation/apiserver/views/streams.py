@@ -1,6 +1,4 @@
-"""
-Logs, exec, attach, port-forward and pages of a Pod or Node: passed on to the API of the member that has it.
-"""
+"""Forwards logs, exec, attach, port-forward and proxy requests for a Pod or Node to the member that has it."""
 
 from urllib.parse import urlencode
 
@@ -19,16 +17,16 @@ from federation.membership.member_clients import Member
 _PROTOCOLS = "Sec-WebSocket-Protocol"
 
 
-async def pass_on(call: Call, member: Member, name: str) -> web.StreamResponse:
-    """`name`: as the member knows it. Raises ServiceUnavailable."""
+async def forward_stream(call: Call, member: Member, name: str) -> web.StreamResponse:
+    """Forward a subresource request. `name` is the object's name in the member. Raises ServiceUnavailable."""
     route = call.route
     path = call.kind.resource.path(route.namespace, name, route.subresource) + route.tail
     pairs = [(key, value) for key, value in call.http.rel_url.query.items() if key != CLUSTER_PARAMETER]
-    return await send_on(call, member, str(URL.build(path=path)), urlencode(pairs))
+    return await forward_request(call, member, str(URL.build(path=path)), urlencode(pairs))
 
 
-async def send_on(call: Call, member: Member, path: str, query: str) -> web.StreamResponse:
-    """Any request, as the federation; path and query are encoded. Raises ServiceUnavailable."""
+async def forward_request(call: Call, member: Member, path: str, query: str) -> web.StreamResponse:
+    """Forward any request with the federation's credentials. Path and query are encoded. Raises ServiceUnavailable."""
     base = URL(member.client.server)
     target = Target(
         base.scheme,
@@ -41,13 +39,13 @@ async def send_on(call: Call, member: Member, path: str, query: str) -> web.Stre
         proxy=member.config.proxy_url,
     )
     onward = proxied.onward(call.http.headers, call.http.remote or "")
-    _without_our_tokens(onward)
+    _remove_federation_tokens(onward)
     onward.update(member.client.credentials())
     return await forward(call.http, target, onward, ProxyOptions(_unreachable(member.name)))
 
 
-def _without_our_tokens(headers: CIMultiDict[str]) -> None:
-    """A browser's WebSocket carries the user's token for us among its protocols; it is not for the member."""
+def _remove_federation_tokens(headers: CIMultiDict[str]) -> None:
+    """Remove the user's federation token from a browser's WebSocket subprotocols, so the member never sees it."""
     offered = [part.strip() for value in headers.popall(_PROTOCOLS, []) for part in value.split(",")]
     kept = [part for part in offered if part and not part.startswith(WEBSOCKET_TOKEN_PREFIX)]
     if kept:
@@ -55,7 +53,7 @@ def _without_our_tokens(headers: CIMultiDict[str]) -> None:
 
 
 def _unreachable(cluster: str) -> Failure:
-    def told(target: Target, why: str) -> ApiError:
+    def to_error(target: Target, why: str) -> ApiError:
         return ServiceUnavailable(f"cluster {cluster} cannot be reached: {why}")
 
-    return told
+    return to_error

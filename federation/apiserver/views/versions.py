@@ -1,8 +1,7 @@
 """
-One token for what several members say: their resourceVersions, and where the next page of each begins.
+Packs the resourceVersions or continue tokens of several members into one opaque token. Pure.
 
-Pure. Clients take both for opaque; nothing in them is secret, and what a client makes up can only select what it may
-read anyway.
+The tokens contain no secrets, and a forged one can only select objects that the client may already read.
 """
 
 import base64
@@ -21,7 +20,7 @@ def pack(by_cluster: Mapping[str, str]) -> str:
 
 
 def unpack(token: str) -> dict[str, str] | None:
-    """None for what `pack` has not made: a number, or another server's token."""
+    """Unpack a token. Return None if `pack` did not create it, such as a number or another server's token."""
     if len(token) > _LIMIT:
         return None
     try:
@@ -34,8 +33,8 @@ def unpack(token: str) -> dict[str, str] | None:
 
 
 def unpack_continue(token: str) -> dict[str, str]:
-    """Raises BadRequest."""
+    """Unpack a continue token. Raises BadRequest."""
     found = unpack(token)
     if not found:
-        raise BadRequest("invalid continue token: continue key is not valid: this list has not given it")
+        raise BadRequest("invalid continue token: continue key is not valid: it was not issued for this list")
     return found

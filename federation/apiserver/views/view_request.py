@@ -1,8 +1,8 @@
 """
-What a request on a view asks for, and of which members. Pure.
+Parses a view request into its target members, name and selectors. Pure.
 
-A member is named by `?cluster=NAME`, by the label `federation.hanse.io/cluster` in a label selector, or in front of
-an object's name: `kubectl logs east:web-0`. Names of Kubernetes objects hold no colon.
+A member is selected by `?cluster=NAME`, by the label `federation.hanse.io/cluster` in a label selector, or by a prefix
+on the object name: `kubectl logs east:web-0`. Kubernetes object names contain no colon.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -22,39 +22,39 @@ _VIEW_KINDS = frozenset({"Pod", "Node", "Endpoints", "EndpointSlice"})
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class ViewRequest:
     clusters: tuple[str, ...]
-    """Members that are meant, in the order of their names."""
+    """The selected members, sorted by name."""
     name: str
-    """As the member knows it."""
+    """The object's name in the member."""
     label_selector: str
     field_selector: str
     shown_name: str = ""
-    """As the client asked for it."""
+    """The name as the client requested it."""
 
 
-def asked(route: Route, members: Collection[str]) -> Asked:
-    """Raises NotFound for a member that is named and not there, BadRequest for a bad selector."""
+def parse_view_request(route: Route, members: Collection[str]) -> ViewRequest:
+    """Parse the request. Raises NotFound for an unknown member and BadRequest for an invalid selector."""
     chosen = set(members)
     if CLUSTER_PARAMETER in route.query:
         named = [one for one in route.query[CLUSTER_PARAMETER].split(",") if one]
         for one in named:
-            _must_be(one, members)
+            _require_member(one, members)
         chosen &= set(named)
     selector = Selector.parse(route.query.get("labelSelector", ""))
-    ours = [one for one in selector.requirements if one.key == CLUSTER_LABEL]
+    cluster_requirements = [one for one in selector.requirements if one.key == CLUSTER_LABEL]
     others = tuple(one for one in selector.requirements if one.key != CLUSTER_LABEL)
-    chosen = {one for one in chosen if _selected(one, ours)}
+    chosen = {one for one in chosen if _selected(one, cluster_requirements)}
     fields, prefixes = _fields(route.query.get("fieldSelector", ""))
     prefix, name = split(route.name)
     for one in [*prefixes, *([prefix] if prefix else [])]:
-        _must_be(one, members)
+        _require_member(one, members)
         chosen &= {one}
-    return Asked(tuple(sorted(chosen)), name, str(Selector(others)), fields, route.name)
+    return ViewRequest(tuple(sorted(chosen)), name, str(Selector(others)), fields, route.name)
 
 
 def split(name: str) -> tuple[str, str]:
-    """(cluster or nothing, name)"""
+    """Split `cluster:name`. The cluster is empty if there is no prefix."""
     cluster, colon, rest = name.partition(":")
     return (cluster, rest) if colon else ("", name)
 
@@ -63,13 +63,13 @@ def _selected(cluster: str, requirements: Sequence[Requirement]) -> bool:
     return all(one.matches({CLUSTER_LABEL: cluster}) for one in requirements)
 
 
-def _must_be(cluster: str, members: Collection[str]) -> None:
+def _require_member(cluster: str, members: Collection[str]) -> None:
     if cluster not in members:
         raise not_found("federation", "clusters", cluster)
 
 
 def _fields(text: str) -> tuple[str, list[str]]:
-    """The selector as members shall have it, and clusters that stand in front of names in it."""
+    """Return the field selector to send to members, and the cluster prefixes removed from its names."""
     if not text:
         return "", []
     terms: list[Term] = []
@@ -78,7 +78,7 @@ def _fields(text: str) -> tuple[str, list[str]]:
     for term in FieldSelector.parse(text).terms:
         kind = values.get(_UID_FIELDS.get(term.field, ""))
         if kind is not None and kind not in _VIEW_KINDS:
-            continue  # the template's uid: each member's copy has another one
+            continue  # drop the template's UID, since each member's copy has its own
         terms.append(_without_prefix(term, prefixes))
     return str(FieldSelector(tuple(terms))), prefixes
 

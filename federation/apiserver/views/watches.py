@@ -1,9 +1,9 @@
 """
-WATCH over members: their streams become one. Each event carries, as its version, how far all members have been seen,
-so a client goes on from any event.
+WATCH across members: merges their streams. Each event's version packs the positions of all members, so a client can
+resume from any event.
 
-A member whose stream ends by itself is asked again; one whose stream breaks ends the watch with 410, so that the
-client lists again and learns who is left. A member that was not there at the start comes in when it answers.
+A member stream that ends normally is reopened. One that breaks ends the watch with 410, so that the client relists. A
+member that was unreachable at the start is added when it responds.
 """
 
 import asyncio
@@ -19,18 +19,18 @@ from cluster.apiserver.negotiation import OBJECT, PARTIAL, TABLE
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import ApiError, Gone
 from federation.apiserver.views import cluster_label, versions
-from federation.apiserver.views.lists import Wanted
-from federation.apiserver.views.member_request import ANSWER_SECONDS, BROKEN, UnansweredError, accept, ask
+from federation.apiserver.views.lists import ListRequest
+from federation.apiserver.views.member_request import BROKEN, RESPONSE_TIMEOUT, UnansweredError, accept, get_from_member
 from federation.membership.member_clients import Member
 
-RETURN_SECONDS = 2.0
-"""Between two looks at a member that did not answer."""
+RETRY_SECONDS = 2.0
+"""Seconds between retries for an unreachable member."""
 _LINE_LIMIT = 16 << 20
 _INITIAL_END = "k8s.io/initial-events-end"
 
 
 class _EndedError(Exception):
-    """The watch is over; `fault` is for the client."""
+    """Ends the watch, with the error to send to the client."""
 
     def __init__(self, fault: ApiError) -> None:
         super().__init__(fault.message)
@@ -39,39 +39,41 @@ class _EndedError(Exception):
 
 @dataclass(slots=True)
 class MergedWatch:
-    wanted: Wanted
+    wanted: ListRequest
     bookmarks: bool
     seen: dict[str, str]
-    """By cluster, the version up to which the client knows its objects; grows while the watch runs."""
+    """The last version sent to the client for each cluster."""
     response: web.StreamResponse
     _columns: cluster_label.Columns = field(default_factory=cluster_label.Columns)
     _named: dict[str, list[str]] = field(default_factory=dict)
-    """Names of each member's columns."""
+    """The column names of each member."""
     _headed: bool = False
     _writing: asyncio.Lock = field(default_factory=asyncio.Lock)
 
-    async def run(self, members: Sequence[Member], seconds: float, *, initial: bool, tell_end: bool) -> None:
+    async def run(self, members: Sequence[Member], seconds: float, *, initial: bool, mark_initial_end: bool) -> None:
         """
-        Until the time is over, or a stream breaks: then the client is told by an event.
+        Run until the timeout, or until a stream breaks, which is reported as an ERROR event.
 
         Args:
-            initial: begin with all there is.
-            tell_end: and say when that is done.
+            initial: start with the existing objects.
+            mark_initial_end: send a bookmark after them.
         """
         ended: list[ApiError] = []
         try:
             async with asyncio.timeout(seconds):
-                await self._merge(members, ended, initial=initial, tell_end=tell_end)
+                await self._merge(members, ended, initial=initial, mark_initial_end=mark_initial_end)
         except TimeoutError:
             if self.bookmarks:
                 await self._bookmark()
         if ended:
             await self.error(ended[0])
 
-    async def _merge(self, members: Sequence[Member], ended: list[ApiError], *, initial: bool, tell_end: bool) -> None:
+    async def _merge(
+        self, members: Sequence[Member], ended: list[ApiError], *, initial: bool, mark_initial_end: bool
+    ) -> None:
         if initial:
             await self._start(members)
-            if tell_end and self.bookmarks:
+            if mark_initial_end and self.bookmarks:
                 await self._bookmark(initial_end=True)
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -84,7 +86,7 @@ class MergedWatch:
     async def error(self, fault: ApiError) -> None:
         await self._write("ERROR", fault.status)
 
-    # One member.
+    # Reading from one member.
 
     async def _start(self, members: Sequence[Member]) -> None:
         async def one(member: Member) -> None:
@@ -94,9 +96,9 @@ class MergedWatch:
         await asyncio.gather(*(one(member) for member in members))
 
     async def _state(self, member: Member) -> None:
-        """All there is, as ADDED. Raises UnansweredError, ApiError."""
+        """Send the member's existing objects as ADDED events. Raises UnansweredError or ApiError."""
         wanted = self.wanted
-        found = await ask(member, wanted.path, wanted.params, accept(wanted.view, many=True))
+        found = await get_from_member(member, wanted.path, wanted.params, accept(wanted.view, many=True))
         version = str((found.get("metadata") or {}).get("resourceVersion") or "")
         if wanted.view.shape == TABLE:
             rows = found.pop("rows", None) or []
@@ -115,7 +117,7 @@ class MergedWatch:
             try:
                 await self._state(member)
             except (UnansweredError, ApiError):
-                await asyncio.sleep(RETURN_SECONDS)
+                await asyncio.sleep(RETRY_SECONDS)
         while True:
             try:
                 async with contextlib.aclosing(self._events(member)) as events:
@@ -128,7 +130,7 @@ class MergedWatch:
                 raise _EndedError(Gone(f"the watch of cluster {member.name} broke: {why}; list again")) from error
 
     async def _events(self, member: Member) -> AsyncGenerator[tuple[str, Object]]:
-        """Until the member ends its stream. Raises ApiError and what a broken connection raises."""
+        """Yield events until the member ends its stream. Raises ApiError or a connection error."""
         wanted = self.wanted
         params = {
             **wanted.params,
@@ -137,16 +139,16 @@ class MergedWatch:
             "resourceVersion": self.seen[member.name],
         }
         head = {"Accept": accept(wanted.view, many=False)}
-        async with asyncio.timeout(ANSWER_SECONDS * 5) as limit:
+        async with asyncio.timeout(RESPONSE_TIMEOUT * 5) as limit:
             async with member.client.stream("GET", wanted.path, params=params, headers=head) as answer:
                 limit.reschedule(None)
                 if answer.status >= 400:
-                    raise ApiError(f"it answered {answer.status}", code=answer.status)
+                    raise ApiError(f"it returned status {answer.status}", code=answer.status)
                 rest = b""
                 async for chunk in answer.content.iter_any():
                     *lines, rest = (rest + chunk).split(b"\n")
                     if len(rest) > _LINE_LIMIT:
-                        raise ConnectionError("it sent an event without end")
+                        raise ConnectionError("it sent an oversized event")
                     for line in lines:
                         if not line.strip():
                             continue
@@ -155,7 +157,7 @@ class MergedWatch:
                             raise ApiError(str(event["object"].get("message")), code=410)
                         yield event["type"], event["object"]
 
-    # Towards the client.
+    # Writing to the client.
 
     async def _event(self, cluster: str, kind: str, obj: Object, version: str) -> None:
         if kind == "BOOKMARK":
@@ -199,7 +201,7 @@ class MergedWatch:
         await self.response.write(orjson.dumps({"type": kind, "object": obj}) + b"\n")
 
 
-def _bookmark(wanted: Wanted, metadata: Object) -> Object:
+def _bookmark(wanted: ListRequest, metadata: Object) -> Object:
     resource: Resource = wanted.resource
     view = wanted.view
     if view.shape == OBJECT:
@@ -213,7 +215,7 @@ def _bookmark(wanted: Wanted, metadata: Object) -> Object:
 
 
 def _version(obj: Object) -> str:
-    """Of an event: the object's, or the one in a Table's only row."""
+    """Return an event's version: that of the object, or of the only row of a Table."""
     if obj.get("kind") == "Table":
         rows = obj.get("rows") or []
         inner: Mapping[str, object] = ((rows[0].get("object") or {}).get("metadata") or {}) if rows else {}

@@ -19,7 +19,7 @@ from federation.controllers.dns.hostnames import Hostnames
 from federation.controllers.dns.member_services import MemberServices
 from federation.controllers.dns.member_view import INGRESSES
 from federation.controllers.dns.record_set_publisher import PublishSettings, RecordSetPublisher, Sources
-from federation.controllers.watch_members import WatchMembers
+from federation.controllers.watch_members import ClusterStatusController
 from federation.dns.providers.choose import ProviderOptions, provider_of
 from federation.dns.providers.provider import Provider, ProviderError
 
@@ -38,7 +38,7 @@ class DnsOptions:
     """Leadership epoch, or None without leader election."""
 
 
-async def run_dns_controller(client: ApiClient, watching: WatchMembers, options: DnsOptions) -> None:
+async def run_dns_controller(client: ApiClient, watching: ClusterStatusController, options: DnsOptions) -> None:
     """Run until cancelled. Raises OptionsError or KeyFileError if the provider options are invalid."""
     kinds = (resources.SERVICES, PLACEMENTS, DNS_POLICIES, CLUSTER_DNS_POLICIES, DNS_RECORD_SETS, INGRESSES)
     own = [Informer(client, kind) for kind in kinds]

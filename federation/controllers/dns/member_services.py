@@ -103,7 +103,7 @@ class MemberServices:
             await self._stop(self._watched.pop(name))
         for name, cluster in present.items():
             await self._sync_watch(name, cluster, clients, tasks)
-        await clients.tidy(present)
+        await clients.close_unused(present)
 
     async def _sync_watch(self, name: str, cluster: Object, clients: MemberClients, tasks: asyncio.TaskGroup) -> None:
         watched = self._watched.get(name)

@@ -18,7 +18,7 @@ from cluster.client.served_kinds import ServedKinds
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError, NotFound
 from federation.dns.addresses import AUTO, NODES, ServiceFacts, facts_of, wants_nodes
-from federation.dns.ways_in import ingress_facts, record_key, route_facts, way_in
+from federation.dns.routes import ingress_facts, record_key, route_facts, route_of
 
 log = logging.getLogger(__name__)
 
@@ -77,7 +77,7 @@ class MemberView:
         """Return the facts for a Service, Ingress or HTTPRoute, or None if they are not known yet."""
         if not self.synced or self._endpoints is None:
             return None
-        found = way_in(key)
+        found = route_of(key)
         if found is not None:
             return self._route_facts(*found)
         service = self._services.get(key)

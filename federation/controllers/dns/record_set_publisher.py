@@ -25,12 +25,12 @@ from federation.api.resources import DNS_RECORD_SETS
 from federation.controllers.dns.record_sets import RecordSets
 from federation.controllers.dns.zone_publisher import ZonePublisher
 from federation.dns.addresses import ServiceFacts
-from federation.dns.endpoints import READY, SUSPECT, FederatedService, MemberFacts, Memory, decide, remembered
+from federation.dns.endpoints import READY, SUSPECT, DnsState, FederatedService, MemberFacts, decide, state_from_records
 from federation.dns.plan import BRAKE_ABOVE
 from federation.dns.policies import DnsPolicy, policy_for
 from federation.dns.providers.provider import Provider
 from federation.dns.recordsets import RecordSet, from_spec
-from federation.dns.ways_in import KINDS, hosts_in, record_key, way_in
+from federation.dns.routes import KINDS, hosts_in, record_key, route_of
 from federation.membership.health import UNREACHABLE
 from federation.membership.remedies import is_without_traffic
 
@@ -94,7 +94,7 @@ class Sources:
 
     def template(self, key: Key) -> Object | None:
         """Return the Service, Ingress or HTTPRoute that a DNSRecordSet belongs to."""
-        match way_in(key):
+        match route_of(key):
             case None:
                 return self.services.get(key)
             case "Ingress", name:
@@ -134,7 +134,7 @@ class RecordSetPublisher:
         self._record_sets = RecordSets(client, in_zone=provider is not None)
         self._zone = ZonePublisher(client, provider, settings.uid) if provider is not None else None
         self._clock = clock
-        self._memory: dict[Key, Memory] = {}
+        self._memory: dict[Key, DnsState] = {}
         self._seen_deleted: set[Key] = set()
         self._brake = (float("-inf"), False)
         """The cached result of the mass-deletion check, as (expiry, result)."""
@@ -221,10 +221,10 @@ class RecordSetPublisher:
         self._seen_deleted.discard(key)
         s = self._sources
         policy = policy_for(service, s.policies.list(key.namespace), s.cluster_policies.list())
-        memory = self._memory.get(key) or remembered(old)
+        memory = self._memory.get(key) or state_from_records(old)
         members = [self._member(name, key, policy, memory) for name in self._clusters_of(key)]
-        hosts = hosts_in(service, self._settings.domain) if way_in(key) else ()
-        if way_in(key) and not hosts:
+        hosts = hosts_in(service, self._settings.domain) if route_of(key) else ()
+        if route_of(key) and not hosts:
             self._memory.pop(key, None)
             return await self._publish(key, old, (), stored)
         name = FederatedService(key.namespace, key.name, self._settings.federation, self._settings.domain, hosts)
@@ -274,7 +274,7 @@ class RecordSetPublisher:
                 found.update((one["name"], None) for one in placement["spec"].get(part) or ())
         return list(found)
 
-    def _member(self, name: str, key: Key, policy: DnsPolicy, memory: Memory) -> MemberFacts:
+    def _member(self, name: str, key: Key, policy: DnsPolicy, memory: DnsState) -> MemberFacts:
         cluster = self._sources.clusters.get(Key("", name))
         if cluster is None:  # the cluster has left, so remove its targets
             return MemberFacts(name, phase="Leaving")
@@ -283,7 +283,7 @@ class RecordSetPublisher:
         answered = name in memory.clusters
         if facts is None and answered and phase in (READY, SUSPECT):
             # The controller or the watch has just started. Keep the published targets until the member reports.
-            return MemberFacts(name, region, zones, phase, *memory.said_of(name), ready=1)
+            return MemberFacts(name, region, zones, phase, *memory.published_for(name), ready=1)
         if facts is None or not (facts.current or answered or phase not in (READY, SUSPECT)):
             return MemberFacts(name, region, zones, phase)
         resolved = tuple(address for hostname in facts.hostnames for address in self._resolve(hostname))

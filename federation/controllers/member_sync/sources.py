@@ -22,7 +22,7 @@ from federation.api.resources import (
     PLACEMENTS,
 )
 from federation.controllers.assignments import clusters_of, references_cluster
-from federation.controllers.templates import RETURN, Change, Templates
+from federation.controllers.templates import MAX_BACKOFF, Change, Templates
 from federation.placement.policies import OverridePolicy, override_policy_of, overrides_for
 
 log = logging.getLogger(__name__)
@@ -195,8 +195,8 @@ class Sources:
 def informers(client: ApiClient) -> dict[str, Informer]:
     """Create the informers that `Sources` needs in addition to templates and Clusters, keyed by argument name."""
     return {
-        "placements": Informer(client, PLACEMENTS, last_backoff=RETURN),
-        "cluster_placements": Informer(client, CLUSTER_PLACEMENTS, last_backoff=RETURN),
-        "overrides": Informer(client, OVERRIDE_POLICIES, last_backoff=RETURN),
-        "cluster_overrides": Informer(client, CLUSTER_OVERRIDE_POLICIES, last_backoff=RETURN),
+        "placements": Informer(client, PLACEMENTS, last_backoff=MAX_BACKOFF),
+        "cluster_placements": Informer(client, CLUSTER_PLACEMENTS, last_backoff=MAX_BACKOFF),
+        "overrides": Informer(client, OVERRIDE_POLICIES, last_backoff=MAX_BACKOFF),
+        "cluster_overrides": Informer(client, CLUSTER_OVERRIDE_POLICIES, last_backoff=MAX_BACKOFF),
     }

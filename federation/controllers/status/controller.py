@@ -1,8 +1,8 @@
 """
-Keeps every template's status: what its members say in its Placement, in the words of the template's own kind.
+Aggregates the member reports in each Placement into the template's own status.
 
-`kubectl rollout status`, `kubectl wait` and `helm --wait` then work as at one cluster. Not here    how several
-statuses become one (federation.placement.status.aggregate).
+This makes `kubectl rollout status`, `kubectl wait` and `helm --wait` work as they do on a single cluster. The
+aggregation logic is in federation.placement.status.aggregate.
 """
 
 import asyncio
@@ -25,12 +25,12 @@ from federation.placement.status.aggregate import SUMMED, Reported, aggregate
 log = logging.getLogger(__name__)
 
 WORKERS = 8
-BEHIND = 2.0  # seconds until a template is taken to be read as new as we wrote it
+CACHE_LAG_SECONDS = 2.0  # seconds after which the cache is expected to include a status write
 APPLIED = "Applied"
 
 
 class StatusController:
-    """`run` in a task. Who made the informers runs them."""
+    """Writes aggregated template statuses. The caller runs the informers."""
 
     def __init__(
         self,
@@ -43,22 +43,22 @@ class StatusController:
     ) -> None:
         self._client, self._templates, self._clusters, self._rules = client, templates, clusters, rules
         self._lost: set[str] = set()
-        """Clusters that do not answer."""
+        """Unreachable clusters."""
         self._placements, self._cluster_placements = placements, cluster_placements
         self._queue: WorkQueue[Ref] = WorkQueue(base_backoff=0.1, max_backoff=30.0)
         self._newest: dict[Ref, Object] = {}
-        """What our last write was answered, until the template is read that new."""
-        self._without: set[tuple[str, str]] = set()
-        """Kinds that have no status of their own to write."""
+        """Response to the last write, kept until the cache catches up."""
+        self._without_status: set[tuple[str, str]] = set()
+        """Kinds without a status subresource."""
 
         self._listeners: list[Callable[[Ref], None]] = []
 
     def listen(self, listener: Callable[[Ref], None]) -> None:
-        """Be told of every status that was written."""
+        """Register a callback for each status write."""
         self._listeners.append(listener)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         await self._templates.wait_synced()
         for informer in (self._placements, self._cluster_placements):
             await informer.wait_synced()
@@ -68,17 +68,17 @@ class StatusController:
         await self._rules.wait_synced()
         self._rules.listen(self._rule_changed)
         self._templates.listen(self._template_changed)
-        await run_workers("template-status", self._queue, self._bring_up_to_date, workers=WORKERS)
+        await run_workers("template-status", self._queue, self._reconcile, workers=WORKERS)
 
     def _placed(self, placement: Object) -> None:
         self._queue.add(ref_of_template(placement))
 
     def _placement_changed(self, old: Object, new: Object) -> None:
-        if _said(old) != _said(new) or old["spec"] != new["spec"]:
+        if _member_entries(old) != _member_entries(new) or old["spec"] != new["spec"]:
             self._queue.add(ref_of_template(new))
 
     def _cluster_changed(self, cluster: Object) -> None:
-        """Who is lost takes its Pods out of every status at once, and who is back brings them."""
+        """Reaggregate immediately when a cluster becomes unreachable or recovers, to drop or restore its Pods."""
         name = cluster["metadata"]["name"]
         if _is_lost(cluster) == (name in self._lost):
             return
@@ -100,13 +100,13 @@ class StatusController:
         if change in (Change.DELETED, Change.MISSING):
             self._newest.pop(ref, None)
         elif change is Change.CHANGED:
-            self._without.discard((ref.group, ref.kind))  # a definition may have one by now
+            self._without_status.discard((ref.group, ref.kind))  # the CRD may have gained a status subresource
             self._queue.add(ref)
 
-    async def _bring_up_to_date(self, ref: Ref) -> None:
+    async def _reconcile(self, ref: Ref) -> None:
         placement = (self._placements if ref.namespace else self._cluster_placements).get(placement_key(ref))
         template, resource = self.template(ref), self._templates.resource_of(ref)
-        if placement is None or template is None or resource is None or (ref.group, ref.kind) in self._without:
+        if placement is None or template is None or resource is None or (ref.group, ref.kind) in self._without_status:
             return
         if placement["spec"]["template"].get("uid") != template["metadata"]["uid"]:
             return  # not planned yet
@@ -123,15 +123,15 @@ class StatusController:
             )
         except NotFound:
             if self.template(ref) is not None:
-                self._without.add((ref.group, ref.kind))
+                self._without_status.add((ref.group, ref.kind))
             return
         self._newest[ref] = answer
         for listener in self._listeners:
             listener(ref)
-        asyncio.get_running_loop().call_later(BEHIND, self.template, ref)
+        asyncio.get_running_loop().call_later(CACHE_LAG_SECONDS, self.template, ref)
 
     def template(self, ref: Ref) -> Object | None:
-        """With our own last write in it, which is forgotten once the template is read that new."""
+        """Return the template, including the controller's last write if the cache does not have it yet."""
         read, newest = self._templates.get(ref), self._newest.get(ref)
         if read is None or newest is None or read["metadata"]["uid"] != newest["metadata"]["uid"]:
             self._newest.pop(ref, None)
@@ -143,7 +143,7 @@ class StatusController:
 
 
 def reports_of(placement: Object, template: Object, lost: Collection[str] = ()) -> list[Reported]:
-    """What every cluster says that is to have it, or keeps it until it is replaced. `lost`: who does not answer."""
+    """Return the reports of all assigned and evicting clusters. `lost` names the unreachable ones."""
     entries = {one["name"]: one for one in (placement.get("status") or {}).get("clusters") or ()}
     metadata = template["metadata"]
     reports = []
@@ -151,22 +151,22 @@ def reports_of(placement: Object, template: Object, lost: Collection[str] = ()) 
     planned = [(one["name"], False) for one in spec.get("clusters") or ()]
     for name, staying in (*planned, *((one["name"], True) for one in spec.get("evicting") or ())):
         entry = entries.get(name, {})
-        ours = entry.get("uid", "") == metadata["uid"]
-        current = ours and entry.get("state") == APPLIED and entry.get("observed") == metadata.get("generation")
-        status = entry.get("status") if ours else None
+        same_uid = entry.get("uid", "") == metadata["uid"]
+        current = same_uid and entry.get("state") == APPLIED and entry.get("observed") == metadata.get("generation")
+        status = entry.get("status") if same_uid else None
         reports.append(Reported(name, status, entry.get("generation") or 0, current, staying, name in lost))
     return reports
 
 
 def _is_lost(cluster: Object) -> bool:
-    """While the federation takes itself to be cut off, nobody is."""
+    """Return whether the cluster is unreachable. No cluster is while the federation is isolated."""
     status = cluster.get("status") or {}
     isolated = any(one["type"] == "Isolated" and one["status"] == "True" for one in status.get("conditions") or ())
     return status.get("phase") == UNREACHABLE and not isolated
 
 
 def changes(before: Object, after: Object) -> Object:
-    """A JSON merge patch from one to the other; empty when they are equal."""
+    """Return the JSON merge patch from `before` to `after`, which is empty if they are equal."""
     patch: Object = {name: None for name in before if name not in after}
     for name, value in after.items():
         old = before.get(name)
@@ -178,10 +178,10 @@ def changes(before: Object, after: Object) -> Object:
     return patch
 
 
-def _said(placement: Object) -> object:
+def _member_entries(placement: Object) -> object:
     return (placement.get("status") or {}).get("clusters")
 
 
 def _version(obj: Object) -> int:
-    """Of an object of our own apiserver, whose versions are numbers."""
+    """Return the resourceVersion, which is numeric on the federation API server."""
     return int(obj["metadata"]["resourceVersion"])

@@ -1,8 +1,4 @@
-"""
-Says of every KindRule whether it counts, and why not.
-
-Not here    what rules are (federation.placement.kind_rules).
-"""
+"""Sets the Accepted condition of each KindRule. The rules are defined in federation.placement.kind_rules."""
 
 import datetime as dt
 
@@ -20,17 +16,17 @@ _MESSAGE = 32_768
 
 
 class KindRuleStatuses:
-    """`run` in a task. Who made the informer and the book runs the former."""
+    """Writes KindRule statuses. The caller runs the informer."""
 
-    def __init__(self, client: ApiClient, informer: Informer, book: KindRuleIndex) -> None:
-        self._client, self._rules, self._book = client, informer, book
+    def __init__(self, client: ApiClient, informer: Informer, index: KindRuleIndex) -> None:
+        self._client, self._rules, self._index = client, informer, index
         self._controller = Controller("kind-rules", self._reconcile, workers=1)
         informer.add_handler(self._changed, lambda _old, new: self._changed(new))
-        book.listen(lambda _kind: self._all_changed())
+        index.listen(lambda _kind: self._all_changed())
 
     async def run(self) -> None:
-        """Until cancelled."""
-        await self._book.wait_synced()
+        """Run until cancelled."""
+        await self._index.wait_synced()
         await self._controller.run()
 
     def _changed(self, rule: Object) -> None:
@@ -44,18 +40,18 @@ class KindRuleStatuses:
         rule = self._rules.get(key)
         if rule is None:
             return
-        found = accepted(rule, self._book.fault(key.name), dt.datetime.now(dt.UTC))
+        found = accepted(rule, self._index.fault(key.name), dt.datetime.now(dt.UTC))
         if found is None:
             return
         body = {"metadata": {"uid": rule["metadata"]["uid"]}, "status": {"conditions": [found]}}
         try:
             await self._client.patch(KIND_RULES, key.name, body, subresource="status")
         except NotFound:
-            return  # it is gone meanwhile
+            return  # the rule was deleted
 
 
 def accepted(rule: Object, fault: str, now: dt.datetime) -> Object | None:
-    """The condition that a rule is to have; None where it has it. Pure."""
+    """Return the desired Accepted condition, or None if it is up to date. Pure."""
     status, reason = ("False", "NotUsable") if fault else ("True", "Usable")
     generation = rule["metadata"].get("generation")
     wanted = {"type": ACCEPTED, "status": status, "reason": reason, "message": fault[:_MESSAGE]}

@@ -1,9 +1,9 @@
 """
-A ReplicaSet beside every Deployment that Helm 3 installed, for Helm alone.
+Maintains a shadow ReplicaSet for each Deployment installed by Helm 3, so that `helm --wait` works.
 
-`helm --wait` of Helm 3 believes a Deployment only once it finds its ReplicaSet, by owner and Pod template, with enough
-ready Pods. Those are in the members, one in each. The one here is written from the Deployment's status, goes nowhere
-(it is labelled local) and is deleted with its Deployment. Helm 4 and kubectl need none.
+Helm 3 considers a Deployment ready only when it finds a ReplicaSet, by owner and Pod template, with enough ready Pods.
+The real ReplicaSets are in the members. The shadow is derived from the Deployment's status, is labelled local so that
+it is not propagated, and is deleted with the Deployment. Helm 4 and kubectl do not need it.
 Source: helm, pkg/kube/ready.go; kubernetes, pkg/controller/deployment/util (GetNewReplicaSet).
 """
 
@@ -28,9 +28,9 @@ from federation.placement.not_propagated import LOCAL
 log = logging.getLogger(__name__)
 
 SHADOW = "federation.hanse.io/shadow"
-"""Label with the value "true" on ReplicaSets that are made here."""
+"""Label, set to "true" on shadow ReplicaSets."""
 RELEASE = "meta.helm.sh/release-name"
-"""Annotation that Helm puts on what it installs."""
+"""Annotation that Helm sets on the objects it installs."""
 HASH = "pod-template-hash"
 WORKERS = 2
 FIRST_BACKOFF = 0.1  # seconds
@@ -38,12 +38,7 @@ _COUNTS = ("replicas", "fullyLabeledReplicas", "readyReplicas", "availableReplic
 
 
 class ShadowReplicaSets:
-    """
-    `run` in a task.
-
-    Args:
-        deployment: what is known of a Deployment at the moment, its status included.
-    """
+    """Reconciles shadow ReplicaSets. `deployment` returns a Deployment with its latest status."""
 
     def __init__(self, client: ApiClient, deployment: Callable[[Ref], Object | None]) -> None:
         self._client, self._deployment = client, deployment
@@ -57,19 +52,19 @@ class ShadowReplicaSets:
             self._queue.add(ref)
 
     def changed(self, ref: Ref) -> None:
-        """A Deployment, or its status, is another one. Others are none of our affairs."""
+        """Enqueue a Deployment whose spec or status changed. Other kinds are ignored."""
         if (ref.group, ref.kind) == ("apps", "Deployment"):
             self._queue.add(ref)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._shadows.run(), name="shadows")
             await self._shadows.wait_synced()
-            work = run_workers("shadow-replica-sets", self._queue, self._bring_up_to_date, workers=WORKERS)
+            work = run_workers("shadow-replica-sets", self._queue, self._reconcile, workers=WORKERS)
             tasks.create_task(work, name="shadows of Deployments")
 
-    async def _bring_up_to_date(self, ref: Ref) -> Requeue | None:
+    async def _reconcile(self, ref: Ref) -> Requeue | None:
         deployment = self._deployment(ref)
         wanted = shadow_of(deployment) if deployment is not None else None
         shadow: Object | None = None
@@ -83,7 +78,7 @@ class ShadowReplicaSets:
         if shadow is None:
             try:
                 shadow = await self._client.create(REPLICA_SETS, wanted)
-            except AlreadyExists:  # read too early
+            except AlreadyExists:  # the cache is behind
                 return Requeue(FIRST_BACKOFF)
         elif shadow["spec"].get("replicas") != wanted["spec"]["replicas"]:
             shadow = await self._patch(shadow, {"spec": {"replicas": wanted["spec"]["replicas"]}})
@@ -105,11 +100,11 @@ class ShadowReplicaSets:
         try:
             await self._client.delete(REPLICA_SETS, metadata["name"], namespace=metadata["namespace"], options=uid)
         except NotFound:
-            log.debug("the shadow %s is gone already", metadata["name"])
+            log.debug("shadow ReplicaSet %s was already deleted", metadata["name"])
 
 
 def shadow_of(deployment: Object) -> Object | None:
-    """The ReplicaSet that a Deployment of Helm's is to have; None for any other one."""
+    """Return the shadow ReplicaSet for a Helm Deployment, or None for any other Deployment."""
     metadata, spec = deployment["metadata"], deployment["spec"]
     if RELEASE not in (metadata.get("annotations") or {}) or metadata.get("deletionTimestamp"):
         return None
@@ -140,7 +135,7 @@ def shadow_of(deployment: Object) -> Object | None:
 
 
 def status_for(deployment: Object, shadow: Object) -> Object:
-    """Only Pods of the present template count, and none before every member has seen it."""
+    """Return the shadow's status. Only Pods of the current template count, once every member has observed it."""
     status = deployment.get("status") or {}
     current = status.get("observedGeneration") == deployment["metadata"].get("generation")
     updated = status.get("updatedReplicas") or 0 if current else 0

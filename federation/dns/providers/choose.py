@@ -1,4 +1,4 @@
-"""Which provider the federation has, by how it was set up. What a provider needs is imported when it is the one."""
+"""Validates the DNS provider options and creates the provider, importing its dependencies only when it is used."""
 
 import importlib.util
 from collections.abc import Callable
@@ -22,23 +22,23 @@ class ProviderOptions:
     servers: tuple[str, ...] = ()
     """RFC 2136: the zone's name servers as ADDRESS or ADDRESS:PORT, its primary first."""
     key_file: Path | None = None
-    """RFC 2136: the TSIG key, as tsig-keygen writes it."""
+    """RFC 2136: the TSIG key file in tsig-keygen format."""
     zone_id: str = ""
-    """Route53: of the hosted zone; empty: the one that is called as the zone is."""
+    """Route 53: the hosted zone ID. If empty, the zone is looked up by name."""
     private: bool = False
-    """Route53: of zones of that name, the private one."""
+    """Route 53: select the private zone with that name."""
     credentials_file: Path | None = None
-    """Route53: as AWS tools have it, the profile `default`; None: whatever boto3 finds."""
+    """Route 53: an AWS credentials file with the profile `default`. None uses boto3's credential chain."""
 
 
 class OptionsError(ValueError):
-    """What was given for the provider cannot be used. Says what and what to give."""
+    """The provider options are invalid. The message explains how to correct them."""
 
 
 def check_options(options: ProviderOptions) -> None:
-    """Raises OptionsError, KeyFileError."""
+    """Validate the options. Raises OptionsError or KeyFileError."""
     if options.kind not in PROVIDERS:
-        raise OptionsError(f"{options.kind!r} is no DNS provider; there are {', '.join(PROVIDERS)}")
+        raise OptionsError(f"unknown DNS provider {options.kind!r}; expected one of {', '.join(PROVIDERS)}")
     if options.kind != ROUTE53 and (options.zone_id or options.private):
         raise OptionsError("--dns-zone-id and --dns-private-zone belong to the DNS provider route53")
     if options.kind != ROUTE53 and options.credentials_file:
@@ -58,13 +58,10 @@ def check_options(options: ProviderOptions) -> None:
 
 def provider_of(options: ProviderOptions, federation: str, epoch: int | None) -> Provider | None:
     """
-    None: the federation's own name server answers, and there is nothing to bring anywhere.
+    Create the provider, or return None for the embedded name server.
 
-    Args:
-        federation: our UID.
-        epoch: of our leadership; None: nobody else ever leads.
-
-    Raises OptionsError, KeyFileError.
+    `federation` is the federation's UID. `epoch` is the leadership epoch, or None without leader election. Raises
+    OptionsError or KeyFileError.
     """
     check_options(options)
     if options.kind == RFC2136:
@@ -72,7 +69,7 @@ def provider_of(options: ProviderOptions, federation: str, epoch: int | None) ->
         from federation.dns.providers.rfc2136 import Rfc2136Provider, Rfc2136Settings
 
         servers = tuple(Server(*split_server(server)) for server in options.servers)
-        settings = Rfc2136Settings(servers, options.zone, _kept(_key_file(options)), federation, epoch)
+        settings = Rfc2136Settings(servers, options.zone, _key_loader(_key_file(options)), federation, epoch)
         return Rfc2136Provider(settings)
     if options.kind == ROUTE53:
         from federation.dns.providers.route53 import Route53Provider, Route53Settings
@@ -91,18 +88,18 @@ def _key_file(options: ProviderOptions) -> Path:
 
 
 def split_server(text: str) -> tuple[str, int]:
-    """(address, port) of `192.0.2.1`, `192.0.2.1:53`, `2001:db8::1`, `[2001:db8::1]:53`. Raises OptionsError."""
+    """Parse `192.0.2.1`, `192.0.2.1:53`, `2001:db8::1` or `[2001:db8::1]:53`. Raises OptionsError."""
     try:
         found = read_secondary(text)
         if found.name:
             raise ValueError(f"{text!r} has a name in front of the address")
     except ValueError as error:
-        raise OptionsError(f"that is no DNS server: {error}") from error
+        raise OptionsError(f"invalid DNS server: {error}") from error
     return found.address, found.port
 
 
-def _kept(path: Path) -> Callable[[], TsigSecret]:
-    """Reads the key anew when the file is another one."""
+def _key_loader(path: Path) -> Callable[[], TsigSecret]:
+    """Return a function that reads the key and reloads it when the file changes."""
     known: tuple[tuple[int, int], TsigSecret] | None = None
 
     def read() -> TsigSecret:

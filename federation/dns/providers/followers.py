@@ -1,8 +1,8 @@
 """
-Name servers that copy a zone from its primary: whether they have the zone, and how long changes take to reach them.
+Monitors a zone's secondary name servers: whether they serve the zone, and how long changes take to reach them.
 
-A change counts as done when the primary has it; one that a follower does not show is told, because half of the
-world may be asking there.
+A change is complete once the primary has it. A secondary that does not show it is logged, because many clients may be
+querying that server.
 """
 
 import asyncio
@@ -21,21 +21,21 @@ import dns.rdatatype
 
 from cluster.client.metrics import Gauge
 from cluster.process.cancellation import remember_cancelling
-from federation.dns.ownership import nobodys_name
+from federation.dns.ownership import unused_sibling_name
 from federation.dns.plan import content
 from federation.dns.recordsets import Group, RecordSet, Target
 
 log = logging.getLogger(__name__)
 
-LAG = Gauge("federation_dns_secondary_lag_seconds", "Of the last change looked at, by name server.", ("server",))
-TIMEOUT = 2.0  # seconds a question
-FIRST_LOOK, LAST_LOOK = 0.05, 1.0  # seconds between looks
-PATIENCE = 15.0  # seconds until a change that does not show is told; the SOA's refresh may take much longer
+LAG = Gauge("federation_dns_secondary_lag_seconds", "Propagation delay of the last checked change.", ("server",))
+TIMEOUT = 2.0  # seconds per query
+FIRST_POLL, MAX_POLL = 0.05, 1.0  # initial and maximum seconds between polls
+LAG_WARNING_SECONDS = 15.0  # seconds before a missing change is logged; the SOA refresh interval may be much longer
 TYPES = ("A", "AAAA", "CNAME")
 
 
 class Server(NamedTuple):
-    """By IP address."""
+    """A name server, identified by IP address."""
 
     address: str
     port: int = 53
@@ -45,7 +45,7 @@ class Server(NamedTuple):
 
 
 class Followers:
-    """`run` in a task. Of changes that come faster than they are looked at, the last of a name counts."""
+    """Polls secondaries for changes. If changes arrive faster than they are checked, the latest per name is used."""
 
     def __init__(self, servers: Sequence[Server]) -> None:
         self._servers = servers
@@ -53,8 +53,8 @@ class Followers:
         self._wake = asyncio.Event()
 
     async def check(self, zone: dns.name.Name) -> Sequence[str]:
-        """Doubts, in words."""
-        answers = await asyncio.gather(*(_ask(server, zone.to_text(), "SOA") for server in self._servers))
+        """Return a warning for each secondary that does not serve the zone."""
+        answers = await asyncio.gather(*(_query(server, zone.to_text(), "SOA") for server in self._servers))
         return [
             f"{server} does not answer for {zone}: {why or 'it has no SOA there'}"
             for server, (why, values) in zip(self._servers, answers, strict=True)
@@ -62,35 +62,35 @@ class Followers:
         ]
 
     def expect(self, name: str, group: Group) -> None:
-        """The primary has this now."""
+        """Record that the primary now has these records."""
         if self._servers:
             self._expected[name] = (group, time.monotonic())
             self._wake.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         while True:
             await self._wake.wait()
             while self._expected:
                 name = next(iter(self._expected))
                 looked_for = self._expected[name]
-                await asyncio.gather(*(self._look(server, name) for server in self._servers))
+                await asyncio.gather(*(self._wait_for_change(server, name) for server in self._servers))
                 if self._expected[name] is looked_for:
                     del self._expected[name]
             self._wake.clear()
 
-    async def _look(self, server: Server, name: str) -> None:
-        pause = FIRST_LOOK
+    async def _wait_for_change(self, server: Server, name: str) -> None:
+        pause = FIRST_POLL
         while True:
             group, since = self._expected[name]
             why, shown = await _group(server, name)
-            if shown and not group and content(shown) == content((await _group(server, nobodys_name(name)))[1]):
-                shown = {}  # a wildcard's
+            if shown and not group and content(shown) == content((await _group(server, unused_sibling_name(name)))[1]):
+                shown = {}  # the records come from a wildcard
             waited = time.monotonic() - since
             if not why and content(shown) == content(group):
                 LAG.set(waited, str(server))
                 return
-            if waited >= PATIENCE:
+            if waited >= LAG_WARNING_SECONDS:
                 LAG.set(waited, str(server))
                 log.warning(
                     "%s does not show the change of %s after %.0f s: %s",
@@ -101,13 +101,13 @@ class Followers:
                 )
                 return
             await asyncio.sleep(pause)
-            pause = min(2 * pause, LAST_LOOK)
+            pause = min(2 * pause, MAX_POLL)
 
 
 async def _group(server: Server, name: str) -> tuple[str, Group]:
     found: Group = {}
     for rtype in TYPES:
-        why, records = await _ask(server, name, rtype)
+        why, records = await _query(server, name, rtype)
         if why:
             return why, {}
         if records:
@@ -115,8 +115,8 @@ async def _group(server: Server, name: str) -> tuple[str, Group]:
     return "", found
 
 
-async def _ask(server: Server, name: str, rtype: str) -> tuple[str, list[tuple[int, str]]]:
-    """(why not, (TTL, value) at exactly this name)."""
+async def _query(server: Server, name: str, rtype: str) -> tuple[str, list[tuple[int, str]]]:
+    """Query one server. Return an error message (empty on success) and the (TTL, value) pairs of exactly this name."""
     query = dns.message.make_query(name, rtype, flags=0)
     try:
         answer, _ = await remember_cancelling(

@@ -1,4 +1,4 @@
-"""What every DNS provider can do. Providers know nothing of each other, of Kubernetes or of why a change is made."""
+"""The DNS provider interface. Providers are independent of each other and of Kubernetes."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
@@ -8,36 +8,36 @@ from federation.dns.recordsets import Group
 
 
 class ProviderError(Exception):
-    """The provider cannot be reached, or refuses for a reason that concerns the whole zone. Says what to do."""
+    """The provider is unreachable or rejects requests for the entire zone. The message includes the next step."""
 
 
 class Provider(Protocol):
     def express(self, group: Group) -> Group:
-        """What of it this provider can have in a zone; that is what is compared with what is there."""
+        """Return the part of a group that this provider can represent, for comparison with the zone."""
 
     def omitted(self, group: Group) -> str:
-        """What a user asked for and `express` leaves away for a reason that lies in their addresses; else empty."""
+        """Describe requested features that `express` drops because of the addresses. Empty if there are none."""
 
     async def check(self) -> Sequence[str]:
         """
-        What is doubtful about the zone and the way to it, in words; nothing when all is well.
+        Return warnings about the zone and the connection to it.
 
-        Raises ProviderError when nothing could be changed there.
+        Raises ProviderError if the zone cannot be updated at all.
         """
 
     async def observe(self, names: Iterable[str]) -> Mapping[str, Observed]:
         """
-        What the zone has at these names; names without anything are left away.
+        Return the zone's records for these names, omitting names without any.
 
-        Raises ProviderError: nothing may be concluded then, least of all that names are free.
+        Raises ProviderError, after which the caller must not assume that any name is free.
         """
 
     async def apply(self, changes: Iterable[Change]) -> Mapping[str, str]:
         """
-        Carry changes out, each name atomically. Returns name -> why its change was refused or did not show.
+        Apply the changes, atomically per name. Return the reason for each name that was rejected or did not change.
 
         Raises ProviderError.
         """
 
     async def run(self) -> None:
-        """What there is to do besides, until cancelled."""
+        """Run the provider's background work until cancelled."""

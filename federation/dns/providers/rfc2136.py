@@ -1,12 +1,14 @@
 """
-A zone on any server that takes dynamic updates with a TSIG key (BIND, Knot, PowerDNS; Windows signs by Kerberos alone).
+DNS provider for servers that accept TSIG-signed dynamic updates (BIND, Knot, PowerDNS; Windows requires Kerberos).
 
-One message a name: prerequisites, the swap and the owner record are carried out as one unit or not at all, so that
-nobody sees a name without records between two contents, and two writers cannot both win. Over TCP, TSIG signed.
-Whoever was replaced as leader is fenced by the generation in the owner record, which also spoils replayed messages.
-What a wildcard answers at a name is no record there: whether the name is free, the prerequisites decide.
-A server ignores a CNAME that is added beside other data, and data beside a CNAME, silently: hence deleting and adding
-in one message, and reading back. Source: RFC 2136 (§2.4 prerequisites), RFC 8945 (TSIG), RFC 4592 (wildcards).
+Each name is updated in one TSIG-signed TCP message. Its prerequisites, record swap and owner record apply atomically,
+so the name is never empty in between and two writers cannot both succeed. The generation in the owner record fences
+replaced leaders and defeats replays. Wildcard matches do not count as records; the prerequisites determine whether a
+name is free.
+
+Servers silently ignore a CNAME added next to other data, and vice versa, so the provider deletes and adds in one
+message and reads the result back.
+Source: RFC 2136 (§2.4 prerequisites), RFC 8945 (TSIG), RFC 4592 (wildcards).
 """
 
 import asyncio
@@ -26,15 +28,15 @@ import dns.update
 
 from cluster.process.cancellation import remember_cancelling
 from federation.dns.key_files import KeyFileError, TsigSecret
-from federation.dns.ownership import Owner, next_generation, nobodys_name, owner_name, read_owner
+from federation.dns.ownership import Owner, next_generation, owner_name, read_owner, unused_sibling_name
 from federation.dns.plan import Change, Observed, content
 from federation.dns.providers.followers import Followers, Server
 from federation.dns.providers.provider import ProviderError
 from federation.dns.recordsets import Group, RecordSet, Target
 
-TIMEOUT = 5.0  # seconds an exchange
-MAX_SKEW = 60.0  # seconds between clocks from which on an operator is told
-IN_FLIGHT = 4  # connections at a time
+TIMEOUT = 5.0  # seconds per exchange
+MAX_SKEW = 60.0  # seconds of clock skew that trigger a warning
+IN_FLIGHT = 4  # concurrent connections
 OWNER_TTL = 60  # seconds
 MANAGED = ("A", "AAAA", "CNAME")
 _LOST_RACE = (dns.rcode.YXDOMAIN, dns.rcode.YXRRSET, dns.rcode.NXRRSET, dns.rcode.NXDOMAIN)
@@ -50,14 +52,14 @@ ALGORITHMS = {
 @dataclass(frozen=True, slots=True)
 class Rfc2136Settings:
     servers: tuple[Server, ...]
-    """By IP address. The first is the primary, which is changed; the others follow it, and are looked at."""
+    """The first server is the primary and receives updates. The others are secondaries and are only monitored."""
     zone: str
     key: Callable[[], TsigSecret]
-    """Asked each time, so that a key can be replaced while we run. Raises KeyFileError."""
+    """Called for each message, so that the key can be rotated at runtime. Raises KeyFileError."""
     federation: str
-    """Our UID: whose the owner records say names are."""
+    """The federation's UID, written to owner records."""
     epoch: int | None
-    """Of our leadership; grows with every new leader. None: nobody else ever leads."""
+    """Leadership epoch, which increases with each new leader. None without leader election."""
 
 
 class Rfc2136Provider:
@@ -68,7 +70,7 @@ class Rfc2136Provider:
         self._followers = Followers(settings.servers[1:])
 
     def express(self, group: Group) -> Group:
-        """See Provider. Values alone: a server that copies zones knows neither weights nor where clients are."""
+        """Keep only the values. Standard name servers support neither weights nor client locations."""
         return {rtype: RecordSet(record.name, rtype, record.ttl, _values(record)) for rtype, record in group.items()}
 
     def omitted(self, group: Group) -> str:
@@ -76,7 +78,7 @@ class Rfc2136Provider:
         return ""
 
     async def check(self) -> Sequence[str]:
-        """See Provider. Whether the key is known, the zone is there, clocks agree, and the others have the zone."""
+        """Check the key, the zone, the clock skew and the secondaries."""
         query = dns.message.make_query(self._zone, "SOA", flags=0)
         query.use_tsig(self._key())
         answer = await self._exchange(query)
@@ -85,27 +87,27 @@ class Rfc2136Provider:
             raise ProviderError(
                 f"{self._primary} answers {what} for the SOA of {self._zone}: is it the zone's primary?"
             )
-        doubts = list(await self._followers.check(self._zone))
+        warnings = list(await self._followers.check(self._zone))
         signed = answer.tsig[0].time_signed if answer.tsig else time.time()
         if abs(skew := signed - time.time()) >= MAX_SKEW:
-            doubts.append(
-                f"the clock of {self._primary} is {skew:+.0f} s off ours; from 300 s on it refuses every change: "
-                "set the clocks by NTP"
+            warnings.append(
+                f"the clock of {self._primary} is {skew:+.0f} s off; at 300 s it rejects all updates: "
+                "synchronize the clocks with NTP"
             )
-        return doubts
+        return warnings
 
     async def run(self) -> None:
-        """See Provider. Watches the servers that follow the primary."""
+        """Monitor the secondaries."""
         await self._followers.run()
 
     async def observe(self, names: Iterable[str]) -> Mapping[str, Observed]:
-        """See Provider. Asks the primary, signed, one name after the other over a few connections."""
+        """Read the names from the primary with signed queries over a few connections."""
         wanted = list(dict.fromkeys(names))
         found = await asyncio.gather(*(self._observe(name) for name in wanted))
         return {name: one for name, one in zip(wanted, found, strict=True) if one.group or one.owner}
 
     async def apply(self, changes: Iterable[Change]) -> Mapping[str, str]:
-        """See Provider. One name that is refused does not keep the others."""
+        """Apply the changes. A rejected name does not block the others."""
         ordered = list(changes)
         results = await asyncio.gather(*(self._apply(change) for change in ordered))
         return {change.name: why for change, why in zip(ordered, results, strict=True) if why}
@@ -123,41 +125,41 @@ class Rfc2136Provider:
         owner = Owner(self._settings.federation, generation, change.obj)
         answer = await self._exchange(update_message(self._zone, change, before, owner, self._key()))
         if answer.rcode() in _LOST_RACE:
-            return f"{change.name} is not ours, or was changed meanwhile ({dns.rcode.to_text(answer.rcode())})"
+            return f"{change.name} has another owner or was changed concurrently ({dns.rcode.to_text(answer.rcode())})"
         if answer.rcode() != dns.rcode.NOERROR:
             return f"the server refused to change {change.name}: {dns.rcode.to_text(answer.rcode())}"
         return await self._verify(change, owner)
 
     async def _verify(self, change: Change, owner: Owner) -> str:
-        """What is there now has to be what was sent: servers skip impossible updates without an error."""
+        """Read the name back, because servers skip impossible updates without an error."""
         now = await self._observe(change.name)
         if content(now.group) == content(change.after) and now.owner == (owner if change.after else None):
             self._followers.expect(change.name, change.after)
             return ""
         if now.owner is not None and now.owner.generation > owner.generation:
-            return ""  # somebody went on from ours
-        return f"the server took the change of {change.name} but answers something else; it has to be looked at there"
+            return ""  # a later write has superseded this one
+        return f"the server accepted the change to {change.name} but returns different records; check the server"
 
     async def _observe(self, name: str) -> Observed:
         group = await self._group(name)
-        _, texts = await self._ask(owner_name(name), "TXT")
+        _, texts = await self._query(owner_name(name), "TXT")
         owner = next((owner for text in texts if (owner := read_owner(text))), None)
-        if group and owner is None and content(group) == content(await self._group(nobodys_name(name))):
+        if group and owner is None and content(group) == content(await self._group(unused_sibling_name(name))):
             return Observed({}, None)
         return Observed(group, owner)
 
     async def _group(self, name: str) -> Group:
         group: Group = {}
         for rtype in MANAGED:
-            ttl, values = await self._ask(name, rtype)
+            ttl, values = await self._query(name, rtype)
             if values:
                 group[rtype] = RecordSet(name, rtype, ttl, tuple(map(Target, values)))
                 if rtype == "CNAME":
                     break
         return group
 
-    async def _ask(self, name: str, rtype: str) -> tuple[int, list[str]]:
-        """(TTL, values) at exactly this name."""
+    async def _query(self, name: str, rtype: str) -> tuple[int, list[str]]:
+        """Return the TTL and values of exactly this name."""
         query = dns.message.make_query(name, rtype, flags=0)
         query.use_tsig(self._key())
         answer = await self._exchange(query)
@@ -176,22 +178,24 @@ class Rfc2136Provider:
         return rrset.ttl, [rdata.to_text().rstrip(".") for rdata in rrset]
 
     async def _exchange(self, message: dns.message.Message) -> dns.message.Message:
-        """Raises ProviderError when there is no signed answer."""
+        """Send a message to the primary. Raises ProviderError if there is no signed response."""
         try:
             async with self._slots:
                 answer = await remember_cancelling(
                     dns.asyncquery.tcp(message, self._primary.address, timeout=TIMEOUT, port=self._primary.port)
                 )
         except dns.tsig.PeerBadTime as error:
-            raise ProviderError(f"{self._primary} refuses our clock: it is over 300 s off; set it by NTP") from error
+            raise ProviderError(f"{self._primary} rejects the request: clock skew exceeds 300 s; use NTP") from error
         except (dns.tsig.PeerBadKey, dns.tsig.PeerBadSignature) as error:
             raise ProviderError(
-                f"{self._primary} does not accept key {message.keyname}: give the name, algorithm and secret it knows"
+                f"{self._primary} does not accept key {message.keyname}: check the key's name, algorithm and secret"
             ) from error
         except (OSError, EOFError, dns.exception.DNSException) as error:
             raise ProviderError(f"{self._primary}: {type(error).__name__}: {error}".rstrip(": ")) from error
         if not answer.had_tsig:
-            raise ProviderError(f"{self._primary} does not sign its answers: does it know key {message.keyname}?")
+            raise ProviderError(
+                f"{self._primary} does not sign its responses: is it configured with key {message.keyname}?"
+            )
         return answer
 
     @property
@@ -199,7 +203,7 @@ class Rfc2136Provider:
         return self._settings.servers[0]
 
     def _key(self) -> dns.tsig.Key:
-        """Raises ProviderError."""
+        """Load the TSIG key. Raises ProviderError."""
         try:
             key = self._settings.key()
         except KeyFileError as error:
@@ -215,9 +219,9 @@ def update_message(
     zone: dns.name.Name, change: Change, before: Owner | None, owner: Owner, key: dns.tsig.Key | None = None
 ) -> dns.update.UpdateMessage:
     """
-    One name's change, with what has to be true for it.
+    Build the update for one name, with its prerequisites.
 
-    A new name has to be free, its owner record too; else the owner record has to be the very one that was observed.
+    A new name and its owner record must be unused. Otherwise the owner record must match the observed one.
     """
     name, owned_by = dns.name.from_text(change.name), dns.name.from_text(owner_name(change.name))
     message = dns.update.UpdateMessage(zone, keyring=key)

@@ -1,10 +1,9 @@
 """
-A hosted zone of Amazon Route53.
+DNS provider for an Amazon Route 53 hosted zone.
 
-A batch is carried out as one unit or not at all. A name's old sets are deleted with the exact values that were seen,
-and made anew in the same batch, its owner record too: a name that somebody else made or changed meanwhile fails the
-batch and stays as it is, as does one that a later leader has written. Nobody sees the name without records.
-Not here    how records look there (route53_records), the calls (route53_api).
+A change batch is atomic. A name's old record sets, including its owner record, are deleted by their exact observed
+values and recreated in the same batch, so the name is never empty. If another client or a later leader changed the
+name, the batch fails and changes nothing. See route53_records for the record format and route53_api for the calls.
 """
 
 import asyncio
@@ -30,32 +29,32 @@ log = logging.getLogger(__name__)
 
 OWNER_TTL = 60  # seconds
 MAX_RECORDS, MAX_CHARACTERS = 1000, 32_000
-"""Of one batch: records, and characters of all values."""
-KEPT = 30.0  # seconds that what the zone has is believed; a wrong belief fails the batch, and is asked for anew
-SYNC_LOOK, SYNC_PATIENCE = 2.0, 120.0  # seconds between looks whether a change is everywhere; until an operator is told
+"""Limits per batch: number of records, and total characters of their values."""
+CACHE_SECONDS = 30.0  # seconds to cache the zone; a stale cache fails the batch and is then refreshed
+SYNC_POLL_SECONDS, SYNC_TIMEOUT = 2.0, 120.0  # seconds between polls of a change's status, and before a warning
 _NO_CHECK, _REFERENCE_USED = "NoSuchHealthCheck", "HealthCheckAlreadyExists"
-LAG = Gauge("federation_dns_route53_sync_seconds", "Until the last change was on all of Route53's servers.")
+LAG = Gauge("federation_dns_route53_sync_seconds", "Time for the last change to reach all Route 53 servers.")
 
 
 @dataclass(frozen=True, slots=True)
 class Route53Settings:
     zone: str
     federation: str
-    """Our UID."""
+    """The federation's UID."""
     epoch: int | None
-    """Of our leadership; None: nobody else ever leads."""
+    """Leadership epoch, or None without leader election."""
     zone_id: str = ""
-    """Empty: the zone of that name."""
+    """If empty, the zone is looked up by name."""
     private: bool = False
     pace: float = PACE
     """Seconds between calls."""
     credentials_file: Path | None = None
-    """None: whatever boto3 finds."""
+    """None uses boto3's credential chain."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Work:
-    """One name's change, as the API wants it."""
+    """The change to one name, in API form."""
 
     change: Change
     before: tuple[Set, ...]
@@ -73,12 +72,12 @@ class _Work:
 
 
 class Check(NamedTuple):
-    """A health check as it was made."""
+    """A Route 53 health check."""
 
     address: str
     how: HealthCheck
     host: str = ""
-    """Which site is asked for; TCP knows none."""
+    """The Host header. Empty for TCP."""
 
 
 class Route53Provider:
@@ -87,9 +86,9 @@ class Route53Provider:
         self._api = Route53Api(settings.pace, settings.credentials_file)
         self._zone_id = settings.zone_id
         self._sets: dict[str, list[Set]] = {}
-        """Name -> what the zone has there."""
+        """The cached record sets by name."""
         self._until = 0.0
-        """When that has to be asked for anew."""
+        """When the cache expires."""
         self._checks: dict[str, Check] = {}
         self._busy = asyncio.Lock()
         self._unsynced: asyncio.Queue[tuple[str, float]] = asyncio.Queue()
@@ -101,10 +100,10 @@ class Route53Provider:
     def omitted(self, group: Group) -> str:
         """See Provider."""
         found = records.unchecked(group)
-        return f"Route53 checks no private addresses, and takes these for healthy: {', '.join(found)}" if found else ""
+        return f"Route53 checks no private addresses, and treats these as healthy: {', '.join(found)}" if found else ""
 
     async def check(self) -> Sequence[str]:
-        """See Provider. Whether the zone is there and may be read."""
+        """Check that the zone exists and is readable."""
         zone = await self._api.call("get_hosted_zone", Id=await self._zone())
         name = zone["HostedZone"]["Name"].rstrip(".")
         if name != self._settings.zone:
@@ -119,25 +118,25 @@ class Route53Provider:
         kind = "private" if self._settings.private else "public"
         if len(wanted) != 1:
             ids = ", ".join(one["Id"].removeprefix("/hostedzone/") for one in wanted) or "none"
-            raise ProviderError(f"Route53 has these {kind} zones {self._settings.zone}: {ids}; name one by its id")
+            raise ProviderError(f"Route53 has these {kind} zones {self._settings.zone}: {ids}; select one by its ID")
         self._zone_id = wanted[0]["Id"].removeprefix("/hostedzone/")
         return self._zone_id
 
     async def observe(self, names: Iterable[str]) -> Mapping[str, Observed]:
         """See Provider."""
         async with self._busy:
-            await self._look()
+            await self._refresh_cache()
             found = {name: await self._observed(name) for name in dict.fromkeys(names)}
         return {name: one for name, one in found.items() if one.group or one.owner}
 
-    async def _look(self) -> None:
+    async def _refresh_cache(self) -> None:
         if time.monotonic() < self._until:
             return
         started, sets = time.monotonic(), dict[str, list[Set]]()
         async for one in self._api.record_sets(await self._zone()):
             sets.setdefault(records.name_of(one), []).append(one)
-        # A zone that takes long to list is not listed all the time.
-        self._sets, self._until = sets, time.monotonic() + max(KEPT, 10 * (time.monotonic() - started))
+        # Cache a zone for longer if it is slow to list.
+        self._sets, self._until = sets, time.monotonic() + max(CACHE_SECONDS, 10 * (time.monotonic() - started))
 
     async def _observed(self, name: str) -> Observed:
         for one in self._sets.get(name, ()):
@@ -161,10 +160,10 @@ class Route53Provider:
         return next((owner for text in texts if (owner := read_owner(text))), None)
 
     async def apply(self, changes: Iterable[Change]) -> Mapping[str, str]:
-        """See Provider. Names share batches; of a batch that is rejected each is tried alone."""
+        """Apply the changes in shared batches. If a batch is rejected, each of its names is retried alone."""
         refused: dict[str, str] = {}
         async with self._busy:
-            await self._look()
+            await self._refresh_cache()
             work = []
             for change in changes:
                 found = await self._prepare(change)
@@ -173,11 +172,11 @@ class Route53Provider:
                 else:
                     work.append(found)
             for batch in _batches(work):
-                refused.update(await self._carry_out(batch))
+                refused.update(await self._submit(batch))
         return refused
 
     async def _prepare(self, change: Change) -> _Work | str:
-        """The API's words for it, or why it must not be done."""
+        """Convert a change to API form, or return why it is not allowed."""
         name, settings = change.name, self._settings
         if not name.endswith(f".{settings.zone}"):
             return f"{name} is not a name inside the zone {settings.zone}"
@@ -190,9 +189,9 @@ class Route53Provider:
         old = [one for one in self._sets.get(name, ()) if one["Type"] in records.MANAGED]
         marks = [one for one in self._sets.get(owner_name(name), ()) if one["Type"] == "TXT"]
         if before is None and (old or marks):
-            return f"{name} is not ours"
+            return f"{name} has another owner"
         if before is not None and self._owner(name) != before:
-            return f"{name} was changed meanwhile"
+            return f"{name} was changed concurrently"
         after: list[Set] = []
         if change.after:
             group = records.expressible(change.after)
@@ -202,7 +201,7 @@ class Route53Provider:
             after.append({"Name": f"{owner_name(name)}.", "Type": "TXT", "TTL": OWNER_TTL, "ResourceRecords": value})
         return _Work(change, (*old, *marks), tuple(after))
 
-    async def _carry_out(self, batch: Sequence[_Work]) -> dict[str, str]:
+    async def _submit(self, batch: Sequence[_Work]) -> dict[str, str]:
         changes = [one for work in batch for one in work.changes]
         try:
             answer = await self._api.call(
@@ -215,11 +214,11 @@ class Route53Provider:
                 name = batch[0].change.name
                 await self._delete_checks(batch[0].after, batch[0].before)
                 if rejected.lost_race:
-                    return {name: f"{name} is not ours, or was changed meanwhile ({rejected})"}
-                return {name: f"Route53 does not take the records of {name}: {rejected}"}
+                    return {name: f"{name} has another owner or was changed concurrently ({rejected})"}
+                return {name: f"Route53 rejected the records of {name}: {rejected}"}
             refused: dict[str, str] = {}
             for work in batch:
-                refused.update(await self._carry_out([work]))
+                refused.update(await self._submit([work]))
             return refused
         self._unsynced.put_nowait((answer["ChangeInfo"]["Id"], time.monotonic()))
         for work in batch:
@@ -231,7 +230,7 @@ class Route53Provider:
         return {}
 
     async def _make_checks(self, name: str, group: Group, old: Sequence[Set], generation: int) -> dict[str, str]:
-        """Cluster -> id; those that are there already are kept."""
+        """Return the health check ID for each cluster, reusing existing checks."""
         present = [str(one.get("HealthCheckId")) for one in old]
         there = {self._checks[identity]: identity for identity in present if identity in self._checks}
         found = {}
@@ -246,9 +245,10 @@ class Route53Provider:
 
     async def _make_check(self, check: Check, reference: str) -> str:
         """
-        Its id. One that is made twice is one, by its reference, so that none is left over when we end in between.
+        Create a health check and return its ID.
 
-        But the reference of a check that was deleted is used up for days: then another one is as good.
+        The caller reference makes this idempotent, so a crash leaks no check. The reference of a deleted check is
+        unusable for days, in which case a random one is used.
         """
         for one in (reference, uuid.uuid4().hex):
             try:
@@ -262,34 +262,34 @@ class Route53Provider:
         raise AssertionError("unreachable")
 
     async def _delete_checks(self, of: Iterable[Set], but: Iterable[Set]) -> None:
-        """Those that the first sets name, and not the others."""
+        """Delete the health checks that the first sets reference and the second do not."""
         unused, used = ({one.get("HealthCheckId") for one in sets} for sets in (of, but))
         for identity in unused - used - {None}:
             try:
                 await self._api.call("delete_health_check", HealthCheckId=identity)
             except ProviderError as error:
                 if getattr(error, "code", "") != _NO_CHECK:
-                    log.warning("health check %s stays: %s", identity, error)
+                    log.warning("cannot delete health check %s: %s", identity, error)
             self._checks.pop(str(identity), None)
 
     async def run(self) -> None:
-        """See Provider. Looks when changes have reached all of Route53's servers."""
+        """Poll until changes have reached all Route 53 servers."""
         while True:
             identity, since = await self._unsynced.get()
             while True:
                 try:
                     status = (await self._api.call("get_change", Id=identity))["ChangeInfo"]["Status"]
                 except ProviderError as error:
-                    log.warning("whether a change is on all servers is not known: %s", error)
+                    log.warning("cannot read the status of a change: %s", error)
                     break
                 waited = time.monotonic() - since
                 LAG.set(waited)
                 if status == "INSYNC":
                     break
-                if waited >= SYNC_PATIENCE:
-                    log.warning("Route53 has not brought change %s to all servers after %.0f s", identity, waited)
+                if waited >= SYNC_TIMEOUT:
+                    log.warning("Route53 has not propagated change %s to all servers after %.0f s", identity, waited)
                     break
-                await asyncio.sleep(SYNC_LOOK)
+                await asyncio.sleep(SYNC_POLL_SECONDS)
 
 
 def _batches(work: Sequence[_Work]) -> list[list[_Work]]:

@@ -1,8 +1,8 @@
 """
-The calls of Route53 that are needed, one after the other: AWS gives an account five a second.
+The required Route 53 API calls, paced to AWS's limit of five requests per second per account.
 
-boto3 is asked in a thread. Credentials come from a file that is followed while it changes, or else from boto3's own
-chain (environment, shared files, the instance's role).
+boto3 runs in a thread. Credentials come from a file, which is reloaded when it changes, or from boto3's credential
+chain (environment, shared files, instance role).
 """
 
 import asyncio
@@ -21,24 +21,30 @@ from cluster import text_file
 from federation.dns.providers.provider import ProviderError
 
 PACE = 0.2  # seconds between calls
-TRIES, FIRST_PAUSE = 6, 0.5  # of a call that is throttled; seconds, doubling
+TRIES, FIRST_PAUSE = 6, 0.5  # attempts for a throttled call, and the initial delay in seconds, which doubles
 PAGE = "300"
-_OTHERWISE = ("already exists", "was not found", "do not match", "other RRSets exist", "conflicts with other records")
-"""Of the texts of InvalidChangeBatch: a record is there, is not there, or is another one."""
+_CONFLICT_MESSAGES = (
+    "already exists",
+    "was not found",
+    "do not match",
+    "other RRSets exist",
+    "conflicts with other records",
+)
+"""InvalidChangeBatch messages that mean a record exists, is missing or differs."""
 _THROTTLED = ("Throttling", "ThrottlingException", "PriorRequestNotComplete", "TooManyRequestsException")
 
 
 class Rejected(Exception):
-    """A batch that was not carried out. Says which record is in the way, or what Route53 does not take."""
+    """A rejected change batch. The message names the conflicting record or the invalid input."""
 
     @property
     def lost_race(self) -> bool:
-        """Whether some record was not as it was thought to be."""
-        return any(words in str(self) for words in _OTHERWISE)
+        """Whether a record differed from the expected state."""
+        return any(message in str(self) for message in _CONFLICT_MESSAGES)
 
 
 class RefusedCall(ProviderError):
-    """Says what Route53 says; `code` is its error's."""
+    """An error response from Route 53, with its error `code`."""
 
     def __init__(self, operation: str, code: str, message: str) -> None:
         super().__init__(f"Route53 refuses {operation}: {code}: {message}")
@@ -46,7 +52,9 @@ class RefusedCall(ProviderError):
 
 
 def _profiles(path: str) -> dict[str, dict[str, str]]:
-    """As botocore reads them, whatever editor has saved the file. Raises OSError, ValueError, configparser.Error."""
+    """
+    Parse a credentials file like botocore, in any editor's encoding. Raises OSError, ValueError, configparser.Error.
+    """
     parser = configparser.RawConfigParser()
     parser.read_string(text_file.read(path))
     return {name: dict(parser.items(name)) for name in parser.sections()}
@@ -54,21 +62,21 @@ def _profiles(path: str) -> dict[str, dict[str, str]]:
 
 class Route53Api:
     def __init__(self, pace: float = PACE, credentials_file: Path | None = None) -> None:
-        # Two tries of botocore's own for connections that break; throttling is ours to wait for.
+        # botocore retries broken connections twice. Throttling is handled in `call`.
         config = botocore.config.Config(
             retries={"max_attempts": 2, "mode": "standard"}, connect_timeout=5, read_timeout=15
         )
         self._client: Any = None
         self._credentials_file = credentials_file
         self._read: tuple[int, int] | None = None
-        """Which version of that file the client has."""
+        """The version of the credentials file that the client uses."""
         self._config = config
         self._pace = pace
         self._turn = asyncio.Lock()
         self._next = 0.0
 
     async def call(self, operation: str, **arguments: Any) -> Any:
-        """The answer. Raises Rejected for a batch that does not fit what is there, ProviderError."""
+        """Call the API. Raises Rejected for a conflicting batch, and ProviderError otherwise."""
         pause = FIRST_PAUSE
         for _ in range(TRIES):
             await self._wait_for_turn()
@@ -81,7 +89,7 @@ class Route53Api:
                 if code not in _THROTTLED:
                     raise RefusedCall(operation, code, message) from error
             except botocore.exceptions.BotoCoreError as error:
-                raise ProviderError(f"Route53 cannot be asked: {error}") from error
+                raise ProviderError(f"cannot reach Route53: {error}") from error
             await asyncio.sleep(pause)
             pause *= 2
         raise ProviderError(f"Route53 is busy: {operation} was throttled {TRIES} times")
@@ -89,8 +97,8 @@ class Route53Api:
     def _call(self, operation: str, arguments: dict[str, Any]) -> Any:
         version = self._version()
         if self._client is None or version != self._read:
-            # Route53 is one service for all regions; the name of one is needed for the signature alone.
-            self._client = boto3.client("route53", region_name="us-east-1", config=self._config, **self._login())
+            # Route 53 is a global service. The region is needed only for the signature.
+            self._client = boto3.client("route53", region_name="us-east-1", config=self._config, **self._credentials())
             self._read = version
         return getattr(self._client, operation)(**arguments)
 
@@ -103,8 +111,8 @@ class Route53Api:
             raise ProviderError(f"cannot read the credentials in {self._credentials_file}: {error.strerror}") from error
         return found.st_mtime_ns, found.st_ino
 
-    def _login(self) -> dict[str, str]:
-        """Of the file, whatever the environment says. Raises ProviderError, which shows nothing of it."""
+    def _credentials(self) -> dict[str, str]:
+        """Return the file's credentials, which override the environment. Raises ProviderError without their content."""
         if self._credentials_file is None:
             return {}
         try:
@@ -127,7 +135,7 @@ class Route53Api:
             await asyncio.sleep(wait)
 
     async def record_sets(self, zone_id: str) -> AsyncIterator[dict[str, Any]]:
-        """Every one of a zone, page by page."""
+        """Yield all record sets of a zone, following pagination."""
         start: dict[str, str] = {}
         while True:
             page = await self.call("list_resource_record_sets", HostedZoneId=zone_id, MaxItems=PAGE, **start)
@@ -140,7 +148,7 @@ class Route53Api:
                 start["StartRecordIdentifier"] = page["NextRecordIdentifier"]
 
     async def zones(self, name: str) -> Sequence[dict[str, Any]]:
-        """Hosted zones of exactly this name, public and private ones; they are listed in the order of names."""
+        """Return the public and private hosted zones with exactly this name. The API lists zones in name order."""
         wanted, found = f"{name}.", []
         start: dict[str, str] = {"DNSName": wanted}
         while True:

@@ -1,13 +1,14 @@
 """
-Records as Route53 has them: one record set an address list, or one a cluster with weight, role, place and check. Pure.
+Converts between planned records and Route 53 record sets. Pure.
 
-    Weighted     a set a cluster, its weight; a check where the policy has one
-    Failover     PRIMARY is the cluster that we chose, SECONDARY the next; Route53 goes over by itself by the check.
-                 Without one it has to be simple: the API wants a check of every PRIMARY, and we go over anyway
-    Geo          a set a place, and one for everywhere else
-    else         one set with all values
-Its checkers come from the internet, and take no address of a private network.
-Source: the Route53 API, ChangeResourceRecordSets and HealthCheckConfig.
+- Weighted: one set per cluster with its weight, and a health check if the policy has one.
+- Failover: PRIMARY is the chosen cluster and SECONDARY the next. Route 53 fails over by its health check. Without a
+  check a simple set is used, because the API requires one for PRIMARY and the federation fails over anyway.
+- Geo: one set per location, plus a default set.
+- Otherwise: one set with all values.
+
+Route 53 health checkers run on the internet and do not accept private addresses.
+Source: the Route 53 API, ChangeResourceRecordSets and HealthCheckConfig.
 """
 
 import ipaddress
@@ -20,7 +21,7 @@ from federation.dns.recordsets import Group, HealthCheck, RecordSet, Target
 Set = dict[str, Any]
 """A ResourceRecordSet of the API."""
 CheckIds = Mapping[str, str]
-"""Cluster -> id of its health check, for one name."""
+"""Health check IDs by cluster, for one name."""
 
 MANAGED = ("A", "AAAA", "CNAME")
 MAX_WEIGHT = 255
@@ -29,7 +30,7 @@ _MAX_IDENTIFIER = 128
 _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
-_UNSEEN = [
+_UNCHECKABLE_NETWORKS = [
     ipaddress.ip_network(one)
     for one in (
         "0.0.0.0/8",
@@ -46,7 +47,7 @@ _UNSEEN = [
         "ff00::/8",
     )
 ]
-"""What no checker reaches: private, shared and local networks, and multicast. Source: RFC 5735, 6598 and 5156."""
+"""Ranges that checkers cannot reach: private, shared, local and multicast. Source: RFC 5735, 6598 and 5156."""
 
 
 def is_checkable(value: str) -> bool:
@@ -54,17 +55,17 @@ def is_checkable(value: str) -> bool:
         address = ipaddress.ip_address(value)
     except ValueError:
         return False
-    return not any(address.version == network.version and address in network for network in _UNSEEN)
+    return not any(address.version == network.version and address in network for network in _UNCHECKABLE_NETWORKS)
 
 
 def unchecked(group: Group) -> list[str]:
-    """Addresses that a policy wants to be checked, and that cannot be."""
+    """Return the addresses that a policy wants health-checked but Route 53 cannot check."""
     asked = [record for record in group.values() if record.check is not None and record.type != "CNAME"]
     return sorted({one.value for record in asked for one in record.targets if not is_checkable(one.value)})
 
 
 def expressible(group: Group) -> Group:
-    """What of a group Route53 can have: no networks; clusters where each has a set of its own."""
+    """Reduce a group to what Route 53 can represent: no networks, and clusters only where each has its own set."""
     return {rtype: _expressible(record) for rtype, record in group.items()}
 
 
@@ -103,7 +104,7 @@ def _kind(record: RecordSet) -> str:
 
 
 def clusters_to_check(group: Group) -> dict[str, tuple[str, HealthCheck]]:
-    """Cluster -> (address, how); of an expressible group. One check a cluster does for all of its addresses."""
+    """Return the address and health check for each cluster of an expressible group. One check covers a cluster."""
     found: dict[str, tuple[str, HealthCheck]] = {}
     for record in group.values():
         for target in (*record.targets, *record.standby) if record.check is not None else ():
@@ -113,7 +114,7 @@ def clusters_to_check(group: Group) -> dict[str, tuple[str, HealthCheck]]:
 
 
 def sets_of(group: Group, checks: CheckIds) -> list[Set]:
-    """Of an expressible group."""
+    """Convert an expressible group to record sets."""
     return [one for rtype in sorted(group) for one in _sets(group[rtype], checks)]
 
 
@@ -174,10 +175,9 @@ def _by_cluster(targets: Iterable[Target]) -> dict[str, list[Target]]:
 
 def group_of(sets: Iterable[Set], checks: Mapping[str, HealthCheck]) -> Group:
     """
-    What one name has, as an expressible group; what is not ours in form (an alias, a region) is told by a value of it.
+    Convert one name's record sets to an expressible group. `checks` has the health checks by ID.
 
-    Args:
-        checks: by id.
+    A set in a form that the federation does not write, such as an alias, is represented by a descriptive value.
     """
     by_type: dict[str, list[Set]] = {}
     for one in sets:
@@ -192,7 +192,7 @@ def _record(rtype: str, sets: Sequence[Set], checks: Mapping[str, HealthCheck]) 
     standby: list[Target] = []
     places: dict[str, list[str]] = {}
     found = [checks.get(one["HealthCheckId"]) for one in sets if one.get("HealthCheckId")]
-    check = found[0] if found and None not in found else None  # one that somebody deleted has to be made anew
+    check = found[0] if found and None not in found else None  # a deleted check must be recreated
     for one in sets:
         values = [each["Value"].rstrip(".") for each in one.get("ResourceRecords") or ()]
         if "AliasTarget" in one:
@@ -215,11 +215,11 @@ def _record(rtype: str, sets: Sequence[Set], checks: Mapping[str, HealthCheck]) 
 
 
 def name_of(record_set: Set) -> str:
-    """Without the final dot; Route53 writes unusual characters as octal numbers."""
+    """Return the name without the trailing dot, decoding Route 53's octal escapes."""
     text = str(record_set["Name"]).rstrip(".")
     return _ESCAPE.sub(lambda match: chr(int(match[1], 8)), text).lower()
 
 
 def texts(record_set: Set) -> list[str]:
-    """Of a TXT set."""
+    """Return the values of a TXT set."""
     return [each["Value"].strip('"') for each in record_set.get("ResourceRecords") or ()]

@@ -30,7 +30,7 @@ from federation.controllers.dns.record_set_publisher import (
     Sources,
 )
 from federation.dns.addresses import ServiceFacts
-from federation.dns.ways_in import record_key
+from federation.dns.routes import record_key
 from tests.integration.control_plane_processes import process
 from tests.integration.federation.processes import federation_apiserver
 from tests.ports import free_port

@@ -113,7 +113,7 @@ async def test_nodes_are_generated_and_told_as_facts() -> None:
 async def test_a_token_that_was_requested_here_is_good_here() -> None:
     async with FakeMember(behaves=Peculiarities(token="secret")) as member:
         async with ApiClient(member.config) as client:
-            await tokens.make_login(client)
+            await tokens.create_credentials(client)
             token = (await tokens.request_token(client)).text
         async with ApiClient(ClientConfig(servers=(member.url,), token=token)) as client:
             await client.list(CONFIG_MAPS)

@@ -18,8 +18,8 @@ from cluster.machinery.status_errors import AlreadyExists, NotFound
 from cluster.testing import ControlPlane, control_plane
 from federation.api.kinds import SYSTEM_NAMESPACE
 from federation.api.resources import CLUSTERS
-from federation.controllers.watch_members import WatchMembers
-from federation.membership.corefile import Names
+from federation.controllers.watch_members import ClusterStatusController
+from federation.membership.corefile import MemberDnsSettings
 from federation.membership.facts import collect
 from federation.membership.join import JoinError, follow_masters, join
 from federation.membership.leave import LeaveError, leave
@@ -129,14 +129,14 @@ async def test_a_member_behind_a_proxy_is_asked_through_it_also_for_what_runs_th
 
 
 async def test_a_members_dns_is_told_of_the_federation_and_forgets_it_when_it_leaves(federation: ApiClient) -> None:
-    names = Names("prod", "fed.example.com", (("192.0.2.1", 10053),))
+    names = MemberDnsSettings("prod", "fed.example.com", (("192.0.2.1", 10053),))
     with control_plane() as plane:
         config = load_kubeconfig(plane.kubeconfig)
         await join(federation, "told", config)
         await told_and_forgotten(federation, config, names)
 
 
-async def told_and_forgotten(federation: ApiClient, config: ClientConfig, names: Names) -> None:
+async def told_and_forgotten(federation: ApiClient, config: ClientConfig, names: MemberDnsSettings) -> None:
     async with ApiClient(config) as user:
         for _ in range(2):
             assert await configure(user, names) == "kube-system/kube-dns"
@@ -268,7 +268,7 @@ async def test_who_joins_waits_for_no_member_that_hangs(federation: ApiClient, m
             namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SYSTEM_NAMESPACE}}
             await federation.create(resources.NAMESPACES, namespace)
         await register(federation, hung.name, hung.url, {})
-        watching = asyncio.create_task(WatchMembers(federation).run())
+        watching = asyncio.create_task(ClusterStatusController(federation).run())
         try:
             [first, *_] = await until_passes(probed, "the member that hangs is asked")
             await register(federation, fresh.name, fresh.url, {})

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from federation.dns.endpoints import FederatedService, MemberFacts, Memory, decide, remembered
+from federation.dns.endpoints import DnsState, FederatedService, MemberFacts, decide, state_from_records
 from federation.dns.policies import policy_for, read_policy
 from federation.dns.recordsets import RecordSet, from_spec, to_spec
 from tests.scenario_files import read_yaml
@@ -47,7 +47,7 @@ def test_a_service_has_these_records(case: dict[str, Any]) -> None:
 def test_a_name_that_fails_over_waits_before_it_goes_back_and_does_not_flap() -> None:
     policy = read_policy({"strategy": "Failover", "order": ["a", "b"], "failbackSeconds": 60})
     b = MemberFacts("b", addresses=("192.0.2.2",), ready=1)
-    memory, changes, last = Memory(), 0, ""
+    memory, changes, last = DnsState(), 0, ""
     # ten minutes of 10 s up, 10 s down
     for second in range(600):
         a = MemberFacts("a", addresses=("192.0.2.1",), ready=1 - second // 10 % 2)
@@ -64,11 +64,11 @@ def member(name: str, *, ready: int = 1, phase: str = "Ready") -> MemberFacts:
     return MemberFacts(name, addresses=({"a": "192.0.2.1", "b": "192.0.2.2"}[name],), ready=ready, phase=phase)
 
 
-def answered(memory: Memory) -> str:
+def answered(memory: DnsState) -> str:
     return " ".join(sorted(memory.clusters))
 
 
-def changes_while(flaps: Callable[[int], list[MemberFacts]], seconds: int = 600) -> tuple[int, Memory]:
+def changes_while(flaps: Callable[[int], list[MemberFacts]], seconds: int = 600) -> tuple[int, DnsState]:
     """How often the answer changed, looked at every second; it may never be empty."""
     memory = decide(SERVICE, [member("a"), member("b")], now=0.0)
     changes, last = 0, answered(memory)
@@ -127,7 +127,7 @@ def test_after_a_restart_the_stored_records_say_whom_failover_chose() -> None:
     a, b = (
         MemberFacts(name, addresses=(address,), ready=1) for name, address in (("a", "192.0.2.1"), ("b", "192.0.2.2"))
     )
-    memory = remembered(decide(SERVICE, [b], policy, now=0.0).records)
+    memory = state_from_records(decide(SERVICE, [b], policy, now=0.0).records)
     assert decide(SERVICE, [a, b], policy, memory, now=1.0).chosen == "b"
 
 

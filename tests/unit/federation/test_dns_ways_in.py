@@ -7,7 +7,7 @@ import pytest
 from cluster.machinery.objects import Key
 from federation.dns.addresses import ServiceFacts
 from federation.dns.endpoints import FederatedService, MemberFacts, decide
-from federation.dns.ways_in import hosts_in, ingress_facts, record_key, route_facts, spoken, way_in
+from federation.dns.routes import display_name, hosts_in, ingress_facts, record_key, route_facts, route_of
 
 
 def ingress(*hosts: str, ip: str = "192.0.2.1", services: tuple[str, ...] = ("web",)) -> dict[str, Any]:
@@ -21,8 +21,8 @@ def ingress(*hosts: str, ip: str = "192.0.2.1", services: tuple[str, ...] = ("we
 
 def test_an_ingress_and_a_service_of_one_name_have_records_of_their_own() -> None:
     key = record_key("Ingress", Key("team", "shop"))
-    assert (way_in(key), way_in(Key("team", "shop"))) == (("Ingress", Key("team", "shop")), None)
-    assert (spoken(str(key)), spoken("team/shop")) == ("Ingress team/shop", "Service team/shop")
+    assert (route_of(key), route_of(Key("team", "shop"))) == (("Ingress", Key("team", "shop")), None)
+    assert (display_name(str(key)), display_name("team/shop")) == ("Ingress team/shop", "Service team/shop")
 
 
 def test_only_hosts_in_the_zone_are_published() -> None:

@@ -12,16 +12,16 @@ from cluster.dns.federations import read_config_map
 from cluster.machinery.status_errors import NotFound
 from federation.membership.corefile import (
     MemberDnsError,
-    Names,
+    MemberDnsSettings,
     imports_servers,
     with_block,
     with_server,
     without_block,
 )
-from federation.membership.member_dns import advice, configure, take_back, with_keys
+from federation.membership.member_dns import advice, configure, unconfigure, with_keys
 from tests.fakes.fake_member import FakeMember
 
-NAMES = Names("prod", "fed.example.com", (("192.0.2.1", 53), ("192.0.2.2", 10053)))
+NAMES = MemberDnsSettings("prod", "fed.example.com", (("192.0.2.1", 53), ("192.0.2.2", 10053)))
 COREFILE = """.:53 {
     errors
     kubernetes cluster.local in-addr.arpa ip6.arpa {
@@ -41,7 +41,7 @@ def test_kube_dns_keys_get_the_federation_beside_what_is_there() -> None:
     assert read.stub_domains["fed.example.com"] == [("192.0.2.1", 53), ("192.0.2.2", 10053)]
     assert set(read.stub_domains) == {"corp.example", "fed.example.com"}
     assert with_keys(data, NAMES, "fed.example.com") == data
-    moved = with_keys(data, Names("prod", "new.example.com", ()), "fed.example.com")
+    moved = with_keys(data, MemberDnsSettings("prod", "new.example.com", ()), "fed.example.com")
     assert read_config_map(moved).federations["prod"] == "new.example.com"
     assert json.loads(moved["stubDomains"]) == {"corp.example": ["192.0.2.9"]}
 
@@ -58,7 +58,7 @@ def test_what_somebody_else_said_of_the_zone_is_an_error() -> None:
         with pytest.raises(MemberDnsError, match="already"):
             with_block(f"{COREFILE}{line}\n    forward . 192.0.2.7\n}}\n", NAMES)
     with pytest.raises(MemberDnsError, match="IPv4"):
-        Names("prod", "fed.example.com", (("2001:db8::1", 53),))
+        MemberDnsSettings("prod", "fed.example.com", (("2001:db8::1", 53),))
 
 
 def test_a_corefile_gets_one_block_and_is_as_before_without_it() -> None:
@@ -66,7 +66,7 @@ def test_a_corefile_gets_one_block_and_is_as_before_without_it() -> None:
     assert once.startswith(COREFILE)
     assert "forward . 192.0.2.1 192.0.2.2:10053" in once
     assert with_block(once, NAMES) == once
-    other = with_block(once, Names("test", "t.example.com", (("192.0.2.3", 53),)))
+    other = with_block(once, MemberDnsSettings("test", "t.example.com", (("192.0.2.3", 53),)))
     assert without_block(without_block(other, "prod"), "test") == COREFILE
     assert without_block("# federation prod: begin\n", "prod") == "# federation prod: begin\n"
 
@@ -120,8 +120,8 @@ async def test_what_a_provider_puts_back_is_left_to_it() -> None:
             assert await configure(client, NAMES) == "kube-system/coredns-custom"
         assert await data("coredns") == {"Corefile": IMPORTS}
         assert "forward . 192.0.2.1" in (await data("coredns-custom"))["federation-prod.server"]
-        await configure(client, Names("test", "t.example.com", (("192.0.2.3", 53),)))
-        await take_back(client, "prod")
+        await configure(client, MemberDnsSettings("test", "t.example.com", (("192.0.2.3", 53),)))
+        await unconfigure(client, "prod")
         assert set(await data("coredns-custom")) == {"federation-test.server"}
 
         await put("coredns", {"Corefile": COREFILE}, labels=labels)

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.machinery.status_errors import BadRequest
-from federation.apiserver.prometheus.questions import as_member_reads_it, merged
+from federation.apiserver.prometheus.queries import merged, query_for_member
 
 ALL, NONE = 'cluster=~".*"', 'cluster=~"",cluster!=""'
 
@@ -24,7 +24,7 @@ ALL, NONE = 'cluster=~".*"', 'cluster=~"",cluster!=""'
     ],
 )
 def test_a_member_is_meant_or_not(asked: str, of_east: str) -> None:
-    assert as_member_reads_it(asked, "east") == f"up{{{of_east}}}"
+    assert query_for_member(asked, "east") == f"up{{{of_east}}}"
 
 
 @pytest.mark.parametrize(
@@ -39,19 +39,19 @@ def test_a_member_is_meant_or_not(asked: str, of_east: str) -> None:
 def test_all_series_of_a_member_may_be_asked_for(asked: str, of_east: str) -> None:
     """Prometheus refuses a selector that could be empty."""
     wanted = of_east.replace("NAME", '__name__=~".+"').replace("ALL", ALL)
-    assert as_member_reads_it(asked, "east") == wanted
+    assert query_for_member(asked, "east") == wanted
 
 
 @pytest.mark.parametrize(
     "asked", ["sum by (cluster) (up)", 'up{my_cluster="x"}', 'label_replace(up, "cluster", "$1", "job", "(.*)")']
 )
 def test_the_rest_of_a_question_stays(asked: str) -> None:
-    assert as_member_reads_it(asked, "east") == asked
+    assert query_for_member(asked, "east") == asked
 
 
 def test_a_broken_pattern_is_the_askers_fault() -> None:
     with pytest.raises(BadRequest, match="no regular expression"):
-        as_member_reads_it('up{cluster=~"("}', "east")
+        query_for_member('up{cluster=~"("}', "east")
 
 
 def test_series_are_of_the_cluster_that_told_them() -> None:

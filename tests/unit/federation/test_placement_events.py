@@ -5,7 +5,7 @@ from typing import Any
 from cluster.api import resources
 from cluster.apiserver.negotiation import TABLE, View
 from cluster.machinery.objects import Key
-from federation.apiserver.views.placement_events import told
+from federation.apiserver.views.placement_events import placement_events_for
 from federation.placement.status.events import chapters, events
 from federation.placement.status.scheduled import scheduled_condition
 
@@ -77,17 +77,20 @@ def test_events_are_named_alike_each_time_and_about_the_template() -> None:
 
 def test_only_who_asks_about_one_object_is_told() -> None:
     view = View()
-    assert told(resources.EVENTS, "shop", "", view, placements) is None
-    assert told(resources.EVENTS, "shop", "type=Warning", view, placements) is None
-    assert told(resources.EVENTS, "else", FIELDS, view, placements) is None
-    assert told(resources.EVENTS, "shop", FIELDS.replace("name=web", "name=other"), view, placements) is None
-    everything = told(resources.EVENTS, "shop", FIELDS, view, placements)
+    assert placement_events_for(resources.EVENTS, "shop", "", view, placements) is None
+    assert placement_events_for(resources.EVENTS, "shop", "type=Warning", view, placements) is None
+    assert placement_events_for(resources.EVENTS, "else", FIELDS, view, placements) is None
+    assert (
+        placement_events_for(resources.EVENTS, "shop", FIELDS.replace("name=web", "name=other"), view, placements)
+        is None
+    )
+    everything = placement_events_for(resources.EVENTS, "shop", FIELDS, view, placements)
     assert everything is not None
     assert len(everything["items"]) == 7
-    bad = told(resources.EVENTS, "shop", f"{FIELDS},type!=Normal", view, placements)
+    bad = placement_events_for(resources.EVENTS, "shop", f"{FIELDS},type!=Normal", view, placements)
     assert bad is not None
     assert {one["reason"] for one in bad["items"]} == {"Evicting", "Conflict", "Unplaced"}
-    table = told(resources.EVENTS, "shop", FIELDS, View(shape=TABLE, version="v1"), placements)
+    table = placement_events_for(resources.EVENTS, "shop", FIELDS, View(shape=TABLE, version="v1"), placements)
     assert table is not None
     assert table["rows"][0]["cells"][1:4] == ["Normal", "Placed", "deployment/web"]
 

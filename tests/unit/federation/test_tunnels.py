@@ -10,7 +10,7 @@ import aiohttp
 import pytest
 
 from cluster.machinery.status_errors import BadRequest
-from federation.apiserver.member_proxy import beyond
+from federation.apiserver.member_proxy import member_path
 from federation.tunnel.frames import CREDIT, DATA, END, OPEN, RESET, STREAMS, WINDOW, Frame, FrameError, decode, encode
 from federation.tunnel.tunnel import Tunnel
 
@@ -178,8 +178,8 @@ def test_frames_survive_the_way() -> None:
 
 def test_the_path_at_the_member_is_what_stands_behind_proxy_and_leads_nowhere_else() -> None:
     base = "/apis/federation/v1beta1/clusters/edge/proxy"
-    assert beyond(base) == "/"
-    assert beyond(f"/{base}/api/v1/pods/a%2Fb") == "/api/v1/pods/a%2Fb"
+    assert member_path(base) == "/"
+    assert member_path(f"/{base}/api/v1/pods/a%2Fb") == "/api/v1/pods/a%2Fb"
     for path in ("/..", "/api/%2e%2e/x", "/./api", "/api/.%2E"):
         with pytest.raises(BadRequest):
-            beyond(base + path)
+            member_path(base + path)

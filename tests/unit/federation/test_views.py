@@ -6,13 +6,13 @@ from cluster.apiserver.router import route
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest, NotFound
 from federation.apiserver.views import cluster_label, versions
-from federation.apiserver.views.view_request import Asked, asked
+from federation.apiserver.views.view_request import ViewRequest, parse_view_request
 
 MEMBERS = ("east", "west", "north")
 
 
-def ask(path: str, query: str = "") -> Asked:
-    return asked(route("GET", path, query), MEMBERS)
+def ask(path: str, query: str = "") -> ViewRequest:
+    return parse_view_request(route("GET", path, query), MEMBERS)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import serialization
 from cluster.pki.authority import Authority, make_authority, make_private_key
 from cluster.pki.issue import CertificateContent, KeyPair, Usage, issue_key_pair
 from federation.membership import agents
-from federation.membership.return_proof import AWAY, ProofError, is_proof, make_proof, read_proof
+from federation.membership.return_proof import MAX_EXPIRED_AGE, ProofError, is_proof, make_proof, read_proof
 
 ISSUED = dt.datetime(2026, 1, 1, tzinfo=dt.UTC)
 LIFE = dt.timedelta(days=90)
@@ -37,7 +37,7 @@ def test_what_proves_less_is_refused_in_words() -> None:
     with pytest.raises(ProofError, match="has not ended"):
         read(pair(), ISSUED + dt.timedelta(days=1))
     with pytest.raises(ProofError, match="too long ago"):
-        read(pair(), NOW + AWAY)
+        read(pair(), NOW + MAX_EXPIRED_AGE)
     with pytest.raises(ProofError, match="none of a member's agent"):
         read(pair(CertificateContent("admin", ("system:masters",), usages=(Usage.CLIENT,))))
     for made in (NOW - dt.timedelta(minutes=6), NOW + dt.timedelta(minutes=6)):

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from federation.membership.health import Health, after_answer, after_miss
-from federation.membership.second_opinions import Opinions, opinions, updated, wanted
+from federation.membership.peer_probes import PeerVotes, peer_votes, probe_targets, updated
 
 WELL = after_answer(Health(), 100.0)
 NOW = "2026-01-01T00:00:00Z"
@@ -20,11 +20,11 @@ def cluster(name: str, phase: str = "Ready", seen: dict[str, bool] | None = None
 def test_who_is_heard_himself_vouches_for_whom_he_reaches() -> None:
     east, west = cluster("east", seen={"north": True}), cluster("west", seen={"north": False})
     known = {"east": WELL, "west": WELL}
-    assert opinions("north", [east, west], known) == Opinions(("east",), ("west",))
+    assert peer_votes("north", [east, west], known) == PeerVotes(("east",), ("west",))
     missed = {"east": after_miss(WELL, 104.0, ""), "west": WELL}
-    assert opinions("north", [east, west], missed) == Opinions((), ("west",))
-    assert opinions("north", [east, west], {}) == Opinions()
-    assert opinions("east", [cluster("east", seen={"east": True})], known) == Opinions()
+    assert peer_votes("north", [east, west], missed) == PeerVotes((), ("west",))
+    assert peer_votes("north", [east, west], {}) == PeerVotes()
+    assert peer_votes("east", [cluster("east", seen={"east": True})], known) == PeerVotes()
 
 
 @pytest.mark.parametrize(
@@ -44,18 +44,18 @@ def test_a_member_is_given_up_when_more_than_half_of_the_voices_miss_it(
     reached: int, missed: int, vouched: bool
 ) -> None:
     names = [f"c{number}" for number in range(reached + missed)]
-    assert Opinions(tuple(names[:reached]), tuple(names[reached:])).vouched is vouched
+    assert PeerVotes(tuple(names[:reached]), tuple(names[reached:])).vouched is vouched
 
 
 def test_opinions_are_told_in_words() -> None:
-    assert str(Opinions(("a", "b"), ("c",))) == "reached by a, b, not reached by c either"
-    assert str(Opinions()) == ""
+    assert str(PeerVotes(("a", "b"), ("c",))) == "reached by a, b, not reached by c either"
+    assert str(PeerVotes()) == ""
 
 
 def test_an_agent_looks_at_others_in_doubt_of_which_it_knows_address_and_ca() -> None:
     doubted = [cluster("a", "Suspect"), cluster("b", "Unreachable"), cluster("c"), cluster("own", "Suspect")]
     unknown = [cluster("d", "Suspect", caBundle=""), cluster("e", "Suspect", serverAddressByClientCIDRs=[])]
-    assert [one["metadata"]["name"] for one in wanted([*doubted, *unknown], "own")] == ["a", "b"]
+    assert [one["metadata"]["name"] for one in probe_targets([*doubted, *unknown], "own")] == ["a", "b"]
 
 
 def test_what_is_seen_is_written_when_it_changes() -> None:

@@ -1,8 +1,7 @@
 """
-Ingresses and HTTPRoutes in the names of a federation: which hosts of theirs are in its zone, and how they are in a
-member. Pure.
+DNS for Ingresses and HTTPRoutes: their hosts in the federation's zone, and their state in a member. Pure.
 
-Each has its DNSRecordSet beside those of Services: `web.ingress`, `web.httproute`, which no Service can be called.
+Each has a DNSRecordSet named like `web.ingress` or `web.httproute`, which cannot collide with a Service name.
 """
 
 from collections.abc import Callable, Iterable
@@ -11,34 +10,34 @@ from cluster.machinery.objects import Key, Object
 from federation.dns.addresses import ServiceFacts
 
 KINDS = {("networking.k8s.io/v1", "Ingress"): ".ingress", ("gateway.networking.k8s.io/v1", "HTTPRoute"): ".httproute"}
-"""apiVersion and kind -> the end of the DNSRecordSet's name."""
+"""The DNSRecordSet name suffix for each (apiVersion, kind)."""
 
 ReadyOf = Callable[[Key], int | None]
-"""Ready endpoints of a Service; None for one that the federation has not placed there."""
+"""Returns a Service's ready endpoint count, or None if the federation has not placed it in the member."""
 
 
 def record_key(kind: str, key: Key) -> Key:
-    """Raises KeyError for a kind that has no hosts."""
+    """Return the DNSRecordSet key for an Ingress or HTTPRoute. Raises KeyError for other kinds."""
     return Key(key.namespace, key.name + next(end for (_, known), end in KINDS.items() if known == kind))
 
 
-def way_in(key: Key) -> tuple[str, Key] | None:
-    """Kind and name of what a DNSRecordSet is of; None: a Service's."""
+def route_of(key: Key) -> tuple[str, Key] | None:
+    """Return the kind and key of a DNSRecordSet's Ingress or HTTPRoute, or None if it belongs to a Service."""
     for (_, kind), end in KINDS.items():
         if key.name.endswith(end):
             return kind, Key(key.namespace, key.name.removesuffix(end))
     return None
 
 
-def spoken(obj: str) -> str:
+def display_name(obj: str) -> str:
     """`shop/web.ingress` -> `Ingress shop/web`, and `shop/web` -> `Service shop/web`."""
     namespace, _, name = obj.partition("/")
-    found = way_in(Key(namespace, name))
+    found = route_of(Key(namespace, name))
     return f"Service {obj}" if found is None else f"{found[0]} {found[1]}"
 
 
 def hosts_in(obj: Object, zone: str) -> tuple[str, ...]:
-    """Its names that the zone can answer; wildcards are left to whoever writes them there."""
+    """Return the object's hosts that are in the zone. Wildcard hosts are not managed."""
     spec = obj["spec"]
     names = [*(rule.get("host") for rule in spec.get("rules") or ()), *(spec.get("hostnames") or ())]
     known = (str(name or "").lower() for name in names)
@@ -46,7 +45,7 @@ def hosts_in(obj: Object, zone: str) -> tuple[str, ...]:
 
 
 def ingress_facts(ingress: Object, ready_of: ReadyOf) -> ServiceFacts:
-    """Where a member's Ingress is reached, and whether anything is behind it."""
+    """Return the addresses of a member's Ingress and the readiness of its backends."""
     found = ((ingress.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
     return ServiceFacts(
         tuple(dict.fromkeys(str(one["ip"]) for one in found if one.get("ip"))),
@@ -56,7 +55,7 @@ def ingress_facts(ingress: Object, ready_of: ReadyOf) -> ServiceFacts:
 
 
 def route_facts(route: Object, gateway_of: Callable[[Key], Object | None], ready_of: ReadyOf) -> ServiceFacts:
-    """The same of an HTTPRoute: the addresses of the Gateways that took it."""
+    """Return the addresses of the Gateways that accepted an HTTPRoute, and the readiness of its backends."""
     namespace = route["metadata"]["namespace"]
     addresses: list[Object] = []
     for parent in (route.get("status") or {}).get("parents") or ():
@@ -72,7 +71,7 @@ def route_facts(route: Object, gateway_of: Callable[[Key], Object | None], ready
 
 
 def _ready(services: Iterable[Key], ready_of: ReadyOf) -> int:
-    """Of Services that are none of ours nothing is known: the member's word for the address has to do."""
+    """Count ready backend endpoints. If a backend is not federated, its state is unknown and it is assumed ready."""
     counts = [ready_of(service) for service in dict.fromkeys(services)]
     known = [count for count in counts if count is not None]
     return sum(known) if counts and len(known) == len(counts) else 1

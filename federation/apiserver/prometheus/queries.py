@@ -1,8 +1,8 @@
 """
-Questions to the members' Prometheus, and one answer made of theirs. Pure.
+Rewrites Prometheus queries for each member and merges the results. Pure.
 
-The label `cluster` of a series is the member's name here, whatever its own Prometheus calls itself, or nothing at all.
-What a query adds up over clusters is added up in each member alone: for one sum of all, add the answer's series.
+The `cluster` label of a series is the member's name in the federation, regardless of its own Prometheus configuration.
+Aggregations run in each member separately, so a global sum requires adding the returned series.
 """
 
 import re
@@ -13,16 +13,16 @@ from cluster.api.structural_schema.patterns import BadPatternError, searcher
 from cluster.machinery.status_errors import BadRequest
 
 LABEL = "cluster"
-ANSWERS = {"query": "result", "query_range": "result", "series": "", "alerts": "alerts", "rules": "groups"}
-"""Of `/api/v1/NAME`: where in `data` the list is."""
+RESULT_KEYS = {"query": "result", "query_range": "result", "series": "", "alerts": "alerts", "rules": "groups"}
+"""The key of the result list in `data`, for each `/api/v1/NAME`."""
 _MATCHER = re.compile(r"""\bcluster\s*(=~|!~|!=|=)\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|`[^`]*`)""")
 _NAMELESS = re.compile(r"((?:^|[^\w:\s]|\b(?:and|or|unless|bool)\b)\s*)\{(?=[^{}]*\bcluster\s*[=!])")
-"""The beginning of a selector without a metric's name. One that selects all is refused, unless it asks for any name."""
+"""The start of a selector without a metric name. Prometheus rejects a match-all selector unless it matches a name."""
 _ALL, _NONE = 'cluster=~".*"', 'cluster=~"",cluster!=""'
 
 
-def as_member_reads_it(query: str, member: str) -> str:
-    """With what it says of `cluster` decided for this member: it selects all series there, or none."""
+def query_for_member(query: str, member: str) -> str:
+    """Evaluate the query's `cluster` matchers for this member, so that they select all of its series or none."""
 
     def decided(matcher: re.Match[str]) -> str:
         sign, text = matcher.groups()
@@ -34,19 +34,19 @@ def as_member_reads_it(query: str, member: str) -> str:
 
 
 def _fits(pattern: str, name: str) -> bool:
-    """As Prometheus does: the whole of it, by RE2. Raises BadRequest."""
+    """Match the entire name with RE2, as Prometheus does. Raises BadRequest."""
     try:
         return searcher(f"^(?:{pattern})$")(name)
     except BadPatternError as error:
-        raise BadRequest(f"the pattern {pattern!r} for `cluster` is no regular expression: {error}") from error
+        raise BadRequest(f"the pattern {pattern!r} for `cluster` is not a valid regular expression: {error}") from error
 
 
 def merged(page: str, answers: Mapping[str, Any]) -> Any:
     """
-    `data` of one answer.
+    Merge the members' results into one `data` value.
 
     Args:
-        page: What follows /api/v1/.
+        page: The path after /api/v1/.
         answers: `data` by member; at least one.
     """
     first = next(iter(answers.values()))
@@ -58,15 +58,15 @@ def merged(page: str, answers: Mapping[str, Any]) -> Any:
         return sorted({one for found in answers.values() for one in found})
     if page == "metadata":
         return {name: told for found in answers.values() for name, told in found.items()}
-    if page not in ANSWERS or (isinstance(first, dict) and first.get("resultType") in ("scalar", "string")):
+    if page not in RESULT_KEYS or (isinstance(first, dict) and first.get("resultType") in ("scalar", "string")):
         return first
-    place = ANSWERS[page]
+    place = RESULT_KEYS[page]
     series = [_marked(one, name) for name, found in answers.items() for one in (found[place] if place else found)]
     return {**first, place: series} if place else series
 
 
 def _marked(one: dict[str, Any], member: str) -> dict[str, Any]:
-    """A series, its labels, an alert or a group of rules."""
+    """Add the member's name to a series, a label set, an alert or a rule group."""
     for place in ("metric", "labels"):
         if place in one:
             return {**one, place: {**one[place], LABEL: member}}

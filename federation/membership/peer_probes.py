@@ -1,10 +1,9 @@
 """
-Second opinions: whether agents of other members reach one that the federation does not. Pure.
+Peer probes: whether other members' agents can reach a member that the federation cannot. Pure.
 
-An agent writes what it sees into its own Cluster's status when that changes. It counts for as long as the federation
-hears the agent. The federation has a voice like every agent. A member is given up when more than half of the voices do
-not reach it: one agent against the federation is a doubt and keeps the member, and one alone among many, which may be
-the one that is wrong, does not.
+An agent writes its results to its own Cluster's status when they change, and they count while its heartbeat is current.
+The federation and each agent have one vote, and a member is Unreachable when more than half cannot reach it. One agent
+can therefore outweigh the federation alone, but not the federation and other agents.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,20 +16,20 @@ DOUBTED = frozenset({SUSPECT, UNREACHABLE})
 
 
 @dataclass(frozen=True, slots=True)
-class Opinions:
-    """Of agents, about one member that the federation does not reach."""
+class PeerVotes:
+    """The agents' probe results for one member that the federation cannot reach."""
 
     reached_by: tuple[str, ...] = ()
     missed_by: tuple[str, ...] = ()
 
     @property
     def vouched(self) -> bool:
-        """Whether so many reach it that it is not given up."""
-        voices = len(self.reached_by) + len(self.missed_by) + 1
-        return 2 * len(self.reached_by) >= voices
+        """Whether enough agents reach the member to keep it from becoming Unreachable."""
+        votes = len(self.reached_by) + len(self.missed_by) + 1
+        return 2 * len(self.reached_by) >= votes
 
     def __str__(self) -> str:
-        """In words; empty when nobody was asked."""
+        """Describe the results. Empty if no agent has reported."""
         said = []
         if self.reached_by:
             said.append(f"reached by {', '.join(self.reached_by)}")
@@ -39,8 +38,8 @@ class Opinions:
         return ", ".join(said)
 
 
-def opinions(name: str, clusters: Iterable[Object], known: Mapping[str, Health]) -> Opinions:
-    """What members that are Ready themselves say of the member of this name."""
+def peer_votes(name: str, clusters: Iterable[Object], known: Mapping[str, Health]) -> PeerVotes:
+    """Collect the probe results of Ready members for the named member."""
     reached: list[str] = []
     missed: list[str] = []
     for cluster in clusters:
@@ -51,11 +50,11 @@ def opinions(name: str, clusters: Iterable[Object], known: Mapping[str, Health])
         for one in _sightings(cluster):
             if one["cluster"] == name:
                 (reached if one["answers"] else missed).append(observer)
-    return Opinions(tuple(sorted(reached)), tuple(sorted(missed)))
+    return PeerVotes(tuple(sorted(reached)), tuple(sorted(missed)))
 
 
-def wanted(clusters: Iterable[Object], own: str) -> list[Object]:
-    """Whom an agent has to look at: others in doubt, whose address and CA are known."""
+def probe_targets(clusters: Iterable[Object], own: str) -> list[Object]:
+    """Return the clusters that an agent should probe: other suspect members with a known address and CA."""
     return [
         cluster
         for cluster in clusters
@@ -67,7 +66,7 @@ def wanted(clusters: Iterable[Object], own: str) -> list[Object]:
 
 
 def updated(before: Iterable[Object], seen: Mapping[str, bool], now: str) -> list[Object]:
-    """The list for the status; times of what is as before stay, so that the same is not written again."""
+    """Return the status entries. Unchanged results keep their timestamp, which avoids needless writes."""
     known = {one["cluster"]: one for one in before}
     found: list[Object] = []
     for name in sorted(seen):
