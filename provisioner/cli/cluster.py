@@ -38,7 +38,7 @@ from provisioner.cli.frame import (
     working_on,
 )
 from provisioner.errors import ProvisionError
-from provisioner.preflight.checks import CHECKS, judge_description
+from provisioner.preflight.checks import CHECKS, run_offline_checks
 from provisioner.state import ClusterHome
 
 NAME = click.argument("name", default="dev")
@@ -212,7 +212,7 @@ def preflight(
     """
     if listed:
         for check in CHECKS:
-            told = {"id": check.id, "severity": check.severity, "title": check.title, "cure": check.cure}
+            told = {"id": check.id, "severity": check.severity, "title": check.title, "cure": check.fix}
             if as_json:
                 print_json(told)
             else:
@@ -224,7 +224,7 @@ def preflight(
         home, file = home_described(name, inventory, progress)
         described = describe_options(home, ClusterOptions(inventory=file)) if file else read_cluster(home)
         run = new_run(home, described, progress, how)
-        found = judge_description(run.spec, skipped)
+        found = run_offline_checks(run.spec, skipped)
         is_invalid = any(result.severity == "error" for result in found)
         if not offline and not is_invalid:
             found += run_to_end(connected(run, check_hosts(run)))
@@ -232,11 +232,11 @@ def preflight(
         for result in found:
             if as_json:
                 told = {"check": result.check, "severity": result.severity, "host": result.host}
-                print_json({"event": "finding", **told, "why": result.why, "cure": result.cure})
+                print_json({"event": "finding", **told, "why": result.why, "cure": result.fix})
             else:
                 click.echo(f"{result.severity}: {result}")
         errors = sum(result.severity == "error" for result in found)
-        checks = [check for check in CHECKS if check.by_description or not (offline or is_invalid)]
+        checks = [check for check in CHECKS if check.offline or not (offline or is_invalid)]
         check_count = sum(check.id not in skipped for check in checks)
         if as_json:
             print_json({"event": "checked", "checks": check_count, "errors": errors, "warnings": len(found) - errors})

@@ -39,7 +39,7 @@ from provisioner.journal import Journal
 from provisioner.phases.operator_files import read_operator_files
 from provisioner.phases.zone_keys import read_zone_keys
 from provisioner.plan import Change
-from provisioner.preflight.checks import judge_description
+from provisioner.preflight.checks import run_offline_checks
 from provisioner.preflight.results import warnings_of
 from provisioner.progress import Progress
 from provisioner.state import ClusterHome
@@ -114,14 +114,14 @@ def _made_nothing(home: ClusterHome) -> bool:
 
 def _heed_description(spec: ClusterSpec, progress: Progress, how: HowToReach) -> None:
     """Print inventory warnings. Raise InventoryError for problems that would fail on every host."""
-    found = judge_description(spec, how.skipped)
+    found = run_offline_checks(spec, how.skipped)
     for warning in warnings_of(found):
-        progress.line(f"warning: {warning.why}. {warning.cure}")
+        progress.line(f"warning: {warning.why}. {warning.fix}")
     if wrong := [result for result in found if result not in warnings_of(found)]:
         raise InventoryError(
             f"the inventory of {spec.kind} {spec.name} cannot be used on this machine",
             why="; ".join(one.why for one in wrong),
-            next_step=" ".join(dict.fromkeys(one.cure for one in wrong)),
+            next_step=" ".join(dict.fromkeys(one.fix for one in wrong)),
         )
 
 

@@ -1,7 +1,7 @@
-"""The source of `ask_host`, as it is sent to hosts."""
+"""The source of `collect_facts`, which is sent to hosts."""
 
 import inspect
 
-from provisioner.facts import ask_host
+from provisioner.facts import collect_facts
 
-SOURCE = inspect.getsource(ask_host).encode()
+SOURCE = inspect.getsource(collect_facts).encode()

@@ -1,7 +1,7 @@
 """
-What a host is like, asked with one command that answers in JSON.
+The facts of a host, collected with one command that returns JSON.
 
-`read_facts` is the only I/O; `parse_facts` is pure. A host that does not exist yet has the facts of `FRESH`.
+Only `read_facts` does I/O. A host that does not exist yet has the facts `FRESH`.
 """
 
 import json
@@ -26,17 +26,17 @@ INGRESS_UNITS = ("cluster-ingress", "ingress-haproxy")
 NODE_EXPORTER_UNIT = "hanse-node-exporter"
 PROMETHEUS_UNIT = "hanse-prometheus"
 MONITORING_UNITS = (PROMETHEUS_UNIT, NODE_EXPORTER_UNIT)
-"""Called otherwise than Debian's own, which a host may have already."""
+"""Prefixed, because a host may already have Debian's units of the same programs."""
 LOG_SHIPPER_UNIT = "log-shipper"
 BGP_UNIT = "hanse-bird"
 ETCD_UNIT = "etcd"
 FEDERATION_UNITS = ("federation-apiserver", "federation-controller-manager")
 SERVING_UNITS = (*CONTROL_PLANE_UNITS, *FEDERATION_UNITS)
-"""Whatever serves an API; a host has those of a cluster or those of a federation."""
+"""The control plane units. A host has either a cluster's or a federation's."""
 NAME_SERVER_UNIT = "federation-dns"
 API_ADDRESS_UNIT = "api-address"
 FEDERATION_LATE_UNITS = (NAME_SERVER_UNIT, API_ADDRESS_UNIT)
-"""They are let into the API by objects that the provisioner makes there first."""
+"""Started last, because the provisioner must first create the objects that authorize them."""
 ALL_UNITS = (
     ETCD_UNIT,
     *CONTROL_PLANE_UNITS,
@@ -52,7 +52,7 @@ ALL_UNITS = (
 
 
 def units_of(host: HostSpec) -> tuple[str, ...]:
-    """Every unit that belongs on the host, in the order of starting."""
+    """Return the units that the host should run, in start order."""
     return (
         *((ETCD_UNIT,) if host.has(Role.ETCD) else ()),
         *(CONTROL_PLANE_UNITS if host.has(Role.CONTROL_PLANE) else ()),
@@ -70,59 +70,64 @@ def units_of(host: HostSpec) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class UnitFacts:
-    """One systemd unit."""
+    """The state of one systemd unit."""
 
     active: bool = False
     failed: bool = False
     stale: bool = False
-    """It runs, but from inputs that have changed since its start."""
+    """The unit is running, but its inputs have changed since it started."""
     inputs: str = ""
-    """Hash of what the running process was started from."""
+    """Hash of the inputs that the running process was started with."""
     started: int = 0
-    """Microseconds on the host's monotonic clock."""
+    """Start time in microseconds on the host's monotonic clock."""
     ended: str = ""
-    """RFC 3339 by the host's clock: when it ran last, if it does not and has since the boot."""
+    """When the unit stopped, in RFC 3339; empty if it is running or has not run since boot."""
     fault: str = ""
-    """Why it cannot do its work although it runs, in its own words."""
+    """The error that a running service reports in its systemd status."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HostFacts:
-    """One host at one moment."""
+    """A snapshot of one host's state."""
 
     os_id: str = ""
+    os_version: str = ""
     os_name: str = ""
     architecture: str = ""
-    python: tuple[int, int] = (0, 0)
-    glibc: tuple[int, int] = (0, 0)
     cgroup_version: int = 0
+    cgroup_driver: str = ""
+    """The driver that the node was installed with; empty if the host is not a node yet."""
+    resolv_conf: str = "/etc/resolv.conf"
+    """The file that lists name servers that Pods can reach."""
+    network_manager: bool = False
+    """NetworkManager is installed."""
     systemd: bool = False
     memory: int = 0
-    """Bytes in all."""
+    """Total memory in bytes."""
     free: Mapping[str, int] = field(default_factory=dict)
-    """Directory -> bytes free on its filesystem."""
+    """Free bytes, by directory."""
     clock_skew: float = 0.0
-    """Seconds the host's clock is ahead of ours, at the least: how long its answer was under way nobody knows."""
+    """Seconds that the host's clock is ahead of this machine's. A lower bound, because the latency is unknown."""
     listening: Mapping[int, str] = field(default_factory=dict)
-    """TCP port -> the program that listens."""
+    """The listening program, by TCP port."""
     listening_units: Mapping[int, str] = field(default_factory=dict)
-    """TCP port -> the systemd service of that program; empty when it is none's."""
+    """The systemd service of the listening program, by TCP port; empty if it is not part of a service."""
     addresses: Mapping[str, str] = field(default_factory=dict)
-    """Address -> interface."""
+    """The interface, by IP address."""
     mtu: Mapping[str, int] = field(default_factory=dict)
-    """Interface -> bytes of its largest packet."""
+    """The MTU, by interface."""
     swap: bool = False
     missing_programs: tuple[str, ...] = ()
     release: str = ""
-    """What /opt/hanse/current points to."""
+    """The release that /opt/hanse/current points to."""
     etcd_release: str = ""
-    """Release that its member of etcd runs from: another one while an upgrade has not come to etcd yet."""
+    """The release that the etcd member runs. It differs from `release` until an upgrade reaches etcd."""
     releases: Mapping[str, ReleaseVersions] = field(default_factory=dict)
-    """Digest -> what it carries, of what is unpacked."""
+    """The component versions of each unpacked release, by digest."""
     laid_down: str = ""
-    """Hash over every file that the roles' records name; empty when there is none."""
+    """Hash of all files that the roles installed; empty if there are none."""
     certificates: Mapping[str, str] = field(default_factory=dict)
-    """Path -> PEM of each certificate there that has a key; empty where the two do not fit."""
+    """The PEM of each certificate that has a key, by path; empty if the key does not match."""
     units: Mapping[str, UnitFacts] = field(default_factory=dict)
 
     def unit(self, name: str) -> UnitFacts:
@@ -130,36 +135,36 @@ class HostFacts:
 
 
 FRESH = HostFacts()
-"""A machine that is still to be made."""
+"""The facts of a machine that has not been created yet."""
 
 
 async def read_facts(transport: Transport, host: HostSpec) -> HostFacts:
-    """Ask one host. Raises HostUnreachableError, HostUnfitError when it answers nonsense."""
-    question = json.dumps({"units": ALL_UNITS})
+    """Collect the facts of one host. Raises HostUnreachableError, or HostUnfitError if the script fails."""
+    request = json.dumps({"units": ALL_UNITS})
     before = time.time()
-    result = await transport.run(["python3", "-I", "-", question], stdin=facts_script.SOURCE)
+    result = await transport.run(["python3", "-I", "-", request], stdin=facts_script.SOURCE)
     after = time.time()
     if result.exit_code != 0:
         raise HostUnfitError(
-            "facts cannot be read",
+            "cannot collect the host's facts",
             why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Check Python on the host (`python3 --version`), then run again.",
+            next_step="Correct the error on the host, then run again.",
             host=host.name,
         )
-    told = json.loads(result.stdout)
-    _refuse_newer(told, host.name)
-    return parse_facts(told, before, after)
+    data = json.loads(result.stdout)
+    _reject_newer_format(data, host.name)
+    return parse_facts(data, before, after)
 
 
-def _refuse_newer(told: Mapping[str, Any], host: str) -> None:
-    """Raises NewerVersionError for a host that a newer Hanse laid down in a way that this one would misread."""
-    release, _ = told["releases"].get(told["release"], ({}, {}))
+def _reject_newer_format(data: Mapping[str, Any], host: str) -> None:
+    """Raise NewerVersionError if a newer Hanse installed the host in a format that this version would misread."""
+    release, _ = data["releases"].get(data["release"], ({}, {}))
     with known_format(host):
-        migrate_to_current(HOST_FILES, {"format": told["records_format"], "hanse": release.get("version")}, "its files")
+        migrate_to_current(HOST_FILES, {"format": data["records_format"], "hanse": release.get("version")}, "its files")
 
 
-def parse_facts(told: Mapping[str, Any], before: float, after: float) -> HostFacts:
-    """`told` was said between these two moments of our clock."""
+def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFacts:
+    """Parse the output of `collect_facts`, which ran between the local times `before` and `after`."""
     units = {
         name: UnitFacts(
             active=unit["active"] == "active",
@@ -170,29 +175,31 @@ def parse_facts(told: Mapping[str, Any], before: float, after: float) -> HostFac
             ended=unit.get("ended", ""),
             fault=failure_reason(unit.get("status", "")),
         )
-        for name, unit in told["units"].items()
+        for name, unit in data["units"].items()
     }
     return HostFacts(
-        os_id=told["os"].get("ID", ""),
-        os_name=told["os"].get("PRETTY_NAME", ""),
-        architecture=told["architecture"],
-        python=(told["python"][0], told["python"][1]),
-        glibc=(told["glibc"][0], told["glibc"][1]),
-        cgroup_version=told["cgroup_version"],
-        systemd=told["systemd"],
-        memory=told["memory"],
-        free=told["free"],
-        clock_skew=min(0.0, told["time"] - before) + max(0.0, told["time"] - after),
-        listening={int(port): program for port, (program, _) in told["listening"].items()},
-        listening_units={int(port): unit for port, (_, unit) in told["listening"].items()},
-        addresses=told["addresses"],
-        mtu=told["mtu"],
-        swap=told["swap"],
-        missing_programs=tuple(told["missing_programs"]),
-        release=told["release"],
-        etcd_release=told["etcd_release"] or told["release"],
-        releases={digest: versions_in(release, packages) for digest, (release, packages) in told["releases"].items()},
-        laid_down=told["laid_down"],
-        certificates=told["certificates"],
+        os_id=data["os"].get("ID", ""),
+        os_version=data["os"].get("VERSION_ID", ""),
+        os_name=data["os"].get("PRETTY_NAME", ""),
+        architecture=data["architecture"],
+        cgroup_version=data["cgroup_version"],
+        cgroup_driver=data.get("cgroup_driver", ""),
+        resolv_conf=data.get("resolv_conf", FRESH.resolv_conf),
+        network_manager=data.get("network_manager", False),
+        systemd=data["systemd"],
+        memory=data["memory"],
+        free=data["free"],
+        clock_skew=min(0.0, data["time"] - before) + max(0.0, data["time"] - after),
+        listening={int(port): program for port, (program, _) in data["listening"].items()},
+        listening_units={int(port): unit for port, (_, unit) in data["listening"].items()},
+        addresses=data["addresses"],
+        mtu=data["mtu"],
+        swap=data["swap"],
+        missing_programs=tuple(data["missing_programs"]),
+        release=data["release"],
+        etcd_release=data["etcd_release"] or data["release"],
+        releases={digest: versions_in(release, packages) for digest, (release, packages) in data["releases"].items()},
+        laid_down=data["laid_down"],
+        certificates=data["certificates"],
         units=units,
     )

@@ -6,23 +6,19 @@ from collections.abc import Sequence
 from inventory.model import HostSpec, Role
 from provisioner.ansible_runs import raise_failed, start_ansible
 from provisioner.errors import ProvisionError
-from provisioner.execution.fan_out import failures_in, for_each
+from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import units_of
 from provisioner.operations import clean_host, host_snapshots
 from provisioner.operations.units import stop_units
 from provisioner.phases.configure_hosts import export_inventory
-from provisioner.phases.connect import connect_hosts, disconnect, locked_hosts
+from provisioner.phases.connect import disconnect, locked_hosts, try_connect_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.run import Run
 
 
 async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionError]:
     """Returns an error for each host that cannot be reached; the others are clean, and disconnected."""
-    unreachable: list[ProvisionError] = []
-    try:
-        await connect_hosts(run, wanted, booting=False)
-    except ProvisionError as error:
-        unreachable = failures_in(error)
+    unreachable = await try_connect_hosts(run, wanted)
     hosts = [host for host in wanted if host.name in run.transports]
     if not hosts:
         return unreachable
@@ -33,9 +29,11 @@ async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionErr
         await gather_facts(run, hosts)
 
         async def stop(host: HostSpec) -> None:
-            await stop_units(run.transport(host), tuple(reversed(units_of(host))))
-            if host.has(Role.ETCD):
-                await stop_units(run.transport(host), (host_snapshots.UNIT,))  # systemd would remember one that failed
+            # A host that failed preflight has none of the cluster's units, but may run another containerd or etcd.
+            if run.facts_of(host).laid_down:
+                await stop_units(run.transport(host), tuple(reversed(units_of(host))))
+                if host.has(Role.ETCD):
+                    await stop_units(run.transport(host), (host_snapshots.UNIT,))  # also clears a failed state
             await _clean(run, host, "end")
 
         await for_each(hosts, stop)

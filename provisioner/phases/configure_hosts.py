@@ -19,7 +19,8 @@ from cluster.stored_formats import INSTALLED_FILES, migrate_to_current
 from inventory.ansible_export import ExportContext, ansible_inventory
 from inventory.model import HostSpec
 from provisioner.ansible_runs import PLAYBOOKS, Ansible, HostResult, raise_failed, start_ansible
-from provisioner.facts.ask_host import inputs_in
+from provisioner.facts.collect_facts import inputs_in
+from provisioner.facts.role_variables import role_variables
 from provisioner.phases.addon_files import addon_files
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import host_files
@@ -62,6 +63,8 @@ def export_inventory(
     names = {host.name for host in hosts}
     everyone = inventory["all"]
     everyone["hosts"] = {name: known for name, known in everyone["hosts"].items() if name in names}
+    for host in hosts:
+        everyone["hosts"][host.name]["hanse_host"] |= role_variables(run.facts_of(host))
     for group in everyone["children"].values():
         group["hosts"] = {name: known for name, known in group["hosts"].items() if name in names}
     return inventory

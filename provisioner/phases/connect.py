@@ -6,8 +6,9 @@ import time
 from collections.abc import AsyncIterator, Sequence
 
 from inventory.model import HostSpec
-from provisioner.errors import HostUnreachableError
-from provisioner.execution.fan_out import for_each
+from provisioner.errors import HostUnreachableError, ProvisionError
+from provisioner.execution.fan_out import failures_in, for_each
+from provisioner.facts.ownership import require_own_host
 from provisioner.run import Run
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError
 from provisioner.transports.reconnecting import ReconnectingTransport
@@ -24,16 +25,37 @@ LOCK_PATH = "/run/hanse-provision.lock"
 """On every host; held over the connection, so that it falls with the operator's process."""
 
 
-async def connect_hosts(run: Run, hosts: Sequence[HostSpec], *, booting: bool) -> None:
-    """Fills run.transports. Raises for all hosts that cannot be reached together."""
+async def connect_hosts(run: Run, hosts: Sequence[HostSpec], *, booting: bool, foreign_too: bool = False) -> None:
+    """
+    Fill `run.transports`. Raises one error for all hosts that are unreachable or belong to another cluster.
+
+    A foreign host gets no transport, so no command can change it. Only preflight, which changes nothing and reports
+    such hosts itself, sets `foreign_too`.
+    """
 
     async def one(host: HostSpec) -> None:
         first = await (_when_booted(run, host) if booting else connect(host, run.access))
-        run.transports[host.name] = ReconnectingTransport(
+        transport = ReconnectingTransport(
             first, lambda: connect(host, run.access), lambda text: run.progress.line(text, host.name)
         )
+        try:
+            if not foreign_too:
+                await require_own_host(transport, run.home, run.skipped_checks)
+        except BaseException:
+            await transport.close()
+            raise
+        run.transports[host.name] = transport
 
     await for_each([host for host in hosts if host.name not in run.transports], one)
+
+
+async def try_connect_hosts(run: Run, hosts: Sequence[HostSpec]) -> list[ProvisionError]:
+    """Like `connect_hosts`, but return the error of each host that was not connected."""
+    try:
+        await connect_hosts(run, hosts, booting=False)
+    except ProvisionError as error:
+        return failures_in(error)
+    return []
 
 
 async def _when_booted(run: Run, host: HostSpec) -> SshTransport:
@@ -82,6 +104,9 @@ class HostLocks:
             held = contextlib.AsyncExitStack()
             await held.enter_async_context(self._run.transport(host).hold_lock(LOCK_PATH))
             self._held[host.name] = held
+        # Another operator may have installed a cluster on these hosts since they were connected.
+        run = self._run
+        await asyncio.gather(*(require_own_host(run.transport(host), run.home, run.skipped_checks) for host in hosts))
 
     async def let_go(self, host: HostSpec) -> None:
         await self._held.pop(host.name).aclose()

@@ -1,4 +1,4 @@
-"""Ask every host what it is like: one command each, all at once. Which certificates it shows is remembered."""
+"""Collect the facts of hosts concurrently, and record which certificates each host serves."""
 
 from collections.abc import Sequence
 
@@ -12,24 +12,24 @@ from provisioner.run import Run
 
 
 async def gather_facts(run: Run, hosts: Sequence[HostSpec]) -> None:
-    """Fills run.facts."""
+    """Fill `run.facts`."""
 
-    async def one(host: HostSpec) -> HostFacts:
+    async def read(host: HostSpec) -> HostFacts:
         return await read_facts(run.transport(host), host)
 
-    found = await for_each(hosts, one)
+    found = await for_each(hosts, read)
     run.facts.update(found)
     for name, facts in found.items():
         remember_shown(run.home.pki, name, facts.certificates)
 
 
 async def find_releases(run: Run) -> None:
-    """Facts of all hosts. Connects to them."""
+    """Connect to all hosts and collect their facts."""
     await connect_hosts(run, run.spec.hosts, booting=False)
     await gather_facts(run, run.spec.hosts)
 
 
 def releases_everywhere(run: Run) -> dict[str, ReleaseVersions]:
-    """Digest -> what it carries, of the releases that every host has unpacked."""
+    """Return the component versions of the releases that are unpacked on every host, by digest."""
     found = [run.facts_of(host).releases for host in run.spec.hosts]
-    return {digest: carried for digest, carried in found[0].items() if all(digest in other for other in found)}
+    return {digest: versions for digest, versions in found[0].items() if all(digest in other for other in found)}

@@ -1,8 +1,7 @@
 """
-Are the hosts fit, as far as their facts tell? Everything that is wrong with any of them, said at once, before the
-first change. Pure.
+Run the preflight checks that need only facts, and report all errors of all hosts together. Pure.
 
-What needs more than facts is asked by `provisioner.preflight.run`.
+`provisioner.preflight.run` runs the checks that need more than facts.
 """
 
 from collections.abc import Collection, Mapping
@@ -17,7 +16,7 @@ from provisioner.preflight.results import errors_of
 
 
 def validate_hosts(spec: ClusterSpec, facts: Mapping[str, HostFacts], skipped: Collection[str] = ()) -> None:
-    """Hosts without facts are not made yet. Raises HostUnfitError, or SeveralHostsError of them."""
+    """Raise HostUnfitError or SeveralHostsError. Hosts without facts do not exist yet and are skipped."""
     if failures := unfit_hosts(spec, facts, skipped):
         raise_together(failures, len(spec.hosts))
 
@@ -25,6 +24,6 @@ def validate_hosts(spec: ClusterSpec, facts: Mapping[str, HostFacts], skipped: C
 def unfit_hosts(
     spec: ClusterSpec, facts: Mapping[str, HostFacts], skipped: Collection[str] = ()
 ) -> list[ProvisionError]:
-    """An error for each unfit host of those whose facts are known, and one for what is wrong between them."""
+    """Return an error for each host that fails a check, and one for the checks that compare hosts."""
     subjects = tuple(Subject(spec, host, facts[host.name]) for host in spec.hosts if host.name in facts)
-    return errors_of(checks.judge(Fleet(spec, subjects), skipped, by_facts_alone=True))
+    return errors_of(checks.run_checks(Fleet(spec, subjects), skipped, facts_only=True))

@@ -1,5 +1,5 @@
 """
-Is everything fit for a cluster? Checks with an id, a severity and a cure; read before the first change.
+Preflight checks: verify that hosts meet the requirements of a cluster before anything is changed.
 
-`run.py::preflight` asks the hosts, `checks.py` lists every check, and the `judge_*` modules decide; they are pure.
+`run.py::preflight` queries the hosts, `checks.py` lists every check, and the `check_*` modules contain the checks.
 """

@@ -1,66 +1,76 @@
-"""Every check, and how they are judged together. Pure, but for what `judge_operator` looks at here."""
+"""The list of all preflight checks, and the functions that run them. Only `check_operator` does I/O."""
 
 from collections.abc import Collection, Iterable, Iterator
 
 from inventory.model import ClusterSpec, Role
-from provisioner.preflight import judge_fleet, judge_network, judge_operator, judge_resources, judge_system
+from provisioner.preflight import (
+    check_firewall,
+    check_fleet,
+    check_network,
+    check_operator,
+    check_resources,
+    check_system,
+)
 from provisioner.preflight.model import Check, Finding, Fleet, Result, Severity
 
 CHECKS: tuple[Check, ...] = (
-    *judge_operator.CHECKS,
-    *judge_system.CHECKS,
-    *judge_resources.CHECKS,
-    *judge_network.CHECKS,
-    *judge_fleet.CHECKS,
+    *check_operator.CHECKS,
+    *check_system.CHECKS,
+    *check_resources.CHECKS,
+    *check_network.CHECKS,
+    *check_firewall.CHECKS,
+    *check_fleet.CHECKS,
 )
 
+RETIRED = frozenset({"os.python", "os.glibc"})
+"""Checks that no longer exist. `--skip-check` still accepts them, so that existing scripts keep working."""
 
-OF_PODS = frozenset(
+FOR_PODS = frozenset(
     {
         "cgroup.controllers", "cgroup.cpuset", "disk.containerd", "disk.containerd-filesystem", "kernel.bridge",
         "kernel.conntrack", "kernel.namespaces", "kernel.nf-conntrack-max", "kernel.nf-tables", "kernel.overlay",
-        "kernel.rp-filter", "kernel.seccomp", "kernel.veth", "kernel.vxlan", "net.overlap", "net.vxlan-port",
-        "os.nodev", "remains.cni-config", "remains.containerd-runs", "remains.crio-runs", "remains.docker-runs",
-        "remains.links",
+        "kernel.rp-filter", "kernel.seccomp", "kernel.veth", "kernel.vxlan", "memory.swap", "net.firewall-forward",
+        "net.overlap", "net.vxlan-port", "os.nodev", "os.selinux-pods", "remains.cni-config",
+        "remains.containerd-runs", "remains.crio-runs", "remains.docker-runs", "remains.links",
     }
 )  # fmt: skip
-"""Hosts of a federation run none, so these are not asked there."""
+"""Checks that are skipped on the hosts of a federation, which run no Pods."""
 
 
 def unknown(ids: Iterable[str]) -> list[str]:
-    """Those that no check has."""
-    known = {check.id for check in CHECKS}
-    return [one for one in ids if one not in known]
+    """Return the ids that belong to no check."""
+    known = {check.id for check in CHECKS} | RETIRED
+    return [check_id for check_id in ids if check_id not in known]
 
 
-def judge(fleet: Fleet, skipped: Collection[str] = (), *, by_facts_alone: bool = False) -> list[Result]:
-    """Everything that is wrong, errors first, then in the order of the checks."""
-    asked = [one for one in CHECKS if not one.by_description and (one.by_facts or not by_facts_alone)]
-    return _judged(asked, fleet, skipped)
+def run_checks(fleet: Fleet, skipped: Collection[str] = (), *, facts_only: bool = False) -> list[Result]:
+    """Return all findings: errors first, and otherwise in the order of the checks."""
+    selected = [check for check in CHECKS if not check.offline and (check.by_facts or not facts_only)]
+    return _run_all(selected, fleet, skipped)
 
 
-def judge_description(spec: ClusterSpec, skipped: Collection[str] = ()) -> list[Result]:
-    """What can be said without asking a host."""
-    return _judged([one for one in CHECKS if one.by_description], Fleet(spec, ()), skipped)
+def run_offline_checks(spec: ClusterSpec, skipped: Collection[str] = ()) -> list[Result]:
+    """Return the findings of the checks that need no connection to a host."""
+    return _run_all([check for check in CHECKS if check.offline], Fleet(spec, ()), skipped)
 
 
-def _judged(asked: Iterable[Check], fleet: Fleet, skipped: Collection[str]) -> list[Result]:
-    found = [result for check in asked if check.id not in skipped for result in _judge(check, fleet)]
+def _run_all(checks: Iterable[Check], fleet: Fleet, skipped: Collection[str]) -> list[Result]:
+    found = [result for check in checks if check.id not in skipped for result in _run(check, fleet)]
     return sorted(found, key=lambda result: result.severity is not Severity.ERROR)
 
 
-def _judge(check: Check, fleet: Fleet) -> Iterator[Result]:
+def _run(check: Check, fleet: Fleet) -> Iterator[Result]:
     if check.fleet is not None:
-        for said in check.fleet(fleet):
-            yield _result(check, said)
+        for finding in check.fleet(fleet):
+            yield _result(check, finding)
     elif check.host is not None:
         for subject in fleet.subjects:
-            if check.id in OF_PODS and subject.host.has(Role.FEDERATION):
+            if check.id in FOR_PODS and subject.host.has(Role.FEDERATION):
                 continue
-            for said in check.host(subject):
-                yield _result(check, said, subject.host.name)
+            for finding in check.host(subject):
+                yield _result(check, finding, subject.host.name)
 
 
-def _result(check: Check, said: Finding | str, host: str = "") -> Result:
-    finding = Finding(said) if isinstance(said, str) else said
-    return Result(check.id, check.severity, finding.host or host, finding.why, finding.cure or check.cure)
+def _result(check: Check, found: Finding | str, host: str = "") -> Result:
+    finding = Finding(found) if isinstance(found, str) else found
+    return Result(check.id, check.severity, finding.host or host, finding.why, finding.fix or check.fix)

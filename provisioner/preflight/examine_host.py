@@ -1,25 +1,28 @@
 """
-Runs on a host and prints what preflight wants to know beyond facts, as JSON. Standard library alone, Python 3.9.
+Print the data that preflight needs in addition to the facts, as JSON.
 
-It leaves nothing behind: links are tried in a network namespace of their own, the file that measures the disk is
-unlinked as soon as it is open.
+This script runs on a host and needs only the standard library of Python 3.9. It leaves no files or interfaces behind:
+test interfaces are created in a temporary network namespace, and the file that measures fsync is unlinked immediately.
+The kernel may load modules for the test interfaces.
 """
 
+import ctypes
+import glob
 import json
 import os
+import shutil
 import socket
 import struct
 import subprocess
 import sys
+import threading
 import time
 from typing import Any
 
 FSYNCS = 24
-LINKS = {
-    "veth": "ip link add hanse0 type veth peer name hanse1",
-    "bridge": "ip link add hanse0 type bridge",
-    "vxlan": "ip link add hanse0 type vxlan id 77 dev lo dstport 4789",
-}
+LINK_KINDS = ("veth", "bridge", "vxlan")
+MODULES = ("overlay", "nf_conntrack")
+CLONE_NEWNET = 0x40000000
 SETTINGS = (
     "kernel/pid_max",
     "kernel/threads-max",
@@ -51,7 +54,6 @@ FOREIGN_UNITS = (
     "crio",
     "etcd",
     "firewalld",
-    "ufw",
     "chrony",
     "chronyd",
     "ntp",
@@ -69,6 +71,7 @@ REMAINS = (
     "/etc/kubernetes/admin.conf",
     "/etc/kubernetes/kubelet.conf",
     "/var/lib/kubelet/config.yaml",
+    "/var/lib/kubelet/kubeadm-flags.env",
     "/var/lib/etcd/member",
     "/etc/cni/net.d",
     "/etc/rancher/k3s",
@@ -92,14 +95,14 @@ def text(path: str) -> str:
 
 def command(*argv: str) -> str:
     try:
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=10, check=False)
+        done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
     except (OSError, subprocess.TimeoutExpired):
         return ""
     return done.stdout
 
 
 def mounts() -> "dict[str, list[str]]":
-    """Mount point -> type and options."""
+    """Return the filesystem type and the options of each mount point."""
     found = {}
     for line in text("/proc/self/mounts").splitlines():
         parts = line.split()
@@ -109,7 +112,7 @@ def mounts() -> "dict[str, list[str]]":
 
 
 def mount_of(path: str, known: "dict[str, list[str]]") -> "list[str]":
-    """Type and options of the filesystem that a path is or would be on."""
+    """Return the type and the options of the filesystem that contains, or would contain, a path."""
     while path not in known:
         if path == "/":
             return ["", ""]
@@ -124,7 +127,7 @@ def writable(folder: str) -> bool:
 
 
 def inodes(folder: str) -> float:
-    """The free share; 1.0 where the filesystem does not count them."""
+    """Return the fraction of inodes that are free; 1.0 if the filesystem has no limit."""
     while not os.path.isdir(folder):
         folder = os.path.dirname(folder)
     status = os.statvfs(folder)
@@ -132,7 +135,7 @@ def inodes(folder: str) -> float:
 
 
 def fsync_seconds(folder: str) -> "float | None":
-    """The slowest but one of a few fsyncs, as etcd does them; None where nothing can be written."""
+    """Return the second slowest of several fsyncs like etcd's, or None if the directory is not writable."""
     while not os.path.isdir(folder):
         folder = os.path.dirname(folder)
     path = os.path.join(folder, f".hanse-preflight-{os.getpid()}")
@@ -145,9 +148,9 @@ def fsync_seconds(folder: str) -> "float | None":
         took = []
         for _ in range(FSYNCS):
             os.write(handle, b"\0" * 2300)
-            began = time.monotonic()
+            started = time.monotonic()
             os.fdatasync(handle)
-            took.append(time.monotonic() - began)
+            took.append(time.monotonic() - started)
     except OSError:
         return None
     finally:
@@ -155,61 +158,140 @@ def fsync_seconds(folder: str) -> "float | None":
     return sorted(took)[-2]
 
 
+def attribute(kind: int, value: bytes) -> bytes:
+    """Encode a netlink attribute."""
+    return struct.pack("=HH", 4 + len(value), kind) + value + bytes(-len(value) % 4)
+
+
+def create_link(kind: str) -> bool:
+    """Create an interface with RTM_NEWLINK, and return whether the kernel accepted the request."""
+    info = attribute(1, kind.encode())  # IFLA_INFO_KIND
+    if kind == "vxlan":
+        info += attribute(2, attribute(1, struct.pack("=I", 77)))  # IFLA_INFO_DATA with IFLA_VXLAN_ID
+    body = bytes(16) + attribute(18, info)  # IFLA_LINKINFO; the kernel chooses the name
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink:
+        netlink.send(struct.pack("=IHHII", 16 + len(body), 16, 0x605, 1, 0) + body)  # REQUEST | ACK | EXCL | CREATE
+        return bool(struct.unpack_from("=i", netlink.recv(65536), 16)[0] == 0)
+
+
 def links() -> "dict[str, bool]":
-    """Kind of link -> whether the kernel makes one."""
-    found = {}
-    for kind, line in LINKS.items():
-        done = subprocess.run(["unshare", "--net", "sh", "-c", line], capture_output=True, check=False)
-        found[kind] = done.returncode == 0
+    """Return whether the kernel can create each kind of interface."""
+    found = dict.fromkeys(LINK_KINDS, False)
+
+    def try_all() -> None:
+        # unshare(2) moves only this thread, and the namespace is destroyed when the thread exits.
+        if ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0:
+            found.update({kind: create_link(kind) for kind in LINK_KINDS})
+
+    thread = threading.Thread(target=try_all)
+    thread.start()
+    thread.join()
     return found
 
 
+def loadable_modules() -> "list[str]":
+    """Return the modules that modprobe would load. It prints `install COMMAND` for a module that is blocked."""
+    if text("/proc/sys/kernel/modules_disabled") == "1":
+        return []
+    plans = {name: command("modprobe", "--show-depends", name).splitlines() for name in MODULES}
+    return [name for name, plan in plans.items() if plan and plan[-1].startswith(("insmod ", "builtin "))]
+
+
 def nf_tables() -> bool:
-    """Whether the kernel answers a list of nftables' tables (NFNL_SUBSYS_NFTABLES, NFT_MSG_GETTABLE, dump)."""
+    """Return whether the kernel can list nftables tables (NFNL_SUBSYS_NFTABLES, NFT_MSG_GETTABLE, dump)."""
     try:
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 12) as asked:
-            asked.settimeout(2)
-            asked.send(struct.pack("=IHHII", 20, (10 << 8) | 1, 0x301, 1, 0) + struct.pack("=BBH", 0, 0, 0))
-            answer = asked.recv(65536)
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 12) as netlink:
+            netlink.settimeout(2)
+            netlink.send(struct.pack("=IHHII", 20, (10 << 8) | 1, 0x301, 1, 0) + struct.pack("=BBH", 0, 0, 0))
+            reply = netlink.recv(65536)
     except OSError:
         return False
-    kind = struct.unpack_from("=H", answer, 4)[0]
+    kind = struct.unpack_from("=H", reply, 4)[0]
     if kind == 2:  # NLMSG_ERROR
-        return bool(struct.unpack_from("=i", answer, 16)[0] == 0)
+        return bool(struct.unpack_from("=i", reply, 16)[0] == 0)
     return True
 
 
+def table(path: str) -> "list[list[str]]":
+    return [line.split() for line in text(path).splitlines()]
+
+
+def kernel_address(digits: str) -> str:
+    """Decode an address of /proc/net, which consists of hexadecimal 32-bit words in host byte order."""
+    packed = b"".join(struct.pack("=I", int(digits[at : at + 8], 16)) for at in range(0, len(digits), 8))
+    return socket.inet_ntop(socket.AF_INET if len(packed) == 4 else socket.AF_INET6, packed)
+
+
 def udp_ports() -> "dict[str, str]":
-    """UDP port -> the addresses it is bound at, joined by commas."""
+    """Return the comma-separated addresses that each UDP port is bound to."""
     found: dict[str, list[str]] = {}
-    for line in command("ss", "-Huln").splitlines():
-        columns = line.split()
-        if len(columns) >= 4:
-            address, _, port = columns[3].rpartition(":")
-            found.setdefault(port, []).append(address)
+    for row in table("/proc/net/udp")[1:] + table("/proc/net/udp6")[1:]:
+        address, _, port = row[1].partition(":")
+        if row[3] == "07":  # not connected
+            found.setdefault(str(int(port, 16)), []).append(kernel_address(address))
     return {port: ",".join(addresses) for port, addresses in found.items()}
 
 
 def devices() -> "list[dict[str, Any]]":
-    told = command("ip", "-json", "link")
     return [
         {
-            "name": one["ifname"],
-            "mtu": one.get("mtu", 0),
-            "mac": one.get("address", ""),
-            "state": one.get("operstate", ""),
+            "name": name,
+            "mtu": int(text(f"/sys/class/net/{name}/mtu") or 0),
+            "mac": text(f"/sys/class/net/{name}/address"),
+            "state": text(f"/sys/class/net/{name}/operstate").upper(),
         }
-        for one in json.loads(told or "[]")
+        for _, name in socket.if_nameindex()
     ]
 
 
 def routes() -> "list[list[str]]":
-    """Destination and device of each route but the local ones."""
-    return [
-        [str(one.get("dst", "")), str(one.get("dev", ""))]
-        for family in ("-4", "-6")
-        for one in json.loads(command("ip", family, "-json", "route") or "[]")
+    """Return the destination and the interface of each route, except local and multicast routes."""
+    found = [(kernel_address(row[1]), bin(int(row[7], 16)).count("1"), row[0]) for row in table("/proc/net/route")[1:]]
+    found += [
+        (socket.inet_ntop(socket.AF_INET6, bytes.fromhex(row[0])), int(row[1], 16), row[9])
+        for row in table("/proc/net/ipv6_route")
+        # RTF_LOCAL, RTF_ANYCAST and RTF_REJECT
+        if len(row) > 9 and not int(row[8], 16) & 0x80100200 and not row[0].startswith("ff")
     ]
+    return [[f"{address}/{length}" if length else "default", device] for address, length, device in found]
+
+
+def shell_variable(path: str, name: str) -> str:
+    values = [line.partition("=")[2] for line in text(path).splitlines() if line.strip().startswith(f"{name}=")]
+    return values[-1].strip().strip("\"'").lower() if values else ""
+
+
+def ufw() -> "dict[str, Any] | None":
+    """Return the rules of ufw, or None if it is disabled. Its unit is active whenever it is installed."""
+    if shell_variable("/etc/ufw/ufw.conf", "ENABLED") != "yes" or not shutil.which("ufw"):
+        return None
+    rules = [line.partition(" comment ")[0] for line in command("ufw", "show", "added").splitlines()]
+    return {
+        "rules": [rule for rule in rules if rule.startswith("ufw ")],
+        "forwards": shell_variable("/etc/default/ufw", "DEFAULT_FORWARD_POLICY") == "accept",
+    }
+
+
+def firewalld(interface: str) -> "dict[str, Any]":
+    """Return the zone of the interface, the open ports of that zone, and the sources of the trusted zone."""
+    zone = command("firewall-cmd", f"--get-zone-of-interface={interface}").strip()
+    if not zone or " " in zone:  # "no zone"
+        zone = command("firewall-cmd", "--get-default-zone").strip()
+    return {
+        "zone": zone or "public",
+        "ports": command("firewall-cmd", f"--zone={zone}", "--list-ports").split(),
+        "trusted": command("firewall-cmd", "--zone=trusted", "--list-sources").split(),
+    }
+
+
+def selinux_has_unconfined_services() -> bool:
+    """Return whether the policy has the domain in which Red Hat's policy runs services that it does not know."""
+    try:
+        with open("/sys/fs/selinux/context", "r+b", buffering=0) as validator:  # what security_check_context(3) does
+            validator.write(b"system_u:system_r:unconfined_service_t:s0\0")
+    except OSError:
+        return False
+    return True
 
 
 def active_units() -> "list[str]":
@@ -219,7 +301,8 @@ def active_units() -> "list[str]":
 
 
 def remains() -> "list[str]":
-    return [path for path in REMAINS if (os.listdir(path) if os.path.isdir(path) else os.path.exists(path))]
+    """Return the paths that exist. A directory counts if it has visible entries: packages leave hidden placeholders."""
+    return [path for path in REMAINS if os.path.isfile(path) or glob.glob(f"{path}/*")]
 
 
 def controllers() -> "list[str]":
@@ -231,6 +314,8 @@ def controllers() -> "list[str]":
 
 
 def main() -> None:
+    request = json.loads(sys.argv[1])
+    os.environ.update(PATH=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin", LC_ALL="C")
     known = mounts()
     folders = (
         "/",
@@ -242,9 +327,10 @@ def main() -> None:
         "/var/lib/etcd",
         "/var/log",
         "/run",
-        "/tmp",  # noqa: S108 - looked at, not used
+        "/tmp",  # noqa: S108 - only inspected
     )
-    answer = {
+    units = active_units()
+    result = {
         "kernel": os.uname().release,
         "hostname": socket.gethostname(),
         "uid": os.getuid(),
@@ -271,16 +357,17 @@ def main() -> None:
         "writable": {folder: writable(folder) for folder in folders},
         "inodes": {folder: inodes(folder) for folder in folders},
         "free": {folder: free(folder) for folder in folders},
-        "fsync": {folder: fsync_seconds(folder) for folder in json.loads(sys.argv[1])["fsync"]},
+        "fsync": {folder: fsync_seconds(folder) for folder in request["fsync"]},
         "links": links(),
+        "loadable_modules": loadable_modules(),
         "nf_tables": nf_tables(),
         "udp": udp_ports(),
         "devices": devices(),
         "routes": routes(),
-        "resolvers": [
-            line.split()[1] for line in text("/etc/resolv.conf").splitlines() if line.startswith("nameserver ")
-        ],
-        "units": active_units(),
+        "resolvers": [row[1] for row in table(request["resolv_conf"]) if row[1:] and row[0] == "nameserver"],
+        "units": units,
+        "ufw": ufw(),
+        "firewalld": firewalld(request["interface"]) if "firewalld" in units else None,
         "system_state": command("systemctl", "is-system-running").strip(),
         "failed_units": [
             line.split()[0]
@@ -289,10 +376,11 @@ def main() -> None:
         ],
         "clock_synchronized": "yes" in command("timedatectl", "show", "--property=NTPSynchronized", "--value"),
         "selinux": text("/sys/fs/selinux/enforce"),
+        "selinux_unconfined_services": selinux_has_unconfined_services(),
         "reboot_required": os.path.exists("/run/reboot-required"),
         "remains": remains(),
     }
-    print(json.dumps(answer))  # noqa: T201 - its output is the answer
+    print(json.dumps(result))  # noqa: T201 - the provisioner reads stdout
 
 
 def free(folder: str) -> int:

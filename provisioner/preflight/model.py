@@ -1,4 +1,4 @@
-"""What checks are made of: what they look at, and what they say. Pure."""
+"""The inputs and results of preflight checks. Pure."""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
@@ -10,7 +10,7 @@ from provisioner.facts.host_facts import HostFacts
 
 
 class Severity(StrEnum):
-    """An error stops the run, a warning is told."""
+    """An error stops the run. A warning is only printed."""
 
     ERROR = "error"
     WARNING = "warning"
@@ -18,24 +18,24 @@ class Severity(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Examined:
-    """What `examine_host` said of one host, beyond its facts. Missing answers read as empty."""
+    """The output of `examine_host` for one host."""
 
-    told: Mapping[str, Any] = field(default_factory=dict)
+    data: Mapping[str, Any] = field(default_factory=dict)
     round_trip: float = 0.0
-    """Seconds that one command takes, there and back."""
+    """Round-trip time of one command, in seconds."""
 
     def __getitem__(self, name: str) -> Any:
-        return self.told[name]
+        return self.data[name]
 
     def setting(self, name: str) -> int | None:
-        """A number below /proc/sys, as in `kernel/pid_max`; None when the kernel has no such setting."""
-        value = str(self.told["settings"].get(name) or "").split()
+        """Return a numeric sysctl such as `kernel/pid_max`, or None if the kernel does not have it."""
+        value = str(self.data["settings"].get(name) or "").split()
         return int(value[0]) if value and value[0].lstrip("-").isdigit() else None
 
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """One host that is judged."""
+    """One host that is being checked."""
 
     spec: ClusterSpec
     host: HostSpec
@@ -43,30 +43,30 @@ class Subject:
     examined: Examined = Examined()
 
     @property
-    def ours(self) -> bool:
-        """It belongs to a cluster of ours already, and what lies there may be its own."""
+    def is_installed(self) -> bool:
+        """Whether the host is already part of the cluster, so that the files and services on it are expected."""
         return bool(self.facts.laid_down)
 
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """What one host found when it called another."""
+    """The result of probing one host from another."""
 
     source: str
     target: str
     closed: tuple[int, ...] = ()
     """TCP ports that could not be reached."""
     lost: bool = False
-    """No answer to any ping."""
-    whole_mtu: bool = True
-    """A packet as large as the interface allows arrived in one piece."""
+    """No ping was answered."""
+    full_mtu: bool = True
+    """A packet of the interface's MTU arrived without fragmentation."""
     seconds: float = 0.0
-    """Round trip."""
+    """Round-trip time."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fleet:
-    """All hosts that could be asked, and what they know of each other."""
+    """All hosts that could be queried, and the results of their probes of each other."""
 
     spec: ClusterSpec
     subjects: tuple[Subject, ...]
@@ -75,45 +75,45 @@ class Fleet:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """Something is wrong. `cure` replaces the check's own where the remedy has a name or number in it."""
+    """A problem that a check found. `fix` replaces the check's general advice with specific advice."""
 
     why: str
-    cure: str = ""
+    fix: str = ""
     host: str = ""
-    """Filled in by host checks' runner."""
+    """Checks of a single host leave this empty."""
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One question. Exactly one of `host` and `fleet` answers it."""
+    """One preflight check. Exactly one of `host` and `fleet` implements it."""
 
     id: str
     title: str
-    cure: str
+    fix: str
     severity: Severity = Severity.ERROR
     host: Callable[[Subject], Iterable[Finding | str]] | None = None
     fleet: Callable[[Fleet], Iterable[Finding | str]] | None = None
     by_facts: bool = False
-    """Facts alone answer it, so it is asked in every run."""
-    by_description: bool = False
-    """Nobody has to be asked: the description and the operator's machine answer it."""
+    """The check needs only facts, so it is part of every run."""
+    offline: bool = False
+    """The check needs only the inventory and the operator's machine."""
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """A check's answer for one host, or for all where `host` is empty."""
+    """A finding of one check. `host` is empty if it concerns several hosts."""
 
     check: str
     severity: Severity
     host: str
     why: str
-    cure: str
+    fix: str
 
     def __str__(self) -> str:
         where = f"{self.host}: " if self.host else ""
-        return f"{where}{self.why} [{self.check}]. {self.cure}"
+        return f"{where}{self.why} [{self.check}]. {self.fix}"
 
 
-def unless(holds: bool, why: str) -> Iterable[str]:
-    """The reason of a check that does not hold."""
-    return () if holds else (why,)
+def unless(condition: bool, why: str) -> Iterable[str]:
+    """Return `why` as a finding if the condition is false."""
+    return () if condition else (why,)

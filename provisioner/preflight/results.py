@@ -1,4 +1,4 @@
-"""What comes of results: errors that stop a run, and lines for people. Pure."""
+"""Split preflight results into errors, which stop a run, and warnings. Pure."""
 
 from collections.abc import Iterable
 
@@ -7,16 +7,16 @@ from provisioner.preflight.model import Result, Severity
 
 
 def errors_of(results: Iterable[Result]) -> list[ProvisionError]:
-    """One for each host with an error, and one for what is wrong between hosts."""
+    """Return one error for each host that failed a check, and one for the checks that compare hosts."""
     by_host: dict[str, list[Result]] = {}
     for result in results:
         if result.severity is Severity.ERROR:
             by_host.setdefault(result.host, []).append(result)
     return [
         HostUnfitError(
-            "the host is unfit" if host else "the hosts do not fit together",
+            "the host failed preflight checks" if host else "the hosts failed preflight checks",
             why="; ".join(one.why for one in found),
-            next_step=" ".join(dict.fromkeys(one.cure for one in found)),
+            next_step=" ".join(dict.fromkeys(one.fix for one in found)),
             host=host,
         )
         for host, found in by_host.items()

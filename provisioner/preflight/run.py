@@ -1,7 +1,7 @@
 """
-Ask the hosts everything that the checks want to know: each host about itself, then all about each other.
+Collect the inputs of the preflight checks: examine each host, then let the hosts probe each other.
 
-Two commands a host and a third that calls the others; nothing is written anywhere.
+Nothing is written on the hosts.
 """
 
 import asyncio
@@ -14,86 +14,91 @@ from typing import Any
 from inventory.model import HostSpec
 from provisioner.errors import HostUnfitError, InventoryError
 from provisioner.execution.fan_out import for_each
-from provisioner.preflight import call_hosts, checks, examine_host
-from provisioner.preflight.judge_network import PORTS
+from provisioner.preflight import checks, examine_host, probe_peers
+from provisioner.preflight.check_network import PORTS
 from provisioner.preflight.model import Examined, Fleet, Reach, Result, Subject
 from provisioner.run import Run
 from provisioner.transports.base import Transport
 
-CALL_SECONDS = 3.0
-"""How long a host tries to reach another's ports before it calls them closed."""
+PROBE_SECONDS = 3.0
+"""How long a host tries to connect to another host's ports before it reports them as closed."""
 LISTEN_SECONDS = 30.0
-"""Listeners end by themselves after this, should nobody end them."""
-MOST_TO_CALL = 20
-"""Beyond, a host calls the ones after it in the list: every pair of neighbours and every master, not all of n²."""
+"""Listeners exit after this time if they are not cancelled."""
+MAX_PROBED_PEERS = 20
+"""In larger clusters each host probes only the hosts that follow it in the inventory, which avoids n² probes."""
 _EXAMINE = inspect.getsource(examine_host).encode()
-_CALL = inspect.getsource(call_hosts).encode()
+_PROBE = inspect.getsource(probe_peers).encode()
 _LOCAL_PORTS = frozenset([10248, 10249, 10253, 10256, 10257, 10259])
-"""They listen on the host's own address or loopback for the host itself."""
+"""Ports that only the host itself connects to."""
 
 
 def require_known(ids: Collection[str]) -> None:
-    """Raises InventoryError for an id that no check has."""
-    if strange := checks.unknown(ids):
+    """Raise InventoryError for an unknown check id."""
+    if unknown := checks.unknown(ids):
         raise InventoryError(
-            f"there is no check {', '.join(strange)}",
-            why="a check is skipped by its id",
-            next_step="`provision preflight --list` has them all.",
+            f"there is no check {', '.join(unknown)}",
+            why="--skip-check takes the id of a check",
+            next_step="`provision preflight --list` lists all checks.",
         )
 
 
-async def preflight(run: Run) -> list[Result]:
-    """Everything that is wrong with the hosts that are connected and whose facts are known."""
-    hosts = [host for host in run.spec.hosts if host.name in run.facts and host.name in run.transports]
-    examined = await for_each(hosts, lambda host: _examine(run.transport(host)))
+async def preflight(run: Run, only: Sequence[HostSpec] = ()) -> list[Result]:
+    """Check the hosts that are connected and whose facts are known: all of the cluster, or `only` these."""
+    hosts = [host for host in only or run.spec.hosts if host.name in run.facts and host.name in run.transports]
+    examined = await for_each(hosts, lambda host: _examine(run, host))
     subjects = tuple(Subject(run.spec, host, run.facts_of(host), examined[host.name]) for host in hosts)
-    return checks.judge(Fleet(run.spec, subjects, await _call_each_other(run, subjects)), run.skipped_checks)
+    return checks.run_checks(Fleet(run.spec, subjects, await _probe_each_other(run, subjects)), run.skipped_checks)
 
 
-async def _examine(transport: Transport) -> Examined:
-    began = time.monotonic()
+async def _examine(run: Run, host: HostSpec) -> Examined:
+    transport, facts = run.transport(host), run.facts_of(host)
+    started = time.monotonic()
     await transport.run(["true"])
-    took = time.monotonic() - began
-    told = await _ask(transport, _EXAMINE, json.dumps({"fsync": ["/var/lib/etcd"]}))
-    return Examined(told, took)
+    took = time.monotonic() - started
+    request = {
+        "fsync": ["/var/lib/etcd"],
+        "interface": facts.addresses.get(host.address, ""),
+        "resolv_conf": facts.resolv_conf,
+    }
+    return Examined(await _run_script(transport, _EXAMINE, json.dumps(request)), took)
 
 
-async def _ask(transport: Transport, source: bytes, *arguments: str) -> Any:
+async def _run_script(transport: Transport, source: bytes, *arguments: str) -> Any:
     result = await transport.run(["python3", "-I", "-", *arguments], stdin=source)
     if result.exit_code != 0:
         raise HostUnfitError(
-            "the host cannot be examined",
+            "cannot examine the host",
             why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Check Python on the host (`python3 --version`), then run again.",
+            next_step="Correct the error on the host, then run again.",
             host=transport.host,
         )
     return json.loads(result.stdout)
 
 
-async def _call_each_other(run: Run, subjects: Sequence[Subject]) -> tuple[Reach, ...]:
+async def _probe_each_other(run: Run, subjects: Sequence[Subject]) -> tuple[Reach, ...]:
     if len(subjects) < 2:
         return ()
     listeners = [asyncio.create_task(_listen(run, subject)) for subject in subjects]
     try:
-        called = await for_each(
-            [subject.host for subject in subjects], lambda host: _call(run, host, _targets(host, subjects))
+        probed = await for_each(
+            [subject.host for subject in subjects], lambda host: _probe(run, host, _targets(host, subjects))
         )
     finally:
         for listener in listeners:
             listener.cancel()
         ended = await asyncio.gather(*listeners, return_exceptions=True)
-    for end in ended:  # a host that went away meanwhile is told; being cancelled is how a listener ends
+    for end in ended:  # report a lost connection; cancellation is the normal end of a listener
         if isinstance(end, Exception):
             raise end
-    return tuple(reach for reaches in called.values() for reach in reaches)
+    return tuple(reach for reaches in probed.values() for reach in reaches)
 
 
 def _targets(host: HostSpec, subjects: Sequence[Subject]) -> list[Subject]:
-    """Whom a host calls: everybody in a small fleet, else those that follow it in the list."""
+    """Return the hosts to probe: all others in a small cluster, otherwise the next ones in the inventory."""
     names = [subject.host.name for subject in subjects]
     start = names.index(host.name) + 1
     others = [*subjects[start:], *subjects[: start - 1]]
-    return others[:MOST_TO_CALL]
+    return others[:MAX_PROBED_PEERS]
 
 
 def _ports(subject: Subject) -> list[int]:
@@ -102,29 +107,29 @@ def _ports(subject: Subject) -> list[int]:
 
 async def _listen(run: Run, subject: Subject) -> None:
     free = [port for port in _ports(subject) if port not in subject.facts.listening]
-    question = {"ports": free, "address": subject.host.address, "seconds": LISTEN_SECONDS}
-    argv = ["python3", "-I", "-", "listen", json.dumps(question)]
-    await run.transport(subject.host).run(argv, stdin=_CALL)
+    request = {"ports": free, "address": subject.host.address, "seconds": LISTEN_SECONDS}
+    argv = ["python3", "-I", "-", "listen", json.dumps(request)]
+    await run.transport(subject.host).run(argv, stdin=_PROBE)
 
 
-async def _call(run: Run, host: HostSpec, targets: Sequence[Subject]) -> list[Reach]:
+async def _probe(run: Run, host: HostSpec, targets: Sequence[Subject]) -> list[Reach]:
     size = _mtu(run, host)
-    asked = [{"address": one.host.address, "ports": _ports(one), "size": size} for one in targets]
-    question = json.dumps({"targets": asked, "seconds": CALL_SECONDS})
-    answers = await _ask(run.transport(host), _CALL, "call", question)
+    peers = [{"address": one.host.address, "ports": _ports(one), "size": size} for one in targets]
+    request = json.dumps({"targets": peers, "seconds": PROBE_SECONDS})
+    results = await _run_script(run.transport(host), _PROBE, "call", request)
     return [
         Reach(
             host.name,
             target.host.name,
-            tuple(told["closed"]),
-            told["seconds"] is None,
-            told["whole"],
-            told["seconds"] or 0.0,
+            tuple(result["closed"]),
+            result["seconds"] is None,
+            result["whole"],
+            result["seconds"] or 0.0,
         )
-        for target, told in zip(targets, answers, strict=True)
+        for target, result in zip(targets, results, strict=True)
     ]
 
 
 def _mtu(run: Run, host: HostSpec) -> int:
-    """Of the interface that holds the host's address, as far as it is known; the usual 1500 else."""
+    """Return the MTU of the interface that has the host's address, or 1500 if it is unknown."""
     return run.facts_of(host).mtu.get(run.facts_of(host).addresses.get(host.address, ""), 1500)

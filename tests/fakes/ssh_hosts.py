@@ -22,14 +22,14 @@ from typing import Any
 
 import asyncssh
 
-from provisioner.facts import facts_script
+from provisioner.facts import facts_script, ownership
 from provisioner.facts.host_facts import ALL_UNITS
 from provisioner.machines.nspawn import ensure_key
-from provisioner.preflight import call_hosts, examine_host
+from provisioner.preflight import examine_host, probe_peers
 from tests.fakes.fit_host import FIT, GIB
 
 _EXAMINE = inspect.getsource(examine_host).encode()
-_CALL = inspect.getsource(call_hosts).encode()
+_CALL = inspect.getsource(probe_peers).encode()
 
 
 def address_of(number: int) -> str:
@@ -60,7 +60,7 @@ class StubHost:
     async def _run(self, argv: Sequence[str], given: bytes) -> tuple[int, str]:
         if argv[:2] == ["python3", "-I"]:
             return 0, json.dumps(await self._script(given, argv[3:]))
-        if argv[0] == "true":
+        if argv[0] == "true" or ownership.SCRIPT in argv:
             return 0, ""
         return 127, ""
 
@@ -87,7 +87,7 @@ class StubHost:
         unit = {"active": "inactive", "started": "0", "running_inputs": "", "wanted_inputs": ""}
         return {
             "os": {"ID": "debian", "VERSION_ID": "12", "PRETTY_NAME": "Debian GNU/Linux 12 (bookworm)"},
-            "architecture": "x86_64", "python": [3, 11], "glibc": [2, 36], "cgroup_version": 2, "systemd": True,
+            "architecture": "x86_64", "cgroup_version": 2, "systemd": True,
             "memory": 4 * GIB, "swap": False, "free": dict.fromkeys(folders, 20 * GIB), "time": time.time(),
             "listening": {}, "addresses": {self.address: "lo"}, "mtu": {"lo": 1500}, "missing_programs": [],
             "release": "", "etcd_release": "", "releases": {}, "laid_down": "", "records_format": 1, "certificates": {},

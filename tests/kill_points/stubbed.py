@@ -230,7 +230,7 @@ def _facts(_: Sequence[str], given: bytes) -> CommandResult:
         return CommandResult(127, "", "")
     unit = {"active": "active", "started": "1", "running_inputs": "", "wanted_inputs": ""}
     told: dict[str, Any] = {
-        "os": {"ID": "debian"}, "architecture": "x86_64", "python": [3, 11], "glibc": [2, 36], "cgroup_version": 2,
+        "os": {"ID": "debian"}, "architecture": "x86_64", "cgroup_version": 2,
         "systemd": True, "memory": 1 << 32, "swap": False, "free": {}, "time": time.time(), "listening": {},
         "addresses": {}, "mtu": {}, "missing_programs": [], "release": "2" * 16, "etcd_release": "", "laid_down": "x",
         "releases": {digit * 16: [{}, {}] for digit in "123"}, "records_format": 1, "certificates": {},

@@ -8,6 +8,7 @@ on them. The cluster reaches them the long way: one is the bastion of both, and 
 import asyncio
 import contextlib
 import dataclasses
+import datetime as dt
 import os
 import pathlib
 import shutil
@@ -19,10 +20,12 @@ import pytest
 
 from inventory.model import ClusterSpec
 from inventory.sources.nspawn import local_cluster
+from provisioner.actions.describe import describe_record
 from provisioner.machines import nspawn
 from provisioner.machines.nspawn import NspawnMachines
 from provisioner.machines.nspawn_process import inits
 from provisioner.machines.subnets import choose_subnet
+from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.state import ClusterHome
 from tests.machines.conftest import BIN, Done, Operator, ansible_of, run
 from tests.machines.listeners import Listeners
@@ -225,8 +228,10 @@ def test_all_that_is_wrong_with_all_hosts_is_told_before_the_first_change(
         hosts.sh(1, "kill $(cat /run/stranger); rm /run/stranger")
 
     for told in (done, planned):
-        assert_told(told, 3, "plain-1: the host is unfit: /opt/hanse/releases has 8 MB free", "Make 1024 MB free",
-                    "plain-2: the host is unfit: port 10250 of kubelet is taken by python3")  # fmt: skip
+        assert_told(told, 3, "plain-1: the host failed preflight checks: /opt/hanse/releases has 8 MB free",
+                    "Make 1024 MB free",
+                    "plain-2: the host failed preflight checks: "
+                    "port 10250 of kubelet is in use by python3")  # fmt: skip
     assert not (person.home / "clusters" / OTHER / "pki").exists()
     assert "/etc/kubernetes" not in hosts.sh(0, "find /etc -name 'kube*'")
 
@@ -242,6 +247,20 @@ def test_a_host_without_python_is_told_with_the_unfit_others(person: Operator, h
 
     assert_told(done, 3, "plain-1: the host cannot run our helper", "apt-get install python3",
                 "plain-2: the host is unfit: it lacks zstd", "apt-get install zstd")  # fmt: skip
+
+
+def test_hosts_of_kubeadm_and_k3s_are_rejected(person: Operator, hosts: Hosts, inventory: str) -> None:
+    hosts.sh(0, "mkdir -p /etc/kubernetes/manifests && touch /etc/kubernetes/manifests/etcd.yaml")
+    hosts.sh(1, "mkdir -p /var/lib/rancher/k3s/agent")
+    try:
+        done = static(person, inventory, "--accept-new-host-keys")
+    finally:
+        hosts.sh(0, "rm -r /etc/kubernetes")
+        hosts.sh(1, "rm -r /var/lib/rancher")
+
+    assert_told(done, 3, "plain-1: the host has a kubeadm installation", "`kubeadm reset`",
+                "plain-2: the host has a k3s installation", "`k3s-uninstall.sh`")  # fmt: skip
+    assert not (person.home / "clusters" / OTHER).exists()
 
 
 def test_a_password_that_sudo_does_not_take_is_told_and_tried_once(
@@ -347,6 +366,42 @@ def test_hosts_of_ones_own_become_a_cluster_once(
     run([*kubectl, "create", "deployment", "web", "--image=hanse.local/web:1", "--replicas=2"])
     ready = "jsonpath={.status.readyReplicas}"
     eventually(lambda: run([*kubectl, "get", "deployment", "web", "-o", ready]).out == "2", "pods run")
+
+
+CLUSTER_STATE = r"""
+find /etc/kubernetes /etc/systemd/system /var/lib/hanse/files -type f -printf '%p %i %C@\n' | sort
+ls /opt/hanse/releases; systemctl show --property=InvocationID etcd kube-apiserver containerd kubelet
+"""
+
+
+def test_a_second_machine_changes_nothing_on_the_hosts(
+    person: Operator, hosts: Hosts, inventory: str, tmp_path: pathlib.Path
+) -> None:
+    """It has the same inventory and SSH key, first without any state and then with the CAs of another cluster."""
+    second = dataclasses.replace(person, home=tmp_path / "second")
+    second.home.mkdir()
+    (second.home / "cache").symlink_to(person.home / "cache")
+    own, other = ClusterHome(person.home, OTHER), ClusterHome(second.home, OTHER)
+    before = [hosts.sh(number, CLUSTER_STATE) for number in range(2)]
+    rejected = ("plain-1: the host belongs to another cluster", "plain-2: the host belongs to another cluster")
+
+    assert_told(
+        static(second, inventory, "--accept-new-host-keys"), 3, *rejected, "has no CA", "copy its current state"
+    )
+    assert not other.path.exists(), "the next run starts from the same state"
+
+    record = own.read_record()
+    assert record is not None
+    other.write_record(record)
+    shutil.copy(own.known_hosts, other.known_hosts)
+    issue_certificates(describe_record(other, record), other.pki, dt.datetime.now(dt.UTC))
+    for command in ("cluster", "destroy"):
+        assert_told(second.provision(command, OTHER), 3, *rejected, "is unknown to the state in")
+    assert other.read_record() == record
+    assert second.provision("destroy", OTHER, "--forget-unreachable").code == 0
+
+    assert not other.path.exists()
+    assert [hosts.sh(number, CLUSTER_STATE) for number in range(2)] == before
 
 
 def test_a_second_operator_is_told_while_the_first_changes_hosts(

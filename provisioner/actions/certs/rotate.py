@@ -14,6 +14,7 @@ from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import write_files
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import failures_in, raise_together
+from provisioner.facts.ownership import raise_if_foreign
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates, pending_certificates
@@ -46,6 +47,7 @@ async def renew_due(run: Run) -> int:
     updating all other hosts.
     """
     failures = await ask_hosts(run)
+    raise_if_foreign(failures)
     now = dt.datetime.now(dt.UTC)
     if not pending_certificates(run.spec, run.home.pki, now):
         return 0

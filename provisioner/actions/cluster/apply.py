@@ -294,7 +294,7 @@ async def _check_hosts(run: Run) -> None:
         return
     results = await preflight(run)
     for warning in warnings_of(results):
-        run.progress.line(f"warning: {warning.why}. {warning.cure}", warning.host)
+        run.progress.line(f"warning: {warning.why}. {warning.fix}", warning.host)
     if failures := errors_of(results):
         raise_together(failures, len(run.spec.hosts))
 

@@ -12,8 +12,10 @@ from provisioner.actions.cluster.claim_volumes import end_volumes, find_claimed
 from provisioner.actions.describe import describe_record
 from provisioner.actions.pending_change import read_pending
 from provisioner.errors import HostUnreachableError, ProvisionError
+from provisioner.facts.ownership import ForeignHostError
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.phases.clean_hosts import clean_hosts
+from provisioner.phases.connect import try_connect_hosts
 from provisioner.run import Run
 from provisioner.state import CLUSTER
 
@@ -28,11 +30,15 @@ async def destroy_cluster(
     kept unless `forget_unreachable` is set. Local snapshots and their keys are kept unless `purge` is set. Cloud disks
     of claims are kept unless `delete_volumes` is set.
     """
+    static_hosts = [*run.spec.hosts, *_coming(run)] if run.spec.provider is Provider.STATIC else []
+    unreachable = await try_connect_hosts(run, static_hosts)
+    if not forget_unreachable:
+        _reject_foreign(run, unreachable)
     if record := run.home.read_record():
         run.home.write_record(dataclasses.replace(record, destroying=True))
-    if run.spec.provider is Provider.STATIC:
+    if static_hosts:
         with run.progress.phase("Uninstall from the hosts"):
-            unreachable = await clean_hosts(run, [*run.spec.hosts, *_coming(run)])
+            unreachable += await clean_hosts(run, [host for host in static_hosts if host.name in run.transports])
         if unreachable and not forget_unreachable:
             raise _not_cleaned(run, unreachable)
     with run.progress.phase("Remove the machines"):
@@ -44,6 +50,16 @@ async def destroy_cluster(
     if run.home.kind == CLUSTER:
         await asyncio.to_thread(unschedule, run.home)
     await asyncio.to_thread(functools.partial(run.home.remove, snapshots=purge))
+
+
+def _reject_foreign(run: Run, failures: Sequence[ProvisionError]) -> None:
+    if foreign := [error for error in failures if isinstance(error, ForeignHostError)]:
+        raise ForeignHostError(
+            f"{run.home.kind} {run.home.name} was not destroyed",
+            why="; ".join(f"{error.host}: {error.what}: {error.why}" for error in foreign),
+            next_step="Nothing was changed. Destroy it from the machine that manages these hosts, or add "
+            "--forget-unreachable to leave them as they are and remove everything else, including the local state.",
+        )
 
 
 def _coming(run: Run) -> list[HostSpec]:

@@ -10,6 +10,7 @@ from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.carry_out import Step, carry_out
 from provisioner.execution.ledger import Ledger
+from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.run import Run
@@ -48,6 +49,8 @@ async def _room(run: Run, host: HostSpec) -> MemberRoom:
     try:
         async with asyncio.timeout(CONNECT_PATIENCE):
             await connect_hosts(run, [host], booting=False)
+    except ForeignHostError:
+        raise
     except (ProvisionError, TimeoutError) as error:
         run.progress.line(f"unreachable: {error}", host.name)
         return MemberRoom(host.name, answers=False)

@@ -14,6 +14,7 @@ from cluster.snapshots.keep import Snapshot
 from inventory.model import HostSpec
 from provisioner.actions.etcd.snapshot import fetch_snapshot
 from provisioner.errors import InventoryError, ProvisionError
+from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd
 from provisioner.operations.scratch_etcd import scratch_etcd
 from provisioner.operations.units import end_unit
@@ -71,6 +72,8 @@ async def _refuse_quorum(run: Run, hosts: Sequence[HostSpec]) -> None:
         try:
             async with asyncio.timeout(CONNECT_PATIENCE):
                 await connect_hosts(run, [host], booting=False)
+        except ForeignHostError:
+            raise
         except (ProvisionError, TimeoutError):
             return None
         return await etcd.state(run.transport(host)) if await etcd.takes_part(run.transport(host)) else None

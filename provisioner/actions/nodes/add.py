@@ -36,7 +36,7 @@ from provisioner.phases.join_nodes import (
 from provisioner.phases.push_bundle import push_bundle
 from provisioner.phases.ship_logs import start_log_shippers
 from provisioner.phases.validate_hosts import validate_hosts
-from provisioner.preflight.results import errors_of
+from provisioner.preflight.results import errors_of, warnings_of
 from provisioner.preflight.run import preflight
 from provisioner.releases import bundle_of
 from provisioner.run import Run
@@ -54,6 +54,8 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
     """
     plan = plan_addition(run.spec, new)
     ledger = Ledger(run.home.ledger, plan.verb)
+    if run.spec.provider is Provider.STATIC:  # a foreign host must not enter the record
+        await connect_hosts(run, new, booting=False)
     async with expecting_files(run), admin_client(run) as client, contextlib.AsyncExitStack() as locks:
         bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line)
         run.home.write_record(record)
@@ -94,6 +96,7 @@ class Joining:
         self._only = run.narrowed([host])
         self._client = client
         self._locks = locks
+        self._locked = False
         self._fit = False
         self._done = 0
         """The number of steps that have changed the host."""
@@ -130,16 +133,22 @@ class Joining:
         await self._run.provider.create([self._host], self._run.progress.line)
         await connect_hosts(self._run, [self._host], booting=self._run.spec.provider.makes_machines)
         await self._locks.enter_async_context(locked_hosts(self._run, [self._host]))
+        self._locked = True
 
     async def _answers(self) -> bool:
         state = await asyncio.to_thread(self._run.provider.observe, [self._host])
-        return state[self._host.name] is MachineState.RUNNING and self._host.name in self._run.transports
+        return (
+            state[self._host.name] is MachineState.RUNNING and self._locked and self._host.name in self._run.transports
+        )
 
     async def _check(self) -> None:
         await self._facts()
         known = {self._host.name: self._run.facts_of(self._host)}
         if self._run.spec.provider is Provider.STATIC:
-            if failures := errors_of(await preflight(self._only)):
+            results = await preflight(self._run, [self._host])
+            for warning in warnings_of(results):
+                self._run.progress.line(f"warning: {warning.why}. {warning.fix}", warning.host)
+            if failures := errors_of(results):
                 raise_together(failures, 1)
         else:
             validate_hosts(self._only.spec, known, self._run.skipped_checks)

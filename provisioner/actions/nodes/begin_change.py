@@ -5,7 +5,7 @@ import dataclasses
 import datetime as dt
 from collections.abc import Callable, Sequence
 
-from inventory.model import ClusterSpec, HostSpec
+from inventory.model import ClusterSpec, HostSpec, Provider
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.cloud import placed_anew, record_with_ways_in
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, machine_provider
@@ -14,7 +14,9 @@ from provisioner.actions.nodes.change_control_plane import Plan, change_control_
 from provisioner.actions.nodes.plan import roles_of
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, check_change
 from provisioner.actions.pending_change import PendingChange, forget_pending, write_pending
+from provisioner.facts.ownership import raise_if_foreign
 from provisioner.operations.node_volumes import data_to_give_up
+from provisioner.phases.connect import try_connect_hosts
 from provisioner.phases.issue_certificates import issue_certificates
 from provisioner.phases.open_door import with_open_door
 from provisioner.phases.require_dead import require_dead
@@ -129,6 +131,8 @@ async def carry_out_change(
     plan = await plan_control_plane(run, change, resumed=resumed)
     if not wanted(plan):
         return None
+    if run.spec.provider is Provider.STATIC:  # a foreign host must not enter the pending change
+        raise_if_foreign(await try_connect_hosts(run, change.coming))
     write_pending(run.home, pending)
     plan, pending, then = await _with_ways_in(run, plan, pending)
     await change_control_plane(run, then, plan, patience=patience)

@@ -1,4 +1,4 @@
-"""Unfit hosts are refused with everything that is wrong, before the first change."""
+"""Hosts that fail a check are rejected before the first change, with all of their errors."""
 
 import dataclasses
 import json
@@ -26,9 +26,7 @@ def fit(address: str) -> HostFacts:
     return HostFacts(
         os_id="debian",
         architecture="x86_64",
-        python=(3, 11),
-        glibc=(2, 36),
-        cgroup_version=2,
+        cgroup_version=1,
         systemd=True,
         memory=4 * GIB,
         free=dict.fromkeys(FOLDERS, 10 * GIB),
@@ -37,34 +35,32 @@ def fit(address: str) -> HostFacts:
 
 
 @pytest.mark.parametrize(
-    ("change", "said"),
+    ("change", "message"),
     [
-        ({"systemd": False}, "systemd is not its init"),
-        ({"architecture": "aarch64"}, "its architecture is aarch64"),
-        ({"python": (3, 9)}, "its Python is 3.9, the bundle is compiled for 3.11"),
-        ({"glibc": (2, 31)}, "its C library is 2.31"),
-        ({"missing_programs": ("zstd", "ip")}, "it lacks zstd, ip"),
-        ({"memory": 512 * 1024**2}, "it has 512 MB of memory"),
-        ({"swap": True}, "it swaps"),
+        ({"systemd": False}, "systemd is not the init system"),
+        ({"architecture": "riscv64"}, "the architecture riscv64 is not supported"),
+        ({"missing_programs": ("tar", "useradd")}, "required programs are missing: tar, useradd"),
+        ({"memory": 512 * 1024**2}, "has only 512 MB of memory"),
+        ({"swap": True}, "swap is enabled"),
         ({"free": {**dict.fromkeys(FOLDERS, 10 * GIB), "/opt/hanse/releases": 0}}, "/opt/hanse/releases has 0 MB free"),
         ({"free": {**dict.fromkeys(FOLDERS, 10 * GIB), "/var/lib/etcd": 5}}, "/var/lib/etcd has 0 MB free"),
         ({"free": dict.fromkeys(FOLDERS, GIB // 2)}, "/var/lib has 512 MB free"),
-        ({"clock_skew": -7.0}, "its clock is -7.0 s off ours"),
-        ({"addresses": {"192.0.2.1": "eth0"}}, "no interface of it holds 10.89.0.11; it has 192.0.2.1"),
-        ({"listening": {6443: "haproxy"}}, "port 6443 of kube-apiserver is taken by haproxy"),
+        ({"clock_skew": -7.0}, "differs from this machine's by -7.0 s"),
+        ({"addresses": {"192.0.2.1": "eth0"}}, "no interface has the address 10.89.0.11; the host has 192.0.2.1"),
+        ({"listening": {6443: "haproxy"}}, "port 6443 of kube-apiserver is in use by haproxy"),
     ],
 )
-def test_each_check_says_what_is_wrong_and_what_to_do(spec: ClusterSpec, change: dict[str, object], said: str) -> None:
+def test_each_check_reports_the_problem_and_a_fix(spec: ClusterSpec, change: dict[str, object], message: str) -> None:
     facts = dataclasses.replace(fit("10.89.0.11"), **change)  # type: ignore[arg-type]
 
     (error,) = unfit_hosts(spec, {"dev-1": facts})
 
     assert error.host == "dev-1"
-    assert said in error.why
+    assert message in error.why
     assert error.next_step.endswith(".")
 
 
-def test_a_fit_host_has_no_faults_and_our_own_services_may_listen(spec: ClusterSpec) -> None:
+def test_the_clusters_own_services_may_use_their_ports(spec: ClusterSpec) -> None:
     facts = dataclasses.replace(
         fit("10.89.0.11"), listening={6443: "python3"}, listening_units={6443: "kube-apiserver"}
     )
@@ -72,50 +68,55 @@ def test_a_fit_host_has_no_faults_and_our_own_services_may_listen(spec: ClusterS
     assert unfit_hosts(spec, {"dev-1": facts}) == []
 
 
-def test_a_stranger_on_a_port_is_a_fault_also_on_a_host_of_the_cluster(spec: ClusterSpec) -> None:
+def test_another_program_on_a_required_port_is_an_error_on_an_installed_host_too(spec: ClusterSpec) -> None:
     facts = dataclasses.replace(
         fit("10.89.0.11"), laid_down="files", listening={10250: "nc"}, listening_units={10250: "ssh"}
     )
 
-    assert [error.why for error in unfit_hosts(spec, {"dev-1": facts})] == ["port 10250 of kubelet is taken by nc"]
+    assert [error.why for error in unfit_hosts(spec, {"dev-1": facts})] == ["port 10250 of kubelet is in use by nc"]
 
 
-def test_a_router_of_somebody_else_is_in_the_way_of_one_that_tells_routes(spec: ClusterSpec) -> None:
+def test_another_bgp_daemon_conflicts_only_if_the_host_announces_routes(spec: ClusterSpec) -> None:
     facts = {"dev-1": dataclasses.replace(fit("10.89.0.11"), listening={179: "bgpd"})}
-    telling = dataclasses.replace(spec, hosts=tuple(dataclasses.replace(one, tells_routes=True) for one in spec.hosts))
+    announcing = dataclasses.replace(
+        spec, hosts=tuple(dataclasses.replace(one, tells_routes=True) for one in spec.hosts)
+    )
 
     assert unfit_hosts(spec, facts) == []
-    assert [error.why for error in unfit_hosts(telling, facts)] == ["port 179 of hanse-bird is taken by bgpd"]
+    assert [error.why for error in unfit_hosts(announcing, facts)] == ["port 179 of hanse-bird is in use by bgpd"]
 
 
-def test_a_check_is_left_out_by_its_id_alone(spec: ClusterSpec) -> None:
+def test_skipping_a_check_leaves_the_others(spec: ClusterSpec) -> None:
     facts = dataclasses.replace(fit("10.89.0.11"), swap=True, systemd=False)
 
     assert [error.why for error in unfit_hosts(spec, {"dev-1": facts}, {"os.systemd"})] == [
-        "it swaps, which makes Pods' memory limits meaningless"
+        "swap is enabled, and cgroup v1 cannot keep Pods from using it"
     ]
 
 
-def test_hosts_that_are_not_made_yet_are_not_judged(spec: ClusterSpec) -> None:
+def test_hosts_that_do_not_exist_yet_are_not_checked(spec: ClusterSpec) -> None:
     validate_hosts(spec, {})
     validate_hosts(spec, {"dev-2": fit("10.89.0.12")})
 
 
-def test_faults_of_all_hosts_come_together_with_exit_code_3(spec: ClusterSpec) -> None:
+def test_errors_of_all_hosts_are_reported_together_with_exit_code_3(spec: ClusterSpec) -> None:
     facts = {
         "dev-1": dataclasses.replace(fit("10.89.0.11"), swap=True, systemd=False),
-        "dev-2": dataclasses.replace(fit("10.89.0.12"), glibc=(2, 28)),
+        "dev-2": dataclasses.replace(fit("10.89.0.12"), memory=1),
     }
 
     with pytest.raises(SeveralHostsError) as caught:
         validate_hosts(spec, facts)
 
     assert caught.value.exit_code == 3
-    for said in ("dev-1: the host is unfit: systemd is not its init; it swaps", "dev-2: the host is unfit: its C"):
-        assert said in str(caught.value)
+    for message in (
+        "dev-1: the host failed preflight checks: systemd is not the init system; swap is enabled",
+        "dev-2: the host failed preflight checks: the host has only 0 MB",
+    ):
+        assert message in str(caught.value)
 
 
-def test_clocks_that_differ_between_hosts_are_a_fault_of_the_fleet(spec: ClusterSpec) -> None:
+def test_clock_skew_between_hosts_is_an_error(spec: ClusterSpec) -> None:
     facts = {
         "dev-1": dataclasses.replace(fit("10.89.0.11"), clock_skew=1.5),
         "dev-2": dataclasses.replace(fit("10.89.0.12"), clock_skew=-1.5),
@@ -125,7 +126,7 @@ def test_clocks_that_differ_between_hosts_are_a_fault_of_the_fleet(spec: Cluster
         validate_hosts(spec, facts)
 
 
-async def test_every_host_gets_to_its_end_before_failures_go_up(spec: ClusterSpec) -> None:
+async def test_all_hosts_finish_before_failures_are_raised(spec: ClusterSpec) -> None:
     reached = []
 
     async def work(host: object) -> None:
@@ -138,7 +139,7 @@ async def test_every_host_gets_to_its_end_before_failures_go_up(spec: ClusterSpe
     assert len(reached) == 2
 
 
-async def test_a_bug_is_not_dressed_up_as_a_hosts_failure(spec: ClusterSpec) -> None:
+async def test_a_bug_is_not_reported_as_a_host_failure(spec: ClusterSpec) -> None:
     async def work(host: object) -> None:
         raise KeyError("bug")
 
@@ -148,8 +149,8 @@ async def test_a_bug_is_not_dressed_up_as_a_hosts_failure(spec: ClusterSpec) -> 
 
 def test_a_unit_is_stale_when_it_was_started_with_other_inputs() -> None:
     unit = {"active": "active", "started": "5", "running_inputs": "old", "wanted_inputs": "new"}
-    told = {
-        "os": {"ID": "debian"}, "architecture": "x86_64", "python": [3, 11], "glibc": [2, 36], "cgroup_version": 1,
+    data = {
+        "os": {"ID": "debian"}, "architecture": "x86_64", "cgroup_version": 1,
         "systemd": True, "memory": 1, "free": {}, "time": 101.0, "listening": {"22": ["sshd", "ssh"]},
         "addresses": {}, "mtu": {},
         "swap": False, "missing_programs": [], "release": "a", "etcd_release": "",
@@ -157,10 +158,10 @@ def test_a_unit_is_stale_when_it_was_started_with_other_inputs() -> None:
         "certificates": {}, "units": {"kubelet": unit},
     }  # fmt: skip
 
-    facts = parse_facts(json.loads(json.dumps(told)), before=96.0, after=100.0)
+    facts = parse_facts(json.loads(json.dumps(data)), before=96.0, after=100.0)
 
     assert facts.unit("kubelet") == UnitFacts(active=True, stale=True, inputs="old", started=5)
     assert facts.clock_skew == 1.0
-    assert parse_facts(told, before=98.0, after=105.0).clock_skew == 0.0  # a slow answer says nothing of the clock
-    assert parse_facts(told, before=103.0, after=104.0).clock_skew == -2.0
+    assert parse_facts(data, before=98.0, after=105.0).clock_skew == 0.0  # a slow response is no evidence of skew
+    assert parse_facts(data, before=103.0, after=104.0).clock_skew == -2.0
     assert (facts.listening, facts.listening_units) == ({22: "sshd"}, {22: "ssh"})

@@ -1,17 +1,17 @@
-"""Checks between hosts. Pure."""
+"""Checks that compare hosts. Pure."""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 
 from inventory.model import Role
-from provisioner.preflight.judge_system import MAX_CLOCK_SKEW
+from provisioner.preflight.check_system import CONTAINER_TYPES, MAX_CLOCK_SKEW
 from provisioner.preflight.model import Check, Finding, Fleet, Severity, Subject
 
 _NO_UUID = ("", "Not Settable", "00000000-0000-0000-0000-000000000000", "03000200-0400-0500-0006-000700080009")
 
 
 def _unique(what: str, value: Callable[[Subject], Iterable[str]]) -> Callable[[Fleet], Iterator[str]]:
-    def judge(fleet: Fleet) -> Iterator[str]:
+    def check(fleet: Fleet) -> Iterator[str]:
         owners: dict[str, list[str]] = defaultdict(list)
         for subject in fleet.subjects:
             for one in set(value(subject)):
@@ -20,7 +20,7 @@ def _unique(what: str, value: Callable[[Subject], Iterable[str]]) -> Callable[[F
             if len(names) > 1:
                 yield f"{', '.join(names)} have the same {what}, {one}"
 
-    return judge
+    return check
 
 
 def _machine_ids(subject: Subject) -> Iterable[str]:
@@ -28,7 +28,7 @@ def _machine_ids(subject: Subject) -> Iterable[str]:
 
 
 def _uuids(subject: Subject) -> Iterable[str]:
-    contained = subject.examined["virtual"] in ("systemd-nspawn", "lxc", "docker", "podman")
+    contained = subject.examined["virtual"] in CONTAINER_TYPES
     uuid = subject.examined["product_uuid"]
     return [] if contained or uuid in _NO_UUID else [uuid]
 
@@ -55,105 +55,113 @@ def _clocks(fleet: Fleet) -> Iterator[str]:
 def _reachable(fleet: Fleet) -> Iterator[Finding]:
     for one in fleet.reach:
         if one.lost:
-            yield Finding(f"{one.target} does not answer", host=one.source)
+            yield Finding(f"{one.target} does not respond to ping", host=one.source)
 
 
 def _ports_open(fleet: Fleet) -> Iterator[Finding]:
     for one in fleet.reach:
         if one.closed and not one.lost:
             ports = ", ".join(str(port) for port in one.closed)
-            yield Finding(f"it does not reach {one.target} at port {ports}", host=one.source)
+            yield Finding(f"cannot reach {one.target} on port {ports}", host=one.source)
 
 
-def _whole_packets(fleet: Fleet) -> Iterator[Finding]:
+def _path_mtu(fleet: Fleet) -> Iterator[Finding]:
     for one in fleet.reach:
-        if not one.whole_mtu and not one.lost:
-            yield Finding(f"packets of its interface's size do not arrive at {one.target}", host=one.source)
+        if not one.full_mtu and not one.lost:
+            yield Finding(f"packets as large as the interface's MTU do not reach {one.target}", host=one.source)
 
 
-def _near(fleet: Fleet) -> Iterator[Finding]:
+def _etcd_latency(fleet: Fleet) -> Iterator[Finding]:
     members = {host.name for host in fleet.spec.with_role(Role.ETCD)}
-    beat = fleet.spec.etcd.heartbeat_interval / 1000
+    heartbeat = fleet.spec.etcd.heartbeat_interval / 1000
     for one in fleet.reach:
-        if one.source in members and one.target in members and one.seconds > beat / 2:
+        if one.source in members and one.target in members and one.seconds > heartbeat / 2:
             yield Finding(
-                f"{one.target} is {one.seconds * 1000:.0f} ms away, and etcd's heartbeat is every {beat * 1000:.0f} ms",
+                f"the round trip to {one.target} takes {one.seconds * 1000:.0f} ms, "
+                f"and etcd's heartbeat interval is {heartbeat * 1000:.0f} ms",
                 host=one.source,
             )
 
 
-def _alike(fleet: Fleet) -> Iterator[str]:
+def _same_distribution(fleet: Fleet) -> Iterator[str]:
     systems = sorted({subject.facts.os_name for subject in fleet.subjects if subject.facts.os_name})
     if len(systems) > 1:
-        yield f"hosts run different systems: {', '.join(systems)}"
+        yield f"the hosts run different operating systems: {', '.join(systems)}"
 
 
 def _virtual_address(fleet: Fleet) -> Iterator[str]:
     wanted = fleet.spec.control_plane.virtual_address
-    if wanted and not any(subject.ours for subject in fleet.subjects):
+    if wanted and not any(subject.is_installed for subject in fleet.subjects):
         for subject in fleet.subjects:
             if wanted in subject.facts.addresses:
-                yield f"{subject.host.name} has the virtual address {wanted} already"
+                yield f"{subject.host.name} already has the virtual address {wanted}"
 
 
 CHECKS: tuple[Check, ...] = (
     Check(
         "fleet.machine-id",
-        "every host has its own machine id",
-        "Run `rm /etc/machine-id && systemd-machine-id-setup` on copies.",
-        fleet=_unique("machine id", _machine_ids),
+        "machine IDs are unique",
+        "Run `rm /etc/machine-id && systemd-machine-id-setup` on cloned hosts.",
+        fleet=_unique("machine ID", _machine_ids),
     ),
     Check(
         "fleet.product-uuid",
-        "every host has its own hardware id",
-        "Clone machines with a new uuid.",
+        "product UUIDs are unique",
+        "Give each cloned machine a new UUID.",
         Severity.WARNING,
-        fleet=_unique("hardware id", _uuids),
+        fleet=_unique("product UUID", _uuids),
     ),
     Check(
         "fleet.mac",
-        "every interface has its own address",
-        "Give the copies new MAC addresses.",
+        "MAC addresses are unique",
+        "Give each cloned machine a new MAC address.",
         fleet=_unique("MAC address", _macs),
     ),
     Check(
         "fleet.addresses",
-        "no address is taken twice",
+        "IP addresses are unique",
         "Correct the hosts' network settings.",
         by_facts=True,
         fleet=_unique("address", _addresses),
     ),
     Check(
         "fleet.hostnames",
-        "every host has its own hostname",
-        "Set one with `hostnamectl set-hostname`.",
+        "hostnames are unique",
+        "Set a hostname with `hostnamectl set-hostname`.",
         Severity.WARNING,
         fleet=_unique("hostname", lambda s: [s.examined["hostname"]]),
     ),
-    Check("fleet.clocks", "clocks agree", "Set up time synchronisation on all hosts.", by_facts=True, fleet=_clocks),
-    Check("fleet.reach", "hosts reach each other", "Open the network between them.", fleet=_reachable),
-    Check("fleet.ports", "hosts reach each other's ports", "Open these ports between them.", fleet=_ports_open),
     Check(
-        "fleet.mtu", "large packets arrive", "Lower the interfaces' MTU to what the path carries.", fleet=_whole_packets
+        "fleet.clocks", "the clocks match", "Set up time synchronization on all hosts.", by_facts=True, fleet=_clocks
+    ),
+    Check("fleet.reach", "hosts can ping each other", "Allow ICMP between the hosts.", fleet=_reachable),
+    Check(
+        "fleet.ports", "hosts can reach each other's ports", "Open these ports between the hosts.", fleet=_ports_open
+    ),
+    Check(
+        "fleet.mtu",
+        "the path MTU matches the interface MTU",
+        "Lower the interfaces' MTU to the path MTU.",
+        fleet=_path_mtu,
     ),
     Check(
         "fleet.distance",
-        "etcd's members are near",
+        "latency between etcd members is low",
         "Raise etcd.heartbeat_interval and etcd.election_timeout.",
         Severity.WARNING,
-        fleet=_near,
+        fleet=_etcd_latency,
     ),
     Check(
         "fleet.alike",
-        "hosts run the same system",
-        "Nothing has to be done; upgrades are simpler with one.",
+        "all hosts run the same operating system",
+        "No action is required.",
         Severity.WARNING,
-        fleet=_alike,
+        fleet=_same_distribution,
     ),
     Check(
         "fleet.virtual-address",
-        "the virtual address is nobody's",
-        "Choose an unused one.",
+        "the virtual address is unused",
+        "Choose an unused address.",
         by_facts=True,
         fleet=_virtual_address,
     ),

@@ -1,4 +1,4 @@
-"""Checks of the operator's own machine: nobody else is asked. They read its files and its environment."""
+"""Checks of the operator's machine. They read its files and environment and open no connection."""
 
 import os
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from provisioner.transports.key_file import KeyFileError, require_usable
 
 
 def _keys(fleet: Fleet) -> Iterator[Finding]:
-    """Each file once. Those of local machines are made with them."""
+    """Check each key file once. The keys of machines that Hanse creates are generated with the machines."""
     named: dict[str, list[str]] = {}
     for host in fleet.spec.hosts:
         if host.ssh.key and not fleet.spec.provider.makes_machines:
@@ -24,27 +24,27 @@ def _keys(fleet: Fleet) -> Iterator[Finding]:
 
 
 def _proxies(fleet: Fleet) -> Iterator[Finding]:
-    """What kubectl will do with the kubeconfig in this shell."""
+    """Warn if kubectl would use a proxy for the API server in this environment."""
     spec = fleet.spec
     servers = dict.fromkeys([spec.api_endpoint, *([] if spec.control_plane.shared_address else spec.api_urls)])
-    through = {url: proxy for url in servers if (proxy := proxy_for(url, os.environ))}
-    if through:
-        hosts = [str(urlsplit(url).hostname) for url in through]
-        spared = ",".join(filter(None, [os.environ.get("NO_PROXY") or os.environ.get("no_proxy") or "", *hosts]))
-        name = urlsplit(next(iter(through.values()))).hostname  # not the whole of it, which may have a password
+    proxied = {url: proxy for url in servers if (proxy := proxy_for(url, os.environ))}
+    if proxied:
+        hosts = [str(urlsplit(url).hostname) for url in proxied]
+        no_proxy = ",".join(filter(None, [os.environ.get("NO_PROXY") or os.environ.get("no_proxy") or "", *hosts]))
+        name = urlsplit(next(iter(proxied.values()))).hostname  # the full URL may contain a password
         yield Finding(
-            f"kubectl will ask {', '.join(hosts)} through the proxy {name}",
-            f"If that is not meant, run `{exported('NO_PROXY', spared)}`.",
+            f"kubectl will connect to {', '.join(hosts)} through the proxy {name}",
+            f"If that is not intended, run `{exported('NO_PROXY', no_proxy)}`.",
         )
 
 
 CHECKS = (
     Check(
         "operator.ssh-key",
-        "the SSH keys can be used",
+        "the SSH keys are usable",
         "Correct `ssh.key` in the inventory.",
         fleet=_keys,
-        by_description=True,
+        offline=True,
     ),
     Check(
         "operator.proxy",
@@ -52,6 +52,6 @@ CHECKS = (
         "Set NO_PROXY.",
         severity=Severity.WARNING,
         fleet=_proxies,
-        by_description=True,
+        offline=True,
     ),
 )

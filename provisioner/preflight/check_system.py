@@ -1,0 +1,340 @@
+"""Checks of the operating system, the kernel and cgroups. Pure."""
+
+import re
+from collections.abc import Iterator
+
+from provisioner.preflight.model import Check, Finding, Severity, Subject, unless
+
+MAX_CLOCK_SKEW = 2.0  # seconds; certificates are backdated by five minutes, but Leases and etcd need better
+SLOW_ROUND_TRIP = 0.5  # seconds; a run makes about sixty round trips to each host
+ARCHITECTURES = ("x86_64", "aarch64")
+RHEL_FAMILY = ("rhel", "centos", "rocky", "almalinux", "ol")
+DISTRIBUTIONS = {"debian": range(11, 14), "ubuntu": range(22, 100), **dict.fromkeys(RHEL_FAMILY, range(9, 10))}
+"""The supported major versions, by the `ID` of os-release(5)."""
+CONTAINER_TYPES = ("systemd-nspawn", "lxc", "docker", "podman")
+"""Values of `systemd-detect-virt` for hosts that share the clock and the hardware of another machine."""
+_DEBIAN_PACKAGES = {"useradd": "passwd", "systemctl": "systemd"}
+_RHEL_PACKAGES = {"useradd": "shadow-utils", "systemctl": "systemd", "mount": "util-linux"}
+_MIN_KERNEL = (5, 4)
+_NAMESPACES = ("cgroup", "ipc", "mnt", "net", "pid", "user", "uts")
+_REQUIRED_CONTROLLERS = ("cpu", "memory", "pids")
+_TIME_DAEMONS = frozenset({"chrony", "chronyd", "ntp", "ntpsec", "systemd-timesyncd", "openntpd"})
+
+
+def _programs(subject: Subject) -> Iterator[Finding]:
+    if missing := subject.facts.missing_programs:
+        fix = ""
+        if subject.facts.os_id in DISTRIBUTIONS:
+            tool, names = (
+                ("dnf", _RHEL_PACKAGES) if subject.facts.os_id in RHEL_FAMILY else ("apt-get", _DEBIAN_PACKAGES)
+            )
+            fix = f"Run `{tool} install {' '.join(sorted({names.get(name, name) for name in missing}))}` on the host."
+        yield Finding(f"required programs are missing: {', '.join(missing)}", fix)
+
+
+def _distribution(subject: Subject) -> Iterator[str]:
+    major = subject.facts.os_version.partition(".")[0]
+    if not major.isdigit() or int(major) not in DISTRIBUTIONS.get(subject.facts.os_id, ()):
+        yield f"{subject.facts.os_name or 'the operating system'} is not a supported distribution"
+
+
+def _failed_units(subject: Subject) -> Iterator[str]:
+    failed = [
+        name for name in subject.examined["failed_units"] if name.removesuffix(".service") not in subject.facts.units
+    ]
+    if failed:
+        yield f"units have failed: {', '.join(failed[:5])}"
+
+
+def _hostname(subject: Subject) -> Iterator[str]:
+    name = subject.examined["hostname"]
+    if not re.fullmatch(r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?", name):
+        yield f'the hostname "{name}" is not a valid DNS name'
+
+
+def _localhost(subject: Subject) -> Iterator[str]:
+    if subject.examined["hostname"] in ("localhost", "localhost.localdomain", ""):
+        yield "the hostname is localhost, which may not be unique"
+
+
+def _writable(subject: Subject) -> Iterator[str]:
+    for folder, writable in sorted(subject.examined["writable"].items()):
+        # Local machines mount the releases of the operator's machine read-only.
+        shared = folder == "/opt/hanse/releases" and subject.is_installed
+        if not writable and not shared:
+            yield f"{folder} is not writable"
+
+
+def _executable(subject: Subject) -> Iterator[str]:
+    for folder in ("/opt/hanse/releases", "/var/lib", "/var/lib/containerd", "/var/lib/kubelet"):
+        if "noexec" in subject.examined["mounts"][folder][1].split(","):
+            yield f"{folder} is on a filesystem mounted noexec"
+
+
+def _devices_allowed(subject: Subject) -> Iterator[str]:
+    if "nodev" in subject.examined["mounts"]["/var/lib/containerd"][1].split(","):
+        yield "/var/lib/containerd is on a filesystem mounted nodev, so device files in images do not work"
+
+
+def _selinux(subject: Subject) -> Iterator[str]:
+    if subject.examined["selinux"] == "1" and not subject.examined["selinux_unconfined_services"]:
+        yield "SELinux is enforcing, and its policy has no unconfined_service_t domain for the cluster's services"
+
+
+def _selinux_pods(subject: Subject) -> Iterator[str]:
+    if subject.examined["selinux"] == "1" and subject.examined["selinux_unconfined_services"]:
+        yield "SELinux is enforcing, but Pods will run unconfined and their seLinuxOptions will have no effect"
+
+
+def _kernel(subject: Subject) -> Iterator[str]:
+    found = re.match(r"(\d+)\.(\d+)", subject.examined["kernel"])
+    if not found or (int(found[1]), int(found[2])) < _MIN_KERNEL:
+        yield f"kernel {subject.examined['kernel']} is too old"
+
+
+def _overlay(subject: Subject) -> Iterator[str]:
+    # /proc/filesystems does not list a module until it is loaded.
+    if "overlay" not in subject.examined["filesystems"] and "overlay" not in subject.examined["loadable_modules"]:
+        yield "the kernel has no overlay filesystem, neither built in nor as a loadable module"
+
+
+def _link(kind: str) -> Check:
+    def check(subject: Subject) -> Iterator[str]:
+        if not subject.examined["links"].get(kind):
+            yield f"the kernel cannot create a {kind} interface"
+
+    fix = f"Use a kernel with the {kind} module (`modprobe {kind}`)."
+    return Check(f"kernel.{kind}", f"the kernel supports {kind} interfaces", fix, host=check)
+
+
+def _namespaces(subject: Subject) -> Iterator[str]:
+    if missing := sorted(set(_NAMESPACES) - set(subject.examined["namespaces"])):
+        yield f"the kernel has no namespaces for {', '.join(missing)}"
+
+
+def _conntrack(subject: Subject) -> Iterator[str]:
+    loaded = subject.examined.setting("net/netfilter/nf_conntrack_max") is not None
+    if not loaded and "nf_conntrack" not in subject.examined["loadable_modules"] and not subject.examined["nf_tables"]:
+        yield "the kernel has no connection tracking"
+
+
+def _at_least(setting: str, minimum: int, consequence: str) -> Check:
+    key = setting.replace("/", ".")
+
+    def check(subject: Subject) -> Iterator[str]:
+        value = subject.examined.setting(setting)
+        if value is not None and value < minimum:
+            yield f"{key} is {value}, {consequence}"
+
+    check_id = f"kernel.{setting.rpartition('/')[2].replace('_', '-')}"
+    fix = f"Run `sysctl {key}={minimum}` on the host."
+    return Check(check_id, f"{key} is large enough", fix, Severity.WARNING, host=check)
+
+
+def _reverse_path(subject: Subject) -> Iterator[str]:
+    if subject.examined.setting("net/ipv4/conf/all/rp_filter") == 1:
+        yield "net.ipv4.conf.all.rp_filter is strict, so replies to Pods that take another route are dropped"
+
+
+def _ipv6(subject: Subject) -> Iterator[str]:
+    address = next((address for address in subject.host.addresses if ":" in address), "")
+    if address and subject.examined.setting("net/ipv6/conf/all/disable_ipv6") != 0:
+        yield f"the host's address is {address}, but IPv6 is disabled"
+
+
+def _local_ports(subject: Subject) -> Iterator[str]:
+    first = subject.examined.setting("net/ipv4/ip_local_port_range")
+    if first is not None and first <= 10259:
+        yield f"ephemeral ports start at {first} and overlap the ports of the cluster's services"
+
+
+def _controllers(subject: Subject) -> Iterator[str]:
+    if missing := sorted(set(_REQUIRED_CONTROLLERS) - set(subject.examined["controllers"])):
+        yield f"cgroup controllers are missing: {', '.join(missing)}"
+
+
+def _cpuset(subject: Subject) -> Iterator[str]:
+    if "cpuset" not in subject.examined["controllers"]:
+        yield "the cpuset cgroup controller is missing"
+
+
+def _synchronized(subject: Subject) -> Iterator[str]:
+    has_daemon = _TIME_DAEMONS.intersection(subject.examined["units"])
+    if subject.examined["virtual"] not in CONTAINER_TYPES and not (
+        subject.examined["clock_synchronized"] or has_daemon
+    ):
+        yield "no time synchronization service is running"
+
+
+def _machine_id(subject: Subject) -> Iterator[str]:
+    if not re.fullmatch(r"[0-9a-f]{32}", subject.examined["machine_id"]):
+        yield f'/etc/machine-id contains "{subject.examined["machine_id"][:40]}", which is not a valid machine ID'
+
+
+_SET_HOSTNAME = "Set a hostname with `hostnamectl set-hostname`."
+_SYNCHRONIZE = "Set up time synchronization, for example with chrony or systemd-timesyncd."
+
+CHECKS: tuple[Check, ...] = (
+    Check(
+        "os.systemd",
+        "systemd is the init system",
+        "Use a host that boots with systemd.",
+        by_facts=True,
+        host=lambda s: unless(s.facts.systemd, "systemd is not the init system"),
+    ),
+    Check(
+        "os.distribution",
+        "the distribution is supported",
+        "It may work. Debian 11 to 13, Ubuntu 22.04 and later, and the RHEL 9 family are supported.",
+        Severity.WARNING,
+        by_facts=True,
+        host=_distribution,
+    ),
+    Check(
+        "os.architecture",
+        "the architecture is x86-64 or arm64",
+        "Use x86-64 or arm64 hosts.",
+        by_facts=True,
+        host=lambda s: unless(
+            s.facts.architecture in ARCHITECTURES, f"the architecture {s.facts.architecture} is not supported"
+        ),
+    ),
+    Check("os.programs", "required programs are installed", "Install the programs.", by_facts=True, host=_programs),
+    Check(
+        "os.failed-units",
+        "no systemd unit has failed",
+        "Check `systemctl --failed` on the host.",
+        Severity.WARNING,
+        host=_failed_units,
+    ),
+    Check(
+        "os.reboot",
+        "no reboot is pending",
+        "Reboot the host before it runs Pods.",
+        Severity.WARNING,
+        host=lambda s: unless(not s.examined["reboot_required"], "an update requires a reboot"),
+    ),
+    Check("os.hostname", "the hostname is a valid DNS name", _SET_HOSTNAME, Severity.WARNING, host=_hostname),
+    Check("os.localhost", "the hostname is not localhost", _SET_HOSTNAME, Severity.WARNING, host=_localhost),
+    Check("os.machine-id", "the machine ID is valid", "Run `systemd-machine-id-setup` on the host.", host=_machine_id),
+    Check("os.writable", "system directories are writable", "Mount the filesystem read-write.", host=_writable),
+    Check("os.noexec", "programs can be executed", "Mount the filesystem without noexec.", host=_executable),
+    Check(
+        "os.nodev",
+        "images can contain device files",
+        "Mount the filesystem without nodev.",
+        Severity.WARNING,
+        host=_devices_allowed,
+    ),
+    Check(
+        "os.selinux",
+        "the SELinux policy lets the services run",
+        "Run `setenforce 0` on the host and set SELINUX=permissive in /etc/selinux/config.",
+        host=_selinux,
+    ),
+    Check(
+        "os.selinux-pods",
+        "no Pod isolation is expected from SELinux",
+        "Do not rely on SELinux to isolate Pods from each other or from the host.",
+        Severity.WARNING,
+        host=_selinux_pods,
+    ),
+    Check(
+        "access.root",
+        "commands run as root",
+        "Log in as root, or set `become: true` in the inventory.",
+        host=lambda s: unless(s.examined["uid"] == 0, f"commands run as user {s.examined['uid']}"),
+    ),
+    Check(
+        "access.round-trip",
+        "the SSH latency is low",
+        "Check the network to the host, or use a closer bastion.",
+        Severity.WARNING,
+        host=lambda s: unless(s.examined.round_trip < SLOW_ROUND_TRIP, f"commands take {s.examined.round_trip:.1f} s"),
+    ),
+    Check(
+        "clock.skew",
+        "the clock matches this machine's",
+        _SYNCHRONIZE,
+        by_facts=True,
+        host=lambda s: unless(
+            abs(s.facts.clock_skew) <= MAX_CLOCK_SKEW,
+            f"the clock differs from this machine's by {s.facts.clock_skew:+.1f} s",
+        ),
+    ),
+    Check("clock.synchronised", "the clock is synchronized", _SYNCHRONIZE, Severity.WARNING, host=_synchronized),
+    Check("kernel.version", "the kernel is recent enough", "Use Linux 5.4 or later.", host=_kernel),
+    Check(
+        "kernel.overlay",
+        "the kernel supports overlayfs",
+        "Use a kernel with the overlay module (`modprobe overlay`).",
+        host=_overlay,
+    ),
+    Check(
+        "kernel.nf-tables",
+        "the kernel supports nftables",
+        "Use a kernel with the nf_tables module (`modprobe nf_tables`).",
+        host=lambda s: unless(bool(s.examined["nf_tables"]), "the kernel has no nf_tables"),
+    ),
+    Check(
+        "kernel.conntrack",
+        "the kernel supports connection tracking",
+        "Use a kernel with the nf_conntrack module (`modprobe nf_conntrack`).",
+        host=_conntrack,
+    ),
+    _link("veth"),
+    _link("bridge"),
+    _link("vxlan"),
+    Check("kernel.namespaces", "the kernel supports namespaces", "Use a kernel with all namespaces.", host=_namespaces),
+    Check(
+        "kernel.seccomp",
+        "the kernel supports seccomp",
+        "Use a kernel with seccomp filters.",
+        Severity.WARNING,
+        host=lambda s: unless(
+            bool(s.examined["seccomp"]),
+            "the kernel has no seccomp filters, so the RuntimeDefault profile has no effect",
+        ),
+    ),
+    Check(
+        "kernel.rp-filter",
+        "reverse path filtering is not strict",
+        "Run `sysctl net.ipv4.conf.all.rp_filter=2` on the host.",
+        Severity.WARNING,
+        host=_reverse_path,
+    ),
+    Check(
+        "kernel.ipv6",
+        "IPv6 is enabled if the host uses it",
+        "Run `sysctl net.ipv6.conf.all.disable_ipv6=0` on the host.",
+        host=_ipv6,
+    ),
+    Check(
+        "kernel.local-ports",
+        "ephemeral ports do not overlap service ports",
+        "Run `sysctl net.ipv4.ip_local_port_range='32768 60999'` on the host.",
+        Severity.WARNING,
+        host=_local_ports,
+    ),
+    _at_least("kernel/pid_max", 32768, "which is low for a host that runs Pods"),
+    _at_least("kernel/threads-max", 10000, "which is low for a host that runs Pods"),
+    _at_least("fs/file-max", 100_000, "which is low for a host that runs Pods"),
+    _at_least("fs/inotify/max_user_instances", 128, "which the kubelet and log readers can exhaust"),
+    _at_least("fs/inotify/max_user_watches", 8192, "which log readers can exhaust"),
+    _at_least("net/netfilter/nf_conntrack_max", 32768, "and further connections are dropped"),
+    _at_least("net/core/somaxconn", 128, "which is low for the API server's listen backlog"),
+    _at_least("kernel/random/entropy_avail", 128, "which is low for generating keys"),
+    Check(
+        "cgroup.controllers",
+        "the cpu, memory and pids cgroup controllers are enabled",
+        "Enable the cpu, memory and pids cgroup controllers on the kernel command line.",
+        host=_controllers,
+    ),
+    Check(
+        "cgroup.cpuset",
+        "the cpuset cgroup controller is enabled",
+        "Enable the cpuset cgroup controller on the kernel command line.",
+        Severity.WARNING,
+        host=_cpuset,
+    ),
+)
