@@ -1,7 +1,7 @@
 """
-What is left to do, worked out from what is wished and what was found. Pure: no clock, no network.
+Compute the pending changes from the desired and observed state. Pure: no clock and no network.
 
-`make_plan` is what `--dry-run` prints. The phases ask the same functions below, so what they do is what it says.
+`--dry-run` prints the result of `make_plan`. The phases use the same functions, so they do what the plan lists.
 """
 
 import dataclasses
@@ -27,19 +27,20 @@ from provisioner.facts.host_facts import (
     units_of,
 )
 from provisioner.machines.base import MachineState
+from provisioner.phase_titles import INSTALL_FILES
 
 OPTIONAL_UNITS = (*INGRESS_UNITS, BGP_UNIT, NODE_EXPORTER_UNIT, LOG_SHIPPER_UNIT)
-"""Of nodes, where the description wants them."""
+"""Node units that run only if the inventory enables them."""
 
 
 class Phase(StrEnum):
-    """The phases of `provision cluster`, by the titles that operators see."""
+    """The phases of `provision cluster`. The values appear in JSON output and in the ledger."""
 
     CREATE_MACHINES = "Create machines"
     ISSUE_CERTIFICATES = "Issue certificates"
     CHECK_HOSTS = "Check the hosts"
     PUSH_BUNDLE = "Push the bundle"
-    CONFIGURE_HOSTS = "Lay down files"
+    CONFIGURE_HOSTS = INSTALL_FILES
     START_RUNTIME = "Start the container runtime"
     START_ETCD = "Start etcd"
     START_CONTROL_PLANE = "Start the control plane"
@@ -50,24 +51,24 @@ class Phase(StrEnum):
 
 
 class PhaseRow(NamedTuple):
-    """When a phase comes, and, where it starts services, which and on which hosts."""
+    """A phase's dependencies, and which units it starts on which hosts."""
 
     after: tuple[Phase, ...] = ()
-    """It begins as soon as these are done."""
+    """The phase starts as soon as these phases are done."""
     roles: frozenset[Role] = frozenset()
-    """It is left out where no host has one of them; empty: it never is."""
+    """The phase is skipped if no host has one of these roles. If empty, it always runs."""
     units: tuple[str, ...] = ()
-    """Those of them that belong on a host are started there."""
+    """The units to start, on the hosts where they belong."""
 
 
 PHASES: Mapping[Phase, PhaseRow] = {
-    # All addresses are known from the description, so certificates need no machine.
+    # The spec has all addresses, so certificates do not depend on the machines.
     Phase.CREATE_MACHINES: PhaseRow(),
     Phase.ISSUE_CERTIFICATES: PhaseRow(),
     Phase.CHECK_HOSTS: PhaseRow((Phase.CREATE_MACHINES, Phase.ISSUE_CERTIFICATES)),
     Phase.PUSH_BUNDLE: PhaseRow((Phase.CHECK_HOSTS,)),
     Phase.CONFIGURE_HOSTS: PhaseRow((Phase.PUSH_BUNDLE,)),
-    # The runtime needs nobody, and importing images takes a while. What it starts is planned as a part of joining.
+    # The runtime has no other dependency, and importing images is slow. Its units are planned under JOIN_NODES.
     Phase.START_RUNTIME: PhaseRow((Phase.CONFIGURE_HOSTS,), frozenset({Role.NODE})),
     Phase.START_ETCD: PhaseRow((Phase.CONFIGURE_HOSTS,), frozenset({Role.ETCD}), (ETCD_UNIT,)),
     Phase.START_CONTROL_PLANE: PhaseRow(
@@ -80,25 +81,25 @@ PHASES: Mapping[Phase, PhaseRow] = {
     ),
     Phase.START_NAME_SERVERS: PhaseRow((Phase.APPLY_ADDONS,), frozenset({Role.FEDERATION}), FEDERATION_LATE_UNITS),
     Phase.APPLY_ADDONS: PhaseRow((Phase.START_CONTROL_PLANE,)),
-    # What Prometheus may see is among the add-ons.
+    # The add-ons include Prometheus' RBAC rules.
     Phase.START_MONITORING: PhaseRow(
         (Phase.APPLY_ADDONS, Phase.JOIN_NODES), frozenset({Role.CONTROL_PLANE}), (PROMETHEUS_UNIT,)
     ),
 }
-"""What `make_plan` lists and `actions.cluster.apply` does."""
+"""The phases that `make_plan` lists and `actions.cluster.apply` runs."""
 
 
 def hosts_of(phase: Phase, spec: ClusterSpec) -> list[HostSpec]:
-    """Where the phase starts services."""
+    """Return the hosts on which the phase starts services."""
     return [host for host in spec.hosts if host.roles & PHASES[phase].roles]
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One thing that apply would do. `host` is empty for what concerns the operator's machine or the API."""
+    """One pending change. `host` is empty for changes on the operator's machine or in the API."""
 
     phase: str
-    """Its title."""
+    """The name of the phase."""
     what: str
     host: str = ""
 
@@ -108,44 +109,44 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class FileChanges:
-    """What Ansible's check mode says about one host."""
+    """The result of Ansible's check mode for one host."""
 
     paths: tuple[str, ...]
     inputs: Mapping[str, str] = field(default_factory=dict)
-    """Unit -> hash of its inputs, of those whose file changes. A process that runs from others needs a restart."""
+    """Unit -> hash of its inputs, for units whose file changes. A process started with other inputs needs a restart."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Observed:
-    """What was found before anything is changed."""
+    """The state observed before any change."""
 
     release: str
     """Digest of the bundle that hosts should run."""
     machines: Mapping[str, MachineState] = field(default_factory=dict)
     facts: Mapping[str, HostFacts] = field(default_factory=dict)
-    """Of hosts that answer; the others are fresh."""
+    """Facts of the reachable hosts; other hosts count as fresh."""
     certificates: Sequence[str] = ()
-    """A sentence for each certificate that is missing or to be renewed."""
+    """A message for each certificate that is missing or due for renewal."""
     wanted_inputs: Mapping[str, str] = field(default_factory=dict)
-    """Host name -> hash of all that its files are made from."""
+    """Host name -> hash of all inputs of its files."""
     file_changes: Mapping[str, "FileChanges"] = field(default_factory=dict)
-    """Host name -> what writing its files would change, as far as hosts were asked."""
+    """Host name -> the pending file changes, for hosts that were checked."""
     recorded: Mapping[str, tuple[str, str]] = field(default_factory=dict)
-    """Host name -> (hash of inputs, hash of files) after files were last laid down."""
+    """Host name -> (hash of inputs, hash of files) after the last installation."""
     api: Sequence[str] = ()
-    """A sentence for each object that is missing or differs in the API."""
+    """A message for each API object that is missing or differs."""
 
     def of(self, host: HostSpec) -> HostFacts:
         return self.facts.get(host.name, FRESH)
 
 
 def make_plan(spec: ClusterSpec, observed: Observed) -> tuple[Change, ...]:
-    """Every change, in the order of the phases. Empty when all is as it should be."""
+    """Return all changes in phase order; empty if the cluster is up to date."""
     changes: list[Change] = []
     for host in spec.hosts:
         state = observed.machines.get(host.name, MachineState.RUNNING)
         if state is not MachineState.RUNNING:
-            verb = "make" if state is MachineState.ABSENT else "start"
+            verb = "create" if state is MachineState.ABSENT else "start"
             changes.append(Change(Phase.CREATE_MACHINES, f"{verb} the machine", host.name))
     changes += [Change(Phase.ISSUE_CERTIFICATES, text) for text in observed.certificates]
     changes += [
@@ -157,7 +158,7 @@ def make_plan(spec: ClusterSpec, observed: Observed) -> tuple[Change, ...]:
         texts = (
             [f"change {path}" for path in known.paths] or ["compare the roles' files; none differs"]
             if known
-            else ["bring the roles' files to their desired state"]
+            else ["install the roles' files"]
         )
         changes += [Change(Phase.CONFIGURE_HOSTS, text, host.name) for text in texts]
     for phase in PHASES:
@@ -187,7 +188,7 @@ def needing_release(spec: ClusterSpec, observed: Observed) -> list[HostSpec]:
 
 
 def needing_files(spec: ClusterSpec, observed: Observed) -> list[HostSpec]:
-    """Hosts whose files were made from something else, or were changed by somebody since."""
+    """Return the hosts whose files were generated from other inputs or have been modified since."""
     return [
         host
         for host in spec.hosts
@@ -197,18 +198,18 @@ def needing_files(spec: ClusterSpec, observed: Observed) -> list[HostSpec]:
 
 
 def units_to_start(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> list[str]:
-    """Of `units`, those that belong on the host and do not run."""
+    """Return the units that belong on the host and are not running."""
     return [unit for unit in units if unit in units_of(host) and not facts.unit(unit).active]
 
 
 def units_to_restart(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> list[str]:
-    """Of `units`, those that run from inputs that have changed since, or say that they fail."""
+    """Return the running units whose inputs have changed or that report an error."""
     running = {unit: facts.unit(unit) for unit in units if unit in units_of(host) and facts.unit(unit).active}
     return [unit for unit, known in running.items() if known.stale or known.fault]
 
 
 def units_to_stop(host: HostSpec, facts: HostFacts, units: Sequence[str]) -> list[str]:
-    """Of `units`, those that run and do not belong on the host any more."""
+    """Return the running units that no longer belong on the host."""
     return [unit for unit in units if unit not in units_of(host) and facts.unit(unit).active]
 
 
@@ -217,7 +218,7 @@ def _unit_changes(phase: Phase, host: HostSpec, observed: Observed) -> list[str]
     if expected := observed.file_changes.get(host.name):
         facts = _with_inputs(facts, expected.inputs)
     elif facts.release and facts.release != observed.release:
-        # Every unit's inputs name its release, so a new one makes all that run stale.
+        # The release is an input of every unit, so a new release makes all running units stale.
         known = {name: dataclasses.replace(unit, stale=unit.active) for name, unit in facts.units.items()}
         facts = dataclasses.replace(facts, units=known)
     return [f"start {unit}" for unit in units_to_start(host, facts, units)] + [

@@ -1,4 +1,4 @@
-"""Ask until something holds; when patience ends, know why it does not."""
+"""Poll until a condition holds, and report the last reason if it times out."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -6,14 +6,14 @@ from collections.abc import Awaitable, Callable
 
 async def still_pending(ask: Callable[[], Awaitable[str]], patience: float, *, again: float = 0.25) -> str:
     """
-    Returns an empty string as soon as nothing is in the way, else what was in the way last.
+    Poll until `ask` returns "", and return "". On timeout, return its last result.
 
     Args:
-        ask: says what is in the way; an empty string when nothing is. What it raises goes up at once.
-        patience: seconds in all; a question that is not answered by then is given up.
-        again: seconds between an answer and the next question.
+        ask: Returns the reason why the condition does not hold yet, or "". Its exceptions propagate immediately.
+        max_wait: The total timeout in seconds, which also cancels a running check.
+        again: Seconds between checks.
     """
-    why = "no answer"
+    why = "no response"
     try:
         async with asyncio.timeout(patience) as limit:
             while True:

@@ -1,7 +1,7 @@
 """
-What the operator sees while something happens: a live list on a terminal, plain lines in a pipe, JSON for scripts.
+Progress output: a live list on a terminal, plain lines in a pipe, and JSON for scripts.
 
-Every phase reports through one `Progress`. Nothing here decides anything.
+Every phase reports through one `Progress`.
 """
 
 import contextlib
@@ -15,22 +15,24 @@ from rich.console import Console
 from rich.live import Live
 from rich.text import Text
 
+from provisioner.phase_titles import display_title
+
 
 class Progress(Protocol):
-    """Where phases report."""
+    """The interface through which phases report progress."""
 
     def line(self, text: str, host: str = "") -> None:
-        """One sentence."""
+        """Report one message."""
 
     def phase(self, title: str) -> contextlib.AbstractContextManager[None]:
-        """For the length of the block the phase runs; several may at once."""
+        """Mark a phase as running for the duration of the block. Phases may overlap."""
 
     def end(self) -> None:
-        """All is done; what is printed from now on stands below."""
+        """Finish the display, so that later output appears below it."""
 
 
 class PlainProgress:
-    """A line when something ends, in the order of ending."""
+    """Prints a line for each message and for the end of each phase."""
 
     def __init__(self, out: TextIO | None = None) -> None:
         self._out = out or sys.stdout
@@ -46,12 +48,12 @@ class PlainProgress:
         try:
             yield
         except BaseException as error:
-            self.line(f"{title}: {'stopped' if not isinstance(error, Exception) else 'failed'}")
+            self.line(f"{display_title(title)}: {'stopped' if not isinstance(error, Exception) else 'failed'}")
             raise
-        self.line(f"{title} ({time.monotonic() - began:.1f} s)")
+        self.line(f"{display_title(title)} ({time.monotonic() - began:.1f} s)")
 
     def end(self) -> None:
-        """Every line is out already."""
+        """Do nothing; output is not buffered."""
 
     def _write(self, text: str) -> None:
         self._out.write(text + "\n")
@@ -59,7 +61,9 @@ class PlainProgress:
 
 
 class JsonProgress:
-    """One JSON object a line: event is phase-started, -ended, -failed or line; at counts seconds from the start."""
+    """
+    Prints one JSON object per line. `event` is phase-started, -ended, -failed or line; `at` is seconds since start.
+    """
 
     def __init__(self, out: TextIO | None = None) -> None:
         self._out = out or sys.stdout
@@ -80,7 +84,7 @@ class JsonProgress:
         self.event("phase-ended", phase=title, seconds=round(time.monotonic() - began, 3))
 
     def end(self) -> None:
-        """Every line is out already."""
+        """Do nothing; output is not buffered."""
 
     def event(self, event: str, **values: Any) -> None:
         at = round(time.monotonic() - self._start, 3)
@@ -89,7 +93,7 @@ class JsonProgress:
 
 
 class LiveProgress:
-    """A list of phases that moves: what is done with its seconds, what runs with the last sentence about it."""
+    """A live list of phases with their durations, followed by the latest message."""
 
     def __init__(self, console: Console) -> None:
         self._phases: dict[str, tuple[str, float, float]] = {}
@@ -111,14 +115,14 @@ class LiveProgress:
         told = f"{host}: {text}" if host else text
         if any(state == "running" for state, _, _ in self._phases.values()):
             self._last = told
-        else:  # it is no remark about a phase but the matter itself, and stays
+        else:  # outside a phase, a message is a result and stays on screen
             self._console.print(Text(told), soft_wrap=True)
 
     @contextlib.contextmanager
     def phase(self, title: str) -> Iterator[None]:
         began = time.monotonic()
         self._phases[title] = ("running", began, 0.0)
-        self._live.start()  # with the first phase: an empty list would be an empty line
+        self._live.start()  # start with the first phase, because an empty list would print an empty line
         try:
             yield
         except BaseException:
@@ -128,12 +132,12 @@ class LiveProgress:
         self._last = ""
 
     def _render(self) -> Text:
-        """Called by rich's thread; phases may begin meanwhile."""
+        """Render the list. Runs in rich's thread, so phases may start concurrently."""
         lines = []
         for title, (state, began, ended) in list(self._phases.items()):
             mark, style = {"done": ("✓", "green"), "failed": ("✗", "red"), "running": ("…", "cyan")}[state]
             seconds = (ended or time.monotonic()) - began
-            lines.append(Text.assemble((f" {mark} ", style), f"{title:<28}{seconds:6.1f} s"))
+            lines.append(Text.assemble((f" {mark} ", style), f"{display_title(title):<28}{seconds:6.1f} s"))
         if self._last:
             last = Text(f"   {self._last}", style="dim")
             # A second row would make the list jump.

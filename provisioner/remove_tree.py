@@ -1,11 +1,11 @@
-"""Delete a folder from which others may delete at the same time: an ssh that ends takes its socket with it."""
+"""Delete a directory while other processes may delete from it too, e.g. an exiting ssh that removes its socket."""
 
 import shutil
 from pathlib import Path
 
 
 def remove_tree(folder: Path) -> None:
-    """Also when it is gone already. Raises OSError."""
+    """Delete a directory tree if it exists. Raises OSError."""
     shutil.rmtree(folder, onerror=_unless_gone)
 
 

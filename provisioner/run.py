@@ -1,4 +1,4 @@
-"""What the phases of one run share: the description, what was found, and the ways to hosts and operator."""
+"""The state shared by the phases of one run: the spec, the gathered facts, connections and progress output."""
 
 import dataclasses
 from collections.abc import Iterable, Mapping
@@ -16,7 +16,7 @@ from provisioner.transports.login import SshAccess
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Run:
-    """Whole when it is made. `connect_hosts` adds transports, `gather_facts` facts."""
+    """The context of one run. `connect_hosts` adds transports and `gather_facts` adds facts."""
 
     spec: ClusterSpec
     home: ClusterHome
@@ -26,20 +26,20 @@ class Run:
     transports: dict[str, Transport] = field(default_factory=dict)
     facts: dict[str, HostFacts] = field(default_factory=dict)
     etcd_releases: Mapping[str, str] = field(default_factory=dict)
-    """Host name -> release that its member of etcd runs from, where that is not its host's."""
+    """Host name -> release that its etcd member runs, if it differs from the host's."""
     made_with: str = ""
-    """Digest of the release for a cluster that is new; empty for the one that is installed here."""
+    """The release digest for a new cluster; empty for the installed release."""
     skipped_checks: frozenset[str] = frozenset()
-    """Ids of the preflight checks that the operator does not want."""
+    """IDs of the preflight checks to skip."""
     zone_keys: Mapping[str, bytes] | None = field(default=None, repr=False)
-    """Of a federation, as the operator has just given them; None: they stay as they are."""
+    """A federation's zone keys from the command line; None leaves them unchanged."""
     operator_files: Mapping[str, bytes] | None = field(default=None, repr=False)
-    """What `phases.operator_files` has just read; None: they stay as they are."""
+    """The files read by `phases.operator_files`; None leaves them unchanged."""
     ready: list[Ansible] = field(default_factory=list)
-    """Started ahead of their hosts, for whoever lays down files next."""
+    """Ansible processes started in advance, for the next file installation."""
 
     def narrowed(self, hosts: Iterable[HostSpec]) -> "Run":
-        """The same run with these hosts alone in its description: phases touch no others. What is found is shared."""
+        """Return the run limited to these hosts, so that phases touch no others. Facts and connections are shared."""
         return dataclasses.replace(self, spec=dataclasses.replace(self.spec, hosts=tuple(hosts)))
 
     def transport(self, host: HostSpec) -> Transport:

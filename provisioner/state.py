@@ -1,19 +1,19 @@
 """
-Where the operator's side keeps what it must remember: `$HANSE_HOME`, one folder a cluster.
+The state on the operator's machine: `$HANSE_HOME`, with one directory per cluster.
 
-    format.json                  how this folder is laid out; each file below says its own format
-    cache/                       bundles and the local machines' base image; may be deleted at any time
-    clusters/NAME/cluster.json   what was asked for, so that status, verify and destroy need no arguments
-    clusters/NAME/pki/           CA keys and certificates, 0600 in a 0700 folder
-    clusters/NAME/files/         the operator's files that go to hosts, as they were read last
+    format.json                  the layout version; each file below has its own format version
+    cache/                       bundles and the local machines' base image; safe to delete
+    clusters/NAME/cluster.json   the requested options, so that status, verify and destroy need no arguments
+    clusters/NAME/pki/           CA keys and certificates, 0600 in a 0700 directory
+    clusters/NAME/files/         the last read copy of the operator's files for the hosts
     clusters/NAME/known_hosts    pinned host keys
-    clusters/NAME/kubeconfig     the operator's way in
+    clusters/NAME/kubeconfig     the operator's kubeconfig
     clusters/NAME/releases/      unpacked releases that local machines share
-    clusters/NAME/journal        what was made on this machine
+    clusters/NAME/journal        the resources created for the cluster
     clusters/NAME/ledger         what was done, when and by whom
-    clusters/NAME/snapshots/     sealed snapshots of etcd
-    clusters/NAME/lock           held by the one run that changes the cluster
-    federation-hosts/NAME/       the same of a federation's control plane; federations/ is another program's
+    clusters/NAME/snapshots/     encrypted etcd snapshots
+    clusters/NAME/lock           held by the run that is changing the cluster
+    federation-hosts/NAME/       the same for a federation's control plane; federations/ belongs to `federate`
 """
 
 import contextlib
@@ -39,19 +39,19 @@ from provisioner.state_files import read_stored, write_stored
 
 CLUSTER, FEDERATION = "cluster", "federation"
 _HALF_WRITTEN = re.compile(r"\..+\.[a-z0-9_]{8}")
-"""Names that `write_atomically` and `tempfile` give."""
+"""Matches the temporary file names of `write_atomically` and `tempfile`."""
 _OF_SNAPSHOTS = ("snapshots", "pki", "highest-revision")
-"""What a snapshot needs to be of use again."""
+"""The entries needed to restore a snapshot later."""
 _FOLDERS = {CLUSTER: "clusters", FEDERATION: home_layout.FEDERATION_HOSTS}
 
 
 class LockedError(ProvisionError):
-    """Somebody else changes this cluster. Remedy: wait for them."""
+    """Another run is changing this cluster. Wait for it to finish."""
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClusterRecord:
-    """What was asked for. `inventory` is the text of the file of a static cluster."""
+    """The requested settings of a cluster. `inventory` is the text of a static cluster's inventory file."""
 
     provider: str
     nodes: int = 0
@@ -60,40 +60,40 @@ class ClusterRecord:
     subnet: str = ""
     service_cidr: str = ""
     pod_cidr: str = ""
-    """What the command line said of the networks of local machines' cluster; empty: the default ones."""
+    """The CIDRs from the command line for local machines; empty for the defaults."""
     inventory: str = ""
     inventory_name: str = ""
     dns_zone: str = ""
-    """Of a federation."""
+    """The DNS zone of a federation."""
     served: ZoneSettings = field(default_factory=ZoneSettings)
-    """Who serves that zone."""
+    """The DNS provider settings of that zone."""
     region: str = ""
     zone: str = ""
-    """Where local machines claim to be."""
+    """The region and zone labels of local machines."""
     cloud: CloudSettings | None = None
-    """Where the machines of a cloud are, and what they are."""
+    """The location and type of cloud machines."""
     release: str = ""
-    """Digest of an imported release that it is made with; empty for what was installed here then."""
+    """The digest of the imported release it was created with; empty for the release installed at that time."""
     logs: LogSettings = field(default_factory=LogSettings)
-    """What the command line said of a receiver of logs."""
+    """The log receiver from the command line."""
     addons: tuple[str, ...] = ()
-    """Files of manifests that the command line named, or folders of them."""
+    """Manifest files or directories from the command line."""
     absent: tuple[str, ...] = ()
-    """Hosts that left: named by the description, and no part of the cluster any more."""
+    """Removed hosts, which the inventory still lists."""
     roles: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Host name -> its roles, once hosts came or went; where they differ from the description's, these hold."""
+    """Host name -> roles after hosts were added or removed. They override the inventory."""
     ingress: bool = False
-    """Its nodes serve Ingresses."""
+    """Whether the nodes serve Ingresses."""
     quorum_formed: bool = False
-    """Its members of etcd have been one."""
+    """Whether the etcd cluster has been bootstrapped."""
     monitoring: bool | None = None
-    """Whether it has a Prometheus, where the command line has said so; None: as the inventory says."""
+    """Whether monitoring is enabled, if set on the command line. None defers to the inventory."""
     destroying: bool = False
-    """A destroy has begun. Half a quorum is no cluster, so only another destroy may follow."""
+    """Whether a destroy has started. The cluster may have lost quorum, so only another destroy may follow."""
 
 
 class ClusterHome:
-    """The folder of one cluster, or of one federation's hosts. Nothing is made until something is written."""
+    """The state directory of one cluster or one federation's hosts. It is created on the first write."""
 
     def __init__(self, home: Path, name: str, *, kind: str = CLUSTER) -> None:
         self.name = name
@@ -116,16 +116,20 @@ class ClusterHome:
         self._record = self.path / "cluster.json"
 
     def command(self, verb: str) -> str:
-        """As the operator types it: `provision upgrade dev`, `provision federation upgrade prod`."""
+        """
+        Return a command line for this cluster, e.g. `provision upgrade dev` or `provision federation upgrade prod`.
+        """
         return f"provision {'federation ' if self.kind == FEDERATION else ''}{verb} {self.name}"
 
     @property
     def converging(self) -> str:
-        """The command that brings back what differs, and ends what was begun."""
+        """The command that reconciles this cluster and completes unfinished work."""
         return f"provision {'federation init' if self.kind == FEDERATION else 'cluster'} {self.name}"
 
     def worked_on_by(self) -> str:
-        """`12345 (provision upgrade)` while a run holds the lock; empty else, and where the kernel does not tell."""
+        """
+        Return the lock holder, e.g. `12345 (provision upgrade)`, or "" if there is none or it cannot be determined.
+        """
         try:
             inode = str((self.path / "lock").stat().st_ino)
             held = any(f":{inode} " in line for line in Path("/proc/locks").read_text().splitlines())
@@ -134,14 +138,14 @@ class ClusterHome:
             return ""
 
     def read_record(self) -> ClusterRecord | None:
-        """None when the cluster was never made here."""
+        """Return the record, or None if the cluster was not created from this machine."""
         self._check_layout()
         return read_stored(
             self._record, stored_formats.CLUSTER, record_of, next_step="Restore the file or destroy the cluster."
         )
 
     def subnets_of_others(self) -> list[str]:
-        """Of local machines whose records lie beside this one, running or not."""
+        """Return the subnets of the other recorded local clusters, running or not."""
         records = [
             record
             for kind in _FOLDERS
@@ -156,23 +160,23 @@ class ClusterHome:
         write_stored(self._record, stored_formats.CLUSTER, asdict(record))
 
     def make(self) -> None:
-        """The folder, closed to others: it will hold CA keys."""
+        """Create the directory, accessible only to its owner because it holds CA keys."""
         self._check_layout()
         home_layout.mark_layout(self._home)
         self.path.mkdir(parents=True, exist_ok=True)
         self.path.chmod(0o700)
 
     def _check_layout(self) -> None:
-        """Raises NewerVersionError before anything in there is taken for what it is not."""
+        """Raise NewerVersionError if the directory layout is too new, before any file is misread."""
         read_stored(self._home / home_layout.FILE, stored_formats.HOME, dict, next_step=home_layout.CURE)
 
     def remove(self, *, snapshots: bool = True) -> None:
         """
-        In one step: whoever is killed while files are deleted leaves no half of a cluster, only `remains`.
+        Remove the directory atomically, so that a killed run leaves only remains and never a partial cluster.
 
         Args:
-            snapshots: These too. Else they stay, if there are any, with the keys that open them and what they hold: a
-                cluster of the same name takes them up.
+            snapshots: Whether to delete the snapshots too. Otherwise they are kept with the keys for them and their
+        contents, and a new cluster with the same name adopts them.
         """
         self.remove_remains()
         if not self.path.exists():
@@ -186,28 +190,28 @@ class ClusterHome:
         self.remove_remains()
 
     def has_snapshots(self) -> bool:
-        """Here, or put aside by a removal that was cut off."""
+        """Return whether snapshots exist, including ones set aside by an interrupted removal."""
         return any(any((place / self.snapshots.name).glob("*")) for place in (self.path, self._put_aside))
 
     def remove_remains(self) -> bool:
-        """Of a removal that was cut off. Returns whether there were any."""
-        there = self._remains.exists()
+        """Clean up after an interrupted removal, and return whether there was one."""
+        has_remains = self._remains.exists()
         if not self.path.exists() and self._put_aside.exists():
             shutil.rmtree(self._put_aside / self.pki.name / "hosts", ignore_errors=True)
             self._put_aside.rename(self.path)
-        if there:
+        if has_remains:
             remove_tree(self._remains)
-        return there
+        return has_remains
 
     def forget_host(self, host: str) -> None:
-        """Its keys and certificates: nobody needs them any more."""
+        """Delete a removed host's keys and certificates."""
         keys = self.pki / "hosts" / host
         if keys.exists():
             shutil.rmtree(keys)
 
     @contextlib.contextmanager
     def lock(self) -> Iterator[None]:
-        """Held by whoever changes the cluster; the kernel drops it when its holder dies. Raises LockedError."""
+        """Hold the lock for changing the cluster. The kernel releases it if the process dies. Raises LockedError."""
         self.make()
         with (self.path / "lock").open("a+") as file:
             try:
@@ -218,7 +222,7 @@ class ClusterHome:
                 raise LockedError(
                     f"{self.kind} {self.name} is being changed by another run",
                     why=f"process {holder} holds {file.name}",
-                    next_step="Wait until it ends, then run again.",
+                    next_step="Wait until it finishes, then run again.",
                 ) from error
             file.truncate(0)
             file.write(f"{os.getpid()}{_verb()}")
@@ -227,7 +231,9 @@ class ClusterHome:
             yield
 
     def _remove_half_written(self) -> None:
-        """What killed runs left beside the files that they wrote: keys, among others. Whoever holds the lock writes."""
+        """
+        Delete temporary files left by killed runs, which may contain keys. Safe, because only the lock holder writes.
+        """
         for folder, folders, files in os.walk(self.path):
             if Path(folder) == self.path:
                 folders[:] = [name for name in folders if name not in (self.machines.name, self.releases.name)]
@@ -237,13 +243,13 @@ class ClusterHome:
 
 
 def _verb() -> str:
-    """What the lock's holder was called for, without what it was given: ` (provision nodes add)`."""
+    """Return the current command without its arguments, e.g. ` (provision nodes add)`."""
     context = click.get_current_context(silent=True)
     return f" ({context.command_path})" if context else ""
 
 
 def record_of(told: Any) -> ClusterRecord:
-    """From JSON. Raises TypeError or AttributeError for what is none."""
+    """Build a record from JSON. Raises TypeError or AttributeError if it is malformed."""
     roles = {host: tuple(has) for host, has in (told.get("roles") or {}).items()}
     served: dict[str, Any] = {
         key: tuple(one) if isinstance(one, list) else one for key, one in (told.get("served") or {}).items()
@@ -264,7 +270,7 @@ def record_of(told: Any) -> ClusterRecord:
 
 
 def hanse_home() -> Path:
-    """$HANSE_HOME, else ~/.hanse. Raises NoHomeError."""
+    """Return $HANSE_HOME, or else ~/.hanse. Raises NoHomeError."""
     return state_folder()
 
 

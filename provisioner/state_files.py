@@ -1,7 +1,7 @@
 """
-Files of ours on the operator's side: written whole with their format, read with whatever format they have.
+Read and write the provisioner's state files. They are written atomically with a format version.
 
-Which formats there are, and migrations: cluster/stored_formats.py.
+The formats and their migrations are in cluster/stored_formats.py.
 """
 
 import json
@@ -17,12 +17,12 @@ from provisioner.errors import ProvisionError
 
 
 class NewerVersionError(ProvisionError):
-    """A newer Hanse wrote the file. Remedy: use that one; the file is as it should be."""
+    """A newer Hanse version wrote the file. The file is intact; use that version."""
 
 
 @contextmanager
 def known_format(host: str = "") -> Iterator[None]:
-    """What is too new for this version is told as any error of `provision` is; `host` is where it lies, if not here."""
+    """Convert a too-new format error into a ProvisionError. `host` is the file's host, if it is not local."""
     try:
         yield
     except NewerFormatError as error:
@@ -31,13 +31,13 @@ def known_format(host: str = "") -> Iterator[None]:
 
 def read_stored(path: Path, format_: Format, parse: Callable[[Content], Parsed], *, next_step: str) -> Parsed | None:
     """
-    None when there is no such file.
+    Read a state file, or return None if it does not exist.
 
     Args:
-        parse: Makes of the content what is wanted; ValueError, TypeError, KeyError and AttributeError mean damage.
-        next_step: For the operator of a damaged file.
+        parse: Converts the content. ValueError, TypeError, KeyError and AttributeError indicate a corrupt file.
+        next_step: The advice to give for a corrupt file.
 
-    Raises NewerVersionError; ProvisionError for a file that is damaged.
+    Raises NewerVersionError, or ProvisionError for a corrupt file.
     """
     try:
         with known_format():
@@ -51,7 +51,7 @@ def read_stored(path: Path, format_: Format, parse: Callable[[Content], Parsed],
 
 
 def append_line(path: Path, line: str) -> None:
-    """On disk when this returns. What a crash left of an earlier line stays one of its own. Raises OSError."""
+    """Append a line and sync it to disk. A partial line left by a crash stays a separate line. Raises OSError."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with path.open("a+b") as file:
         if file.tell() and os.pread(file.fileno(), 1, file.tell() - 1) != b"\n":
@@ -62,5 +62,5 @@ def append_line(path: Path, line: str) -> None:
 
 
 def write_stored(path: Path, format_: Format, content: Mapping[str, Any], *, mode: int = 0o600) -> None:
-    """Whole or not at all. Raises OSError."""
+    """Write a state file atomically. Raises OSError."""
     write_atomically(path, json.dumps(marked(format_, content), indent=1).encode() + b"\n", mode=mode)

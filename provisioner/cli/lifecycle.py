@@ -36,6 +36,7 @@ from provisioner.cli.frame import (
 )
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.journal import Journal
+from provisioner.phase_titles import display_title
 from provisioner.phases.operator_files import read_operator_files
 from provisioner.phases.zone_keys import read_zone_keys
 from provisioner.plan import Change
@@ -63,7 +64,7 @@ def show_plan(
     for change in changes:
         if change.phase != phase:
             phase = change.phase
-            click.echo(phase)
+            click.echo(display_title(phase))
         click.echo(f"  {change}")
     if cost:
         click.echo(f"Estimated total cost: {cost}.")

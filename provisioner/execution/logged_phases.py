@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import Iterator
 
 from provisioner.execution.ledger import Ledger
+from provisioner.phase_titles import display_title
 from provisioner.progress import Progress
 
 
@@ -19,14 +20,14 @@ class LoggedPhases:
 
     @contextlib.contextmanager
     def phase(self, title: str) -> Iterator[None]:
-        self._ledger.write("begun", action=title, what=title)
+        self._ledger.write("begun", action=title, what=display_title(title))
         try:
             with self._shown.phase(title):
                 yield
         except Exception as error:
-            self._ledger.write("failed", action=title, what=title, why=str(error))
+            self._ledger.write("failed", action=title, what=display_title(title), why=str(error))
             raise
-        self._ledger.write("done", action=title, what=title)
+        self._ledger.write("done", action=title, what=display_title(title))
 
     def end(self) -> None:
         self._shown.end()

@@ -1,10 +1,10 @@
 """
-Which members of etcd come and go in which order, and whether a step may be taken. Pure.
+Order the etcd membership changes and check that each step is safe. Pure.
 
-A step is taken when those that vote now can agree to it, and when, after it, more than half of those that vote are
-healthy. Who comes is a learner first, which has no vote; who is dead goes before anybody comes, because etcd takes
-nobody in while a voter is away; who is alive goes after its successor has come, so that no fault is borne worse in
-between than before.
+A step is safe if the current voters have quorum and more than half of the voters are healthy afterwards. New members
+join as non-voting learners. Dead members are removed first, because etcd rejects additions while a voter is down. Live
+members are removed after their replacements have joined, so failure tolerance never drops.
+
 Source: etcd 3.5, server/etcdserver/server.go (mayAddMember, mayRemoveMember, mayPromote); one learner at a time.
 """
 
@@ -17,21 +17,21 @@ from provisioner.errors import InventoryError, ProvisionError
 
 
 class StepKind(StrEnum):
-    """What changes."""
+    """The type of a membership change."""
 
     ADD = "add"
-    """As a learner."""
+    """Add as a learner."""
     PROMOTE = "promote"
     REMOVE = "remove"
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One member as the others see it."""
+    """One member, as reported by the cluster."""
 
     name: str
     healthy: bool = True
-    """It answers a read that needs the quorum. Of learners nobody asks."""
+    """Whether it serves a quorum read. Learners are not checked."""
     voter: bool = True
 
 
@@ -44,21 +44,21 @@ class MembershipStep:
 
 
 class QuorumRefusalError(ProvisionError):
-    """The step could leave the cluster without a quorum. Nothing was changed by it."""
+    """The step could cause loss of quorum and was not applied."""
 
 
 def plan_membership(now: Sequence[Member], coming: Sequence[str], going: Collection[str]) -> tuple[MembershipStep, ...]:
     """
-    Steps in their order. Those that an earlier run has taken are among them; they change nothing.
+    Return the steps in order. Steps that an earlier run applied are included and have no effect.
 
     Args:
-        now: Every member.
-        coming: Names of those that shall be members, in the order in which they come.
-        going: Names of those that shall be none; whoever is no member is left out.
+        now: The current members.
+        coming: Names of the members to add, in order.
+        going: Names of the members to remove. Names that are not members are ignored.
 
     Raises:
-        InventoryError: the end would be an even number, none, or too many.
-        QuorumRefusalError: a step may not be taken.
+        InventoryError: The resulting member count is even, zero or too high.
+        QuorumRefusalError: A step is unsafe.
     """
     _check_end([member.name for member in now if member.voter], coming, going)
     learners = [one.name for one in now if not one.voter and one.name not in coming]
@@ -79,7 +79,7 @@ def plan_membership(now: Sequence[Member], coming: Sequence[str], going: Collect
 
 
 def holds(members: Sequence[Member], step: MembershipStep) -> bool:
-    """Whether the step is taken already."""
+    """Return whether the step is already applied."""
     known = {member.name: member for member in members}
     found = known.get(step.member)
     if step.kind is StepKind.REMOVE:
@@ -88,33 +88,35 @@ def holds(members: Sequence[Member], step: MembershipStep) -> bool:
 
 
 def after(members: Sequence[Member], step: MembershipStep) -> tuple[Member, ...]:
-    """The members once the step is taken."""
+    """Return the members after the step."""
     if holds(members, step):
         return tuple(members)
     if step.kind is StepKind.ADD:
         return (*members, Member(step.member, voter=False))
     if step.kind is StepKind.PROMOTE:
-        # Whoever is promoted has caught up: etcd promotes nobody else.
+        # etcd promotes only learners that have caught up.
         return tuple(replace(one, voter=True, healthy=True) if one.name == step.member else one for one in members)
     return tuple(one for one in members if one.name != step.member)
 
 
 def prove(members: Sequence[Member], step: MembershipStep) -> None:
-    """Raises QuorumRefusalError when the step may not be taken now."""
+    """Raise QuorumRefusalError if the step is unsafe now."""
     if holds(members, step):
         return
     voters = [one for one in members if one.voter]
-    away = [one.name for one in voters if not one.healthy]
+    unhealthy = [one.name for one in voters if not one.healthy]
     if not _have_quorum(voters):
-        raise _refusal(step, f"{len(voters) - len(away)} of {len(voters)} members answer, so nothing can be decided")
-    if step.kind is StepKind.ADD and away:
-        raise _refusal(step, f"etcd takes nobody in while {', '.join(away)} is a member and does not answer")
+        raise _refusal(step, f"{len(voters) - len(unhealthy)} of {len(voters)} members respond, so there is no quorum")
+    if step.kind is StepKind.ADD and unhealthy:
+        raise _refusal(step, f"etcd accepts no new member while member {', '.join(unhealthy)} is down")
     if step.kind is StepKind.ADD and (learners := [one.name for one in members if not one.voter]):
-        raise _refusal(step, f"{', '.join(learners)} is still learning, and etcd has one learner at a time")
+        raise _refusal(step, f"{', '.join(learners)} is still a learner, and etcd allows only one learner at a time")
     then = [one for one in after(members, step) if one.voter]
     if not _have_quorum(then):
         healthy = sum(one.healthy for one in then)
-        raise _refusal(step, f"{healthy} of {len(then)} members would answer afterwards, {len(then) // 2 + 1} have to")
+        raise _refusal(
+            step, f"{healthy} of {len(then)} members would respond afterwards, but quorum needs {len(then) // 2 + 1}"
+        )
 
 
 def _have_quorum(voters: Sequence[Member]) -> bool:
@@ -125,8 +127,8 @@ def _refusal(step: MembershipStep, why: str) -> QuorumRefusalError:
     return QuorumRefusalError(
         f"cannot {step.kind} etcd member {step.member}",
         why=why,
-        next_step="Bring those that do not answer back, or remove them with `provision nodes remove --dead` or "
-        "`nodes replace --dead`; when most are lost, `provision etcd restore` goes on from a snapshot.",
+        next_step="Restore the unresponsive members, or remove them with `provision nodes remove --dead` or `nodes "
+        "replace --dead`. If most are lost, use `provision etcd restore` to recover from a snapshot.",
     )
 
 
@@ -134,9 +136,9 @@ def _check_end(now: Sequence[str], coming: Sequence[str], going: Collection[str]
     end = {*now, *coming} - set(going)
     if not end:
         raise InventoryError(
-            "no member of etcd would be left",
-            why="they keep all that the cluster knows",
-            next_step="`provision destroy` removes the whole cluster.",
+            "no etcd member would be left",
+            why="etcd stores the entire cluster state",
+            next_step="`provision destroy` removes the entire cluster.",
         )
     if len(end) % 2 == 0 and (coming or set(now) & set(going)):
         one = "two masters, or none" if coming else "two masters, or replace one with `provision nodes replace`"
@@ -148,6 +150,6 @@ def _check_end(now: Sequence[str], coming: Sequence[str], going: Collection[str]
     if len(end) > MAX_ETCD_MEMBERS:
         raise InventoryError(
             f"etcd would have {len(end)} members",
-            why=f"more than {MAX_ETCD_MEMBERS} make writes slower and survive no fault that happens",
+            why=f"more than {MAX_ETCD_MEMBERS} members slow down writes without a practical gain in failure tolerance",
             next_step="Add workers instead.",
         )

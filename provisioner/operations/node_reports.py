@@ -1,4 +1,4 @@
-"""Whether kubelets report to the API at this moment: a host may be silent on SSH and serve all the same."""
+"""Check whether kubelets are currently reporting to the API. A host can be unreachable over SSH and still serve."""
 
 import asyncio
 from collections.abc import Collection
@@ -13,8 +13,9 @@ PATIENCE = 15.0  # seconds; kubelets renew their Lease every ten
 
 async def still_reporting(client: ApiClient, names: Collection[str], patience: float = PATIENCE) -> set[str]:
     """
-    Those of these Nodes that are Ready and whose Lease is renewed while we look. A Node stays Ready for 40 s after its
-    host has died, so the word alone means nothing. Raises ApiError.
+    Return the named Nodes that are Ready and renew their Lease during the wait. Raises ApiError.
+
+    The Ready condition alone is not enough, because it remains true for 40 s after a host dies.
     """
     waiting = {node["metadata"]["name"] for node in (await client.list(resources.NODES))["items"] if _is_ready(node)}
     waiting &= set(names)

@@ -1,4 +1,4 @@
-"""Taints of Nodes that exist: their kubelets say which they have only when they register."""
+"""Update the control-plane taint on existing Nodes. Kubelets set taints only when they register."""
 
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -13,34 +13,46 @@ from provisioner.execution.actions import Action, Difference
 from provisioner.execution.carry_out import Step
 
 FREE, RESERVE = "free", "reserve"
-"""Ends of the ids of the actions that change them: `ops-1/free`."""
+"""Suffixes of the action IDs that remove and add the taint, e.g. `ops-1/free`."""
 
 
 def taint_actions(before: ClusterSpec, after: ClusterSpec, *, last: Sequence[str] = ()) -> tuple[Action, ...]:
     """
-    What becomes of masters' taints between two descriptions: they take Pods while no other node does. Pure.
+    Return the actions that change masters' taints. Masters run Pods only while no other node can. Pure.
 
     Args:
-        before: The cluster as it is.
-        after: As it will be.
-        last: Actions that come first where masters take no more Pods: others have to be there for these.
+        before: The current cluster.
+        after: The resulting cluster.
+        last: Actions that must complete before masters are tainted, so that other nodes are available.
     """
     freed, reserved = changed_masters(after, before), changed_masters(before, after)
     lost, got = Difference("taint", CONTROL_PLANE_TAINT, ""), Difference("taint", "", CONTROL_PLANE_TAINT)
     return (
         *(
-            Action(f"{name}/{FREE}", "let it take Pods: no other node is left that does", name, (), (lost,))
+            Action(
+                f"{name}/{FREE}",
+                "remove the control-plane taint, because no other schedulable node is left",
+                name,
+                (),
+                (lost,),
+            )
             for name in freed
         ),
         *(
-            Action(f"{name}/{RESERVE}", "place no new Pods there: other nodes take them", name, tuple(last), (got,))
+            Action(
+                f"{name}/{RESERVE}",
+                "add the control-plane taint, because other nodes now run Pods",
+                name,
+                tuple(last),
+                (got,),
+            )
             for name in reserved
         ),
     )
 
 
 def taint_steps(client: ApiClient, plan: Iterable[Action]) -> dict[str, Step]:
-    """How those actions of a plan are done."""
+    """Return the steps for the plan's taint actions."""
     found: dict[str, Step] = {}
     for action in plan:
         end = action.id.rpartition("/")[2]
@@ -67,7 +79,7 @@ async def _set_taint(client: ApiClient, node: str, *, wanted: bool) -> None:
             others, has = _others(found)
             if has != wanted:
                 then = [*others, {"key": key, "effect": effect}] if wanted else others
-                # Taints are one list: what somebody else put there since is not lost.
+                # Taints are patched as one list, so the resourceVersion protects concurrent changes.
                 version = {"resourceVersion": found["metadata"]["resourceVersion"]}
                 await client.patch(resources.NODES, node, {"metadata": version, "spec": {"taints": then or None}})
         except Conflict:
@@ -78,7 +90,7 @@ async def _set_taint(client: ApiClient, node: str, *, wanted: bool) -> None:
 
 
 def _others(node: Object) -> tuple[list[Object], bool]:
-    """Its taints but for the masters' own, and whether it has that."""
+    """Return the Node's other taints, and whether it has the control-plane taint."""
     key, _, effect = CONTROL_PLANE_TAINT.partition(":")
     taints = (node.get("spec") or {}).get("taints") or []
     others = [taint for taint in taints if (taint["key"], taint["effect"]) != (key, effect)]

@@ -1,7 +1,7 @@
 """
-Data that lies on Nodes alone: which claims lose theirs with a host, and how they are given up.
+Find and delete the claims whose data exists only on Nodes that are being removed.
 
-A volume lives on Nodes that leave when one of them reaches it and none that stays does.
+A volume's data is lost if a removed Node can access it and no remaining Node can.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ HOSTNAME = "kubernetes.io/hostname"
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """What keeps data: a claim, or a volume whose claim is gone and whose policy is to keep it."""
+    """An object that holds data: a claim, or a retained volume whose claim was deleted."""
 
     resource: Resource
     key: Key
@@ -38,7 +38,7 @@ class Kept:
 def data_on(
     going: Collection[str], nodes: Iterable[Object], volumes: Iterable[Object], claims: Iterable[Object]
 ) -> dict[str, list[Kept]]:
-    """Host name -> what loses its data with it, for hosts that have such. Pure."""
+    """Return the objects that lose their data with each removed host, by host name. Pure."""
     labels = {name: {HOSTNAME: name} for name in going}  # a Node may be deleted already
     labels |= {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
     known = {claim["metadata"]["uid"]: claim for claim in claims}
@@ -53,7 +53,7 @@ def data_on(
 
 
 def _kept_by(volume: Object, claims: Mapping[str, Object]) -> Kept | None:
-    """None for a volume without data, and for one that is given up already."""
+    """Return the object that holds a volume's data, or None if it has no data or is already being deleted."""
     holder, policy = volume["spec"].get("claimRef") or {}, volume["spec"].get("persistentVolumeReclaimPolicy")
     claim = claims.get(holder.get("uid") or "")
     if claim is not None:
@@ -68,7 +68,7 @@ def _is_going(obj: Object) -> bool:
 
 
 async def find_data(client: ApiClient, going: Collection[str]) -> dict[str, list[Kept]]:
-    """As `data_on`, of the cluster as it is. Raises ApiError."""
+    """Apply `data_on` to the current cluster. Raises ApiError."""
     volumes = (await client.list(VOLUMES)).get("items") or ()
     bound = [volume for volume in volumes if volume["spec"].get("nodeAffinity") and volume["spec"].get("claimRef")]
     if not bound:
@@ -78,22 +78,22 @@ async def find_data(client: ApiClient, going: Collection[str]) -> dict[str, list
 
 
 async def give_up_data(client: ApiClient, kept: Sequence[Kept]) -> None:
-    """Each goes when the last Pod that uses it has gone."""
+    """Delete the objects. Each is removed once no Pod uses it."""
     for one in kept:
-        with contextlib.suppress(NotFound, Conflict):  # gone, or another one of that name
+        with contextlib.suppress(NotFound, Conflict):  # already deleted, or replaced by an object with the same name
             options = {"preconditions": {"uid": one.uid}}
             await client.delete(one.resource, one.key.name, namespace=one.key.namespace, options=options)
 
 
 async def data_to_give_up(kubeconfig: Path, going: Collection[str], *, wanted: bool) -> Mapping[str, Sequence[str]]:
     """
-    Names of the claims whose data leaves with these hosts, by host.
+    Return the names of the claims whose data is lost with these hosts, by host.
 
     Args:
-        kubeconfig: The administrator's; where there is none, there is no API and nothing in it.
-        wanted: The operator said that they may be deleted.
+        kubeconfig: The admin kubeconfig. If it does not exist, there is no API and no data.
+        wanted: Whether the operator allowed deleting them.
 
-    Raises ProvisionError that names them when that was not said.
+    Raises a ProvisionError that lists them if deletion is not allowed.
     """
     if not going or not await asyncio.to_thread(kubeconfig.exists):
         return {}
@@ -104,16 +104,16 @@ async def data_to_give_up(kubeconfig: Path, going: Collection[str], *, wanted: b
             if wanted:
                 return {}
             raise ProvisionError(
-                f"cannot see whose data is on {', '.join(sorted(going))}",
+                f"cannot determine which claims have data on {', '.join(sorted(going))}",
                 why=str(error),
-                next_step="Bring the API back, or say with --delete-volumes that whatever is there may go.",
+                next_step="Restore the API, or use --delete-volumes to allow losing any data on these hosts.",
             ) from error
     names = {host: [str(one) for one in kept] for host, kept in found.items()}
     if names and not wanted:
         told = "; ".join(f"{host} has {', '.join(sorted(those))}" for host, those in sorted(names.items()))
         raise ProvisionError(
             "data would be lost with the hosts",
-            why=f"these claims have theirs there and nowhere else: {told}",
-            next_step="Copy what is needed, then run this again with --delete-volumes. Nothing has been changed.",
+            why=f"the data of these claims exists only on these hosts: {told}",
+            next_step="Copy the data you need, then run this again with --delete-volumes. Nothing has been changed.",
         )
     return names

@@ -1,7 +1,7 @@
 """
-What the Pods of a host have been given to speak with the API: whom they trust, and which key signed their tokens.
+Read the API credentials of a host's Pods: the CA bundle they trust and the key that signed their tokens.
 
-Read from the volumes that the kubelet keeps for them. Tokens do not leave the host, only what names their key does.
+They are read from the kubelet's projected volumes. Only key IDs leave the host, never tokens.
 """
 
 import json
@@ -22,7 +22,7 @@ for folder in glob.glob("/var/lib/kubelet/pods/*/volumes/kubernetes.io~projected
             ca = hashlib.sha256(file.read()).hexdigest()
         kid = json.loads(base64.urlsafe_b64decode(head + "=" * (-len(head) % 4))).get("kid", "")
     except (OSError, ValueError):
-        continue  # no volume of this kind, or a Pod that goes at this moment
+        continue  # not a token volume, or the Pod is being deleted
     found.append({"pod": folder.split("/")[5], "ca": ca, "kid": kid})
 print(json.dumps(found))
 """
@@ -31,7 +31,7 @@ print(json.dumps(found))
 @dataclass(frozen=True, slots=True)
 class PodCredentials:
     pod: str
-    """Its UID."""
+    """The Pod's UID."""
     authorities: str
     """SHA-256 of the bundle it trusts, hexadecimal."""
     key_id: str
@@ -39,13 +39,13 @@ class PodCredentials:
 
 
 async def read_pod_credentials(transport: Transport) -> list[PodCredentials]:
-    """Of every Pod that has a volume of that kind, one that has ended included. Raises HostUnfitError."""
+    """Read the credentials of every Pod with a token volume, including finished Pods. Raises HostUnfitError."""
     result = await transport.run(["python3", "-I", "-"], stdin=_SCRIPT.encode())
     try:
         told = json.loads(result.stdout)
     except ValueError:
         raise HostUnfitError(
-            "cannot read what Pods trust",
+            "cannot read the Pods' ServiceAccount credentials",
             why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
             next_step="Check Python on the host (`python3 --version`), then run again.",
             host=transport.host,
@@ -54,10 +54,10 @@ async def read_pod_credentials(transport: Transport) -> list[PodCredentials]:
 
 
 def behind(found: Collection[PodCredentials], running: Collection[str], authorities: str) -> list[str]:
-    """UIDs of running Pods that do not trust exactly this bundle yet. Pure."""
+    """Return the UIDs of running Pods that do not have this CA bundle yet. Pure."""
     return sorted({one.pod for one in found if one.pod in running and one.authorities != authorities})
 
 
 def signed_by(found: Collection[PodCredentials], running: Collection[str], key_ids: Collection[str]) -> list[str]:
-    """UIDs of running Pods with a token that one of these keys signed. Pure."""
+    """Return the UIDs of running Pods whose token was signed by one of these keys. Pure."""
     return sorted({one.pod for one in found if one.pod in running and one.key_id in key_ids})

@@ -18,17 +18,17 @@ _STDOUT, _STDERR, _STATUS = 1, 2, 3
 
 async def exec_in_pod(server: str, tls: ssl.SSLContext, namespace: str, pod: str, argv: Sequence[str]) -> CommandResult:
     """
-    Returns when the command has ended.
+    Run a command in a Pod and wait for it to exit.
 
     Args:
-        server: URL of an apiserver.
-        tls: With the operator's certificate.
-        namespace: The Pod's.
-        pod: Its name; the command runs in its first container.
-        argv: Program and arguments.
+        server: The URL of an apiserver.
+        tls: A context with the operator's certificate.
+        namespace: The Pod's namespace.
+        pod: The Pod's name. The command runs in its first container.
+        argv: The program and its arguments.
 
     Raises:
-        aiohttp.ClientError: The API refuses, or the connection ended.
+        aiohttp.ClientError: The API rejected the request, or the connection closed.
     """
     query = [("stdout", "true"), ("stderr", "true"), *(("command", word) for word in argv)]
     url = f"{server}/api/v1/namespaces/{namespace}/pods/{pod}/exec"
@@ -45,7 +45,7 @@ async def exec_in_pod(server: str, tls: ssl.SSLContext, namespace: str, pod: str
 
 
 def exit_code_of(status: bytes) -> int:
-    """From the Status object on the last channel: 0 for Success, the command's own code, 1 when there is none."""
+    """Return the exit code in a Status object: 0 for Success, the command's code, or 1 if there is none."""
     if not status:
         return 1
     told = json.loads(status)

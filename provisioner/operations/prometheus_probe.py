@@ -1,4 +1,4 @@
-"""Whether the cluster's Prometheus answers through the API, which of its targets do not answer it, and its alerts."""
+"""Query the cluster's Prometheus through the API for its health, down targets and firing alerts."""
 
 import json
 import ssl
@@ -14,29 +14,29 @@ _PATIENCE = aiohttp.ClientTimeout(total=5)
 
 @dataclass(frozen=True, slots=True)
 class Monitoring:
-    """What is known of it at this moment."""
+    """The current status of Prometheus."""
 
     fault: str = ""
-    """Why it does not answer; empty when it does."""
+    """The error if Prometheus does not respond; otherwise empty."""
     targets: int = 0
     down: tuple[str, ...] = ()
-    """`job host: why`, of each target that did not answer the last time."""
+    """`job host: error` for each target whose last scrape failed."""
     alerts: tuple[str, ...] = ()
-    """A sentence for each alert that fires."""
+    """A message for each firing alert."""
 
 
 async def readiness(api: str, tls: ssl.SSLContext) -> str:
-    """Empty when Prometheus takes questions, else what is wrong."""
+    """Return "" if Prometheus is ready for queries, otherwise the error."""
     return (await _get(f"{api}{PATH}/-/ready", tls))[0]
 
 
 async def monitoring(api: str, tls: ssl.SSLContext) -> Monitoring:
     """
-    Ask for all targets, and what they give cause to.
+    Query all targets and alerts.
 
     Args:
-        api: URL of an apiserver.
-        tls: has a client certificate that may `get` Prometheus' pages there.
+        api: The URL of an apiserver.
+        tls: A context with a client certificate that may `get` the Prometheus paths.
     """
     fault, text = await _get(f"{api}{PATH}/api/v1/targets?state=active", tls)
     if fault:
@@ -52,15 +52,15 @@ async def monitoring(api: str, tls: ssl.SSLContext) -> Monitoring:
         down = sorted(
             f"{one['labels']['job']} {one['labels'].get('instance', '')}: {one['lastError']}"
             for one in targets
-            if one["health"] == "down"  # one that is new was not asked yet
+            if one["health"] == "down"  # a new target has not been scraped yet
         )
     except (ValueError, KeyError, TypeError) as error:
-        return Monitoring(f"its answer cannot be read: {error!r}")
+        return Monitoring(f"cannot parse its response: {error!r}")
     return Monitoring("", len(targets), tuple(down), tuple(firing))
 
 
 async def _get(url: str, tls: ssl.SSLContext) -> tuple[str, str]:
-    """(what is wrong, the page)"""
+    """Return (error, response body)."""
     try:
         async with aiohttp.ClientSession(timeout=_PATIENCE) as session, session.get(url, ssl=tls) as response:
             text = await response.text()

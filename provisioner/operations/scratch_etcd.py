@@ -1,4 +1,4 @@
-"""An etcd for a moment, beside a host's own member: over data that are a copy, on this host's own address alone."""
+"""Run a temporary etcd on a member's host, on a copy of the data and listening only on loopback."""
 
 import contextlib
 from collections.abc import AsyncIterator, Sequence
@@ -18,13 +18,13 @@ async def scratch_etcd(
     transport: Transport, folder: str, *, quota_bytes: int, flags: Sequence[str] = ()
 ) -> AsyncIterator[str]:
     """
-    Yields where it is asked. Afterwards the folder is gone. Only clients with the cluster's certificates get in.
+    Start etcd on `folder` and yield its endpoint, then stop it and delete the directory.
 
-    Raises ProvisionError: the data cannot be opened.
+    Clients need the cluster's certificates. Raises ProvisionError if the data cannot be opened.
     """
     await stop_units(transport, (UNIT,))
     try:
-        await etcd.must(transport, ["chown", "-R", "hanse-etcd:", folder], "hand the data over")
+        await etcd.must(transport, ["chown", "-R", "hanse-etcd:", folder], "change the owner of the data")
         await etcd.must(transport, _starting(folder, quota_bytes, flags), "open the data", once=True)
         yield ENDPOINT
     finally:
@@ -33,7 +33,7 @@ async def scratch_etcd(
 
 
 def _starting(folder: str, quota_bytes: int, flags: Sequence[str]) -> list[str]:
-    """Returns when it answers."""
+    """Return the command that starts etcd and waits until it is ready."""
     pki = settings.ETCD_PKI_DIR
     return [
         "systemd-run", f"--unit={UNIT}", "--uid=hanse-etcd", "--collect", "--property=Type=notify",

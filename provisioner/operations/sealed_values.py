@@ -1,7 +1,7 @@
 """
-With which keys the Secrets in etcd are sealed: every stored value's head, read from a member beside the apiserver.
+Find which keys encrypt the Secrets, by reading each value's prefix directly from etcd.
 
-Values do not leave the host; names of objects and keys do.
+Only object and key names leave the host, never values.
 """
 
 import json
@@ -25,7 +25,7 @@ while True:
         argv.append("--rev=%d" % revision)
     done = subprocess.run(argv, capture_output=True, text=True)
     if done.returncode:
-        sys.exit(done.stderr[-300:] or "etcdctl ended with %d" % done.returncode)
+        sys.exit(done.stderr[-300:] or "etcdctl exited with %d" % done.returncode)
     page = json.loads(done.stdout)
     revision = revision or page["header"]["revision"]
     keys = page.get("kvs") or []
@@ -43,15 +43,15 @@ while True:
 print(json.dumps({"counts": counts, "others": others}))
 """
 _MOST = 1000
-"""Names that one look brings; the next look brings more."""
+"""Maximum number of names per scan; the next scan returns more."""
 
 
 @dataclass(frozen=True, slots=True)
 class SealedValues:
     counts: Mapping[str, int]
-    """Name of a key, or PLAIN -> how many Secrets it sealed."""
+    """Key name, or PLAIN -> the number of Secrets encrypted with it."""
     others: tuple[tuple[str, str], ...]
-    """(namespace, name) of Secrets that the wanted key did not seal, a thousand at most."""
+    """(namespace, name) of up to a thousand Secrets that are not encrypted with the wanted key."""
 
     def under_others(self, wanted: str) -> int:
         return sum(count for name, count in self.counts.items() if name != wanted)
@@ -59,14 +59,14 @@ class SealedValues:
 
 async def read_sealed_values(transport: Transport, wanted: str) -> SealedValues:
     """
-    Look at every Secret, 500 at a time, all at one revision of the store.
+    Scan all Secrets in pages of 500, at a single revision.
 
     Args:
-        transport: To a host with a member of etcd.
-        wanted: Name of the key that should have sealed them.
+        transport: A connection to an etcd host.
+        wanted: The name of the key that should encrypt them.
 
     Raises:
-        ProvisionError: The member does not answer.
+        ProvisionError: The member does not respond.
     """
     pki = settings.ETCD_PKI_DIR
     question = {
@@ -85,9 +85,9 @@ async def read_sealed_values(transport: Transport, wanted: str) -> SealedValues:
     result = await transport.run(["python3", "-I", "-", json.dumps(question)], stdin=_SCRIPT.encode())
     if result.exit_code != 0:
         raise ProvisionError(
-            "cannot look at what etcd holds of Secrets",
-            why=result.stderr.strip()[-300:] or "no answer",
-            next_step="Look at `provision etcd status`, then run again.",
+            "cannot read Secrets from etcd",
+            why=result.stderr.strip()[-300:] or "no response",
+            next_step="Check `provision etcd status`, then run again.",
             host=transport.host,
         )
     told = json.loads(result.stdout)

@@ -1,4 +1,4 @@
-"""A Pod on one node, to see that the node runs what it is given."""
+"""A smoke test that runs one Pod on a node."""
 
 import contextlib
 import secrets
@@ -16,26 +16,26 @@ _IMAGE = "hanse.local/web:1"
 
 
 async def run_pod(client: ApiClient, node: str) -> None:
-    """Returns once a Pod there was Running, and is gone again. Raises ProvisionError."""
+    """Run a Pod on the node, wait until it is Running, and delete it. Raises ProvisionError."""
     name = f"hanse-smoke-{secrets.token_hex(3)}-{node}"
 
-    async def hindrance() -> str:
+    async def pending_reason() -> str:
         try:
             pod = await _created(client, name, node)
-        except ApiError as error:  # the apiserver that was asked may be the one that restarts
+        except ApiError as error:  # this apiserver may be the one that is restarting
             return str(error)
         return "" if pod.get("status", {}).get("phase") == "Running" else _why(pod)
 
     try:
-        if why := await still_pending(hindrance, PATIENCE):
+        if why := await still_pending(pending_reason, PATIENCE):
             raise ProvisionError(
-                f"node {node} runs no Pod",
+                f"node {node} cannot run a Pod",
                 why=f"after {PATIENCE:g} s: {why}",
                 next_step="Read `journalctl -u kubelet -u containerd` on the host.",
                 host=node,
             )
     finally:
-        with contextlib.suppress(ApiError):  # what is left has a deadline of its own
+        with contextlib.suppress(ApiError):  # a leftover Pod has an active deadline
             await client.delete(resources.PODS, name, namespace=NAMESPACE, options={"gracePeriodSeconds": 0})
 
 

@@ -1,4 +1,4 @@
-"""Start, restart and stop systemd units on a host. What the units are is Ansible's."""
+"""Start, restart and stop systemd units on a host. Ansible installs the unit files."""
 
 from collections.abc import Sequence
 
@@ -9,13 +9,15 @@ from provisioner.transports.base import Transport
 _LAST_LINES = "12"
 _ETCD = "etcd"
 _ETCD_SECONDS = "10"
-"""After SIGTERM a member waits for peers that are silent or were removed, up to a minute and a half. It is done with
-its data by then, and bears being killed at any time."""
+"""
+After SIGTERM, etcd waits up to 90 s for unresponsive or removed peers. Its data is written by then, and killing it is
+always safe.
+"""
 _TIMED_OUT = 124  # exit code of `timeout`
 
 
 async def start_units(transport: Transport, units: Sequence[str]) -> None:
-    """Returns when all say that they are ready. Raises ProvisionError with the units' last log lines."""
+    """Start units and wait until all are ready. Raises ProvisionError with their last log lines."""
     await _systemctl(transport, "start", units)
 
 
@@ -24,11 +26,11 @@ async def restart_units(transport: Transport, units: Sequence[str]) -> None:
 
 
 async def require_working(transport: Transport, unit: str) -> None:
-    """Raises ProvisionError where one that has started says that it cannot do its work."""
+    """Raise ProvisionError if a running unit reports an error in its status."""
     status = await transport.run(["systemctl", "show", "--property=StatusText", "--value", *_services([unit])])
     if why := failure_reason(status.stdout.strip()):
         raise ProvisionError(
-            f"{unit} runs, and cannot do its work",
+            f"{unit} is running but reports an error",
             why=why,
             next_step=f"Read `journalctl -u {unit}` on the host, correct the cause, then run again.",
             host=transport.host,
@@ -36,16 +38,16 @@ async def require_working(transport: Transport, unit: str) -> None:
 
 
 async def stop_units(transport: Transport, units: Sequence[str]) -> None:
-    """Units that do not exist are stopped already."""
+    """Stop units. Units that do not exist are ignored."""
     if _ETCD in units:
         asked = await transport.run(["timeout", _ETCD_SECONDS, "systemctl", "stop", *_services(units)])
-        if asked.exit_code == _TIMED_OUT:  # systemd goes on with it
+        if asked.exit_code == _TIMED_OUT:  # systemd continues the stop job
             await transport.run(["systemctl", "kill", "--signal=KILL", *_services([_ETCD])])
     await _stop(transport, units)
 
 
 async def end_unit(transport: Transport, unit: str) -> None:
-    """Stop one that bears being killed, without its last wishes."""
+    """Kill a unit that is safe to stop without a graceful shutdown."""
     await transport.run(["systemctl", "stop", "--no-block", f"{unit}.service"])
     await transport.run(["systemctl", "kill", "--signal=KILL", f"{unit}.service"])
     await _stop(transport, (unit,))
@@ -77,7 +79,7 @@ async def _systemctl(transport: Transport, verb: str, units: Sequence[str]) -> N
 
 
 def _last_words(log: str) -> str:
-    """What the services said themselves; systemd's own lines tell nothing new."""
+    """Return the services' last log lines, without systemd's own messages."""
     lines = [line.strip() for line in log.splitlines() if line.strip() and ".service" not in line]
     return " / ".join(lines[-3:])
 

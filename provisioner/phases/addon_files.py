@@ -1,4 +1,4 @@
-"""Which manifests a cluster's masters keep applied: those of its features, and those of its operator."""
+"""The manifests that masters keep applied: those of enabled features and those supplied by the operator."""
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -13,12 +13,12 @@ FEATURES: Mapping[str, Callable[[ClusterSpec], bool]] = {
     "volume-snapshots.yaml": lambda spec: not spec.federation,
 }
 """
-File in `playbooks/addons/` -> whether a cluster has the feature that it belongs to. It comes and goes with the feature,
-and so do its objects; what must outlive it has the label `addonmanager.kubernetes.io/mode: EnsureExists`.
+File in `playbooks/addons/` -> whether its feature is enabled. The file and its objects are removed when the feature is
+disabled, except objects labelled `addonmanager.kubernetes.io/mode: EnsureExists`.
 """
 
 
 def addon_files(spec: ClusterSpec, kept: Path) -> dict[str, Path]:
-    """Path below the masters' folder of addons -> file here. `kept` is the cluster's folder of operator's files."""
+    """Return path in the masters' addon directory -> local file. `kept` is the directory of the operator's files."""
     built_in = {f"hanse/{name}": PLAYBOOKS / "addons" / name for name, wanted in FEATURES.items() if wanted(spec)}
     return built_in | kept_operator_files(kept, ADDONS)

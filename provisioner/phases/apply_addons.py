@@ -1,6 +1,6 @@
 """
-Objects that every cluster has beyond what its apiserver makes by itself: the Service of cluster DNS, and what the DNS
-and the pod network may read; in a federation what its name servers may.
+The built-in objects that the apiserver does not create itself: the cluster DNS Service, and RBAC for DNS and the Pod
+network. In a federation, RBAC for its name servers.
 """
 
 import contextlib
@@ -21,19 +21,19 @@ _MONITORING = "hanse:prometheus"
 _MONITORING_VIEW = "hanse:prometheus-view"
 
 _NO_ADDRESSES = {"addresses": ""}
-"""An empty pool is written only over one that had some."""
+"""An empty pool is written only to replace a non-empty one."""
 
 
 def addons(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]]]:
-    """Desired objects. Pure."""
+    """Return the desired objects. Pure."""
     return _federation_addons() if spec.federation else _cluster_addons(spec)
 
 
 def _federation_addons() -> list[tuple[Resource, Mapping[str, Any]]]:
-    """Its controller manager is beyond RBAC; name servers and whoever holds the API's address are not."""
+    """Return RBAC for the name servers and the virtual IP holder. The controller manager bypasses RBAC."""
     records = [
         {"apiGroups": ["federation.hanse.io"], "resources": ["dnsrecordsets"], "verbs": ["get", "list", "watch"]},
-        # Serials count from the federation's birth, which is this namespace's.
+        # Zone serials count from this namespace's creation, which is when the federation was created.
         {"apiGroups": [""], "resources": ["namespaces"], "resourceNames": ["kube-system"], "verbs": ["get"]},
     ]
     turns = [
@@ -53,7 +53,7 @@ def _federation_addons() -> list[tuple[Resource, Mapping[str, Any]]]:
 
 def _cluster_addons(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]]]:
     read = ["get", "list", "watch"]
-    # kube-proxy is the pod network's agent and the holder of the API's virtual address too.
+    # kube-proxy is also the Pod network agent and holds the API's virtual IP.
     proxy_rules = [
         {"apiGroups": [""], "resources": ["nodes", "services", "pods"], "verbs": read},
         {"apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": read},
@@ -67,7 +67,7 @@ def _cluster_addons(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]
     ]
     requests = {"apiGroups": ["certificates.k8s.io"], "resources": ["certificatesigningrequests"]}
     ask = [{**requests, "verbs": ["create", "get"]}]
-    # Which of them it approves by itself is in cluster/controller_manager/certificates/renewals.py.
+    # See cluster/controller_manager/certificates/renewals.py for which requests are approved automatically.
     signers = ["kubernetes.io/kube-apiserver-client", "kubernetes.io/kubelet-serving"]
     approve = [
         {"apiGroups": ["certificates.k8s.io"], "resources": ["signers"], "resourceNames": signers, "verbs": ["approve"]}
@@ -85,8 +85,9 @@ def _cluster_addons(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]
 
 def _monitoring() -> list[tuple[Resource, Mapping[str, Any]]]:
     """
-    What Prometheus reads beyond what the group system:monitoring may, and a role for who may ask it: whoever reads it
-    learns of the Pods of all namespaces.
+    Return RBAC for what Prometheus scrapes beyond system:monitoring, and a role for querying it.
+
+    That role reveals the Pods of all namespaces.
     """
     pages = ["/metrics/nodes", "/metrics/objects", "/metrics/pods", "/prometheus/metrics"]
     own = [{"nonResourceURLs": pages, "verbs": ["get"]}]
@@ -95,7 +96,7 @@ def _monitoring() -> list[tuple[Resource, Mapping[str, Any]]]:
 
 
 def _unwanted(spec: ClusterSpec) -> list[tuple[Resource, Mapping[str, Any]]]:
-    """What an earlier description wished and this one does not."""
+    """Return the objects of disabled features, which are deleted."""
     return [] if spec.monitoring or spec.federation else _monitoring()
 
 
@@ -109,7 +110,7 @@ def _dns_service(spec: ClusterSpec) -> dict[str, Any]:
             "labels": {
                 "k8s-app": "kube-dns",
                 "kubernetes.io/name": "CoreDNS",
-                # The DNS of each node answers on this address itself; kube-proxy must leave it alone.
+                # Each node's DNS server listens on this address itself, so kube-proxy must ignore it.
                 "service.kubernetes.io/service-proxy-name": "cluster-dns",
             },
         },
@@ -124,7 +125,7 @@ def _dns_service(spec: ClusterSpec) -> dict[str, Any]:
 
 
 def _address_pool(spec: ClusterSpec) -> dict[str, Any]:
-    """What cluster/controller_manager/endpoints/address_pools.py reads."""
+    """Return the ConfigMap that cluster/controller_manager/endpoints/address_pools.py reads."""
     metadata = {"name": "load-balancer-addresses", "namespace": "kube-system", "labels": {"hanse.io/address-pool": ""}}
     data = {"addresses": ", ".join(spec.network.load_balancer_addresses)}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
@@ -144,12 +145,12 @@ def _granted(name: str, user: str, rules: list[dict[str, Any]]) -> list[tuple[Re
 
 
 async def pending_addons(client: ApiClient, spec: ClusterSpec) -> list[str]:
-    """A sentence for each object that is missing or differs. Reads only."""
+    """Describe each pending change to the objects. Read-only."""
     return [f"{verb} {wanted['kind']} {_name(wanted)}" for verb, _, wanted in await _differences(client, spec)]
 
 
 async def apply_addons(client: ApiClient, spec: ClusterSpec) -> list[str]:
-    """Write what differs; returns what was done."""
+    """Apply the pending changes and return a summary of each."""
     done = []
     for verb, resource, wanted in await _differences(client, spec):
         namespace = wanted["metadata"].get("namespace", "")
@@ -184,7 +185,7 @@ async def _differences(client: ApiClient, spec: ClusterSpec) -> list[tuple[str, 
 
 
 def contains(have: Any, wanted: Any) -> bool:
-    """Whether everything wanted is there; what the server added does not count."""
+    """Return whether `have` contains everything in `wanted`, ignoring fields that the server added."""
     if isinstance(wanted, Mapping):
         return isinstance(have, Mapping) and all(key in have and contains(have[key], wanted[key]) for key in wanted)
     if isinstance(wanted, list):

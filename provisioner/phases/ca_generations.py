@@ -1,11 +1,10 @@
 """
-The CAs' files on the operator's side while they are rotated: two generations of all CAs and of the key of tokens of
-ServiceAccounts, and what of both is in force.
+The CA files on the operator's machine during a rotation: two generations of all CAs and the ServiceAccount key.
 
-    pki/rotation/old, pki/rotation/new   the same files as below pki/: ca.crt, ca.key, etcd/ca.crt, … sa.key, sa.pub
-    pki/rotation/stage.json              which stage is wished; pki/'s own files follow from it and the two folders
+    pki/rotation/old, pki/rotation/new   the same files as in pki/: ca.crt, ca.key, etcd/ca.crt, … sa.key, sa.pub
+    pki/rotation/stage.json              the desired stage, which determines the files in pki/
 
-Hosts get what is in pki/, so every other verb goes on in the middle of a rotation. Blocking, some milliseconds.
+Hosts receive the files in pki/, so all other commands keep working during a rotation. Calls block for milliseconds.
 """
 
 import datetime as dt
@@ -28,38 +27,40 @@ FOLDER = "rotation"
 
 
 class Stage(StrEnum):
-    """How far the new generation has come. Each but the first and the last trusts both, or can go back to it."""
+    """
+    A stage of the rotation. Every stage except the first and last trusts both generations or can roll back to that.
+    """
 
     START = "start"
-    """The old ones alone."""
+    """Only the old CAs."""
     TRUST = "trust"
     """Both are trusted, the old ones sign."""
     SIGN = "sign"
     """Both are trusted, the new ones sign."""
     DROP = "drop"
-    """The new CAs alone; tokens that the old key signed are still good."""
+    """Only the new CAs; tokens signed with the old key are still valid."""
     RETIRE = "retire"
-    """Nothing of the old."""
+    """The old generation is removed entirely."""
 
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """Where a rotation is; kept in stage.json."""
+    """The state of a rotation, stored in stage.json."""
 
     stage: Stage = Stage.START
     whole: bool = True
-    """Hosts were brought to the stage and its gate has opened."""
+    """Whether all hosts have reached the stage and its gate has passed."""
     back: bool = False
-    """It is being returned to."""
+    """Whether the stage is the target of a rollback."""
 
 
 def read_progress(pki: Path) -> Progress:
-    """START when none goes on. Raises ProvisionError for a file that is damaged."""
+    """Return the rotation state, or START if none is in progress. Raises ProvisionError if the file is corrupt."""
     known = read_stored(
         pki / FOLDER / "stage.json",
         CHANGE,
         lambda told: Progress(Stage(told["stage"]), bool(told["whole"]), bool(told["back"])),
-        next_step="Restore it from a backup of the cluster's folder; the CAs beside it are whole.",
+        next_step="Restore it from a backup of the cluster's directory; the CA files are intact.",
     )
     return known or Progress()
 
@@ -70,14 +71,14 @@ def write_progress(pki: Path, progress: Progress) -> None:
 
 def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, anew: bool = False) -> None:
     """
-    Make a generation beside the one in force, at once or not at all. What is in force does not change yet.
+    Atomically create a new generation of CAs, without changing the active ones.
 
     Args:
         spec: The cluster.
-        pki: Its folder.
-        now: Aware moment.
-        anew: Although there is a rotation, at stage DROP: its new generation is this one's old one. What tokens are
-            accepted stays as it is, until this rotation retires them all.
+        pki: Its PKI directory.
+        now: The current time, timezone-aware.
+        new_rotation: Start over from a rotation at stage DROP, whose new generation becomes the old one. The accepted
+    tokens do not change until this rotation retires them.
     """
     if (pki / FOLDER).exists() and not anew:
         return
@@ -94,7 +95,7 @@ def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, anew: bool = False)
         write_atomically(folder / "new" / service_account_key.PRIVATE_FILE, private, mode=0o600)
         write_atomically(folder / "new" / service_account_key.PUBLIC_FILE, public, mode=0o644)
         write_stored(folder / "stage.json", CHANGE, asdict(Progress(Stage.START, whole=False)))
-        if anew:  # cut off here there is none, and what is in force is whole
+        if anew:  # if interrupted here, no rotation exists and the active files are intact
             os.rename(pki / FOLDER, pki / f".{FOLDER}.former")
         os.rename(folder, pki / FOLDER)
         shutil.rmtree(pki / f".{FOLDER}.former", ignore_errors=True)
@@ -104,7 +105,7 @@ def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, anew: bool = False)
 
 
 def settle(pki: Path, stage: Stage) -> None:
-    """Bring pki/'s own files to the stage. Cut off anywhere, another call does the rest."""
+    """Update the files in pki/ for the stage. If interrupted, calling it again completes the update."""
     for name in sorted(_names(), key=lambda name: name.endswith((".key",))):
         content = in_force(pki, name, stage)
         if (pki / name).read_bytes() != content:
@@ -116,17 +117,17 @@ def is_settled(pki: Path, stage: Stage) -> bool:
 
 
 def end(pki: Path) -> None:
-    """Forget the generation that is not in force, its keys with it."""
+    """Delete the inactive generation, including its keys."""
     shutil.rmtree(pki / FOLDER, ignore_errors=True)
 
 
 def generation(pki: Path, which: str, name: str) -> bytes:
-    """One file of `old` or `new`."""
+    """Read one file of the `old` or `new` generation."""
     return (pki / FOLDER / which / name).read_bytes()
 
 
 def in_force(pki: Path, name: str, stage: Stage) -> bytes:
-    """What the file says at that stage."""
+    """Return the content of a file at the given stage."""
     old, new = generation(pki, "old", name), generation(pki, "new", name)
     if name.endswith(".key"):
         return new if signs_new(stage) else old
@@ -143,7 +144,7 @@ def signs_new(stage: Stage) -> bool:
 
 
 def trusted(stage: Stage) -> tuple[str, ...]:
-    """Which generations of CAs are accepted."""
+    """Return the CA generations that are trusted at the stage."""
     if stage is Stage.START:
         return ("old",)
     return ("new",) if stage in (Stage.DROP, Stage.RETIRE) else ("old", "new")

@@ -1,4 +1,6 @@
-"""Take everything of ours off hosts: stop it, remove the files that the roles' records name, and what ran beside."""
+"""
+Uninstall Hanse from hosts: stop its services, remove the files that the roles recorded, and clean up runtime state.
+"""
 
 import inspect
 from collections.abc import Sequence
@@ -17,7 +19,7 @@ from provisioner.run import Run
 
 
 async def clean_hosts(run: Run, wanted: Sequence[HostSpec]) -> list[ProvisionError]:
-    """Returns an error for each host that cannot be reached; the others are clean, and disconnected."""
+    """Clean and disconnect all reachable hosts, and return an error for each unreachable one."""
     unreachable = await try_connect_hosts(run, wanted)
     hosts = [host for host in wanted if host.name in run.transports]
     if not hosts:
@@ -49,8 +51,8 @@ async def _clean(run: Run, host: HostSpec, step: str) -> None:
     result = await run.transport(host).run(argv, stdin=inspect.getsource(clean_host).encode())
     if result.exit_code != 0:
         raise ProvisionError(
-            "the host could not be cleaned",
+            "cannot clean the host",
             why=result.stderr.strip()[-300:] or f"exit code {result.exit_code}",
-            next_step="Run again; what is gone already is no hindrance.",
+            next_step="Run the command again; it skips anything already removed.",
             host=host.name,
         )

@@ -1,8 +1,7 @@
 """
-The keys that Secrets are sealed with, in the file `encryption.yaml` on the operator's side: which there are, and the
-same file with another one, in another order, or with one alone. Pure, but for the two that read and write it.
+Read and modify the Secret encryption keys in `encryption.yaml` on the operator's machine.
 
-The first key seals; all of them open. Names count up (`key1`, `key2`), so the order of age is known from the file.
+The first key encrypts, and all keys decrypt. Names are numbered (`key1`, `key2`), which gives their age.
 """
 
 import base64
@@ -19,7 +18,7 @@ from cluster.process.atomic_file import write_atomically
 from provisioner.errors import ProvisionError
 
 RETIRED = "encryption-retired.yaml"
-"""Keys that were dropped, below pki/ on the operator's side alone: a snapshot from before needs them."""
+"""The file of retired keys, which older snapshots need. It exists only in pki/ on the operator's machine."""
 _NAME = re.compile(r"key([1-9][0-9]{0,8})")
 _KEY_BYTES = 32
 
@@ -38,33 +37,33 @@ class SealingKey:
 
 def parse_keys(content: bytes, path: str) -> tuple[SealingKey, ...]:
     """
-    The keys in order: the first seals.
+    Return the keys in order; the first encrypts.
 
     Args:
-        content: Of the file.
-        path: For messages, which never hold a key.
+        content: The file's content.
+        path: The path for error messages, which never contain a key.
 
     Raises:
-        ProvisionError: It is not of the form that `provision` writes, so somebody takes care of it by hand.
+        ProvisionError: The file is not in the format that `provision` writes, so it is managed manually.
     """
     try:
         [entry] = yaml.safe_load(content)["resources"]
         first, last = entry["providers"]
         keys = tuple(SealingKey(str(one["name"]), str(one["secret"])) for one in first["secretbox"]["keys"])
-        ours = entry["resources"] == ["secrets"] and last == {"identity": {}} and bool(keys)
+        is_managed = entry["resources"] == ["secrets"] and last == {"identity": {}} and bool(keys)
     except (yaml.YAMLError, ValueError, KeyError, TypeError):
-        ours, keys = False, ()
-    if not ours or any(not key.number for key in keys) or len({key.name for key in keys}) < len(keys):
+        is_managed, keys = False, ()
+    if not is_managed or any(not key.number for key in keys) or len({key.name for key in keys}) < len(keys):
         raise ProvisionError(
             f"{path} was changed by hand",
             why="it is not one list of secretbox keys (key1, key2, …) for secrets",
-            next_step="Rotate it by hand: add a key behind the first, move it to the front, write every Secret once.",
+            next_step="Rotate it by hand: add a key after the first, move it to the front, then rewrite every Secret.",
         )
     return keys
 
 
 def newer_name(names: Sequence[str]) -> str:
-    """One that none of these has: names of keys that are, and of those that were."""
+    """Return a key name that is newer than all of `names`, which include retired keys."""
     return f"key{max(int(found[1]) for name in names if (found := _NAME.fullmatch(name))) + 1}"
 
 
@@ -73,7 +72,7 @@ def make_key(name: str) -> SealingKey:
 
 
 def first(keys: Sequence[SealingKey], name: str) -> tuple[SealingKey, ...]:
-    """The same keys, this one in front. Raises KeyError."""
+    """Return the keys with the named one first. Raises KeyError."""
     return (named(keys, name), *(key for key in keys if key.name != name))
 
 
@@ -85,20 +84,20 @@ def named(keys: Sequence[SealingKey], name: str) -> SealingKey:
 
 
 def read_keys(pki: Path) -> tuple[SealingKey, ...]:
-    """Raises ProvisionError."""
+    """Read the keys. Raises ProvisionError."""
     path = pki / encryption_config.FILE
     try:
         return parse_keys(path.read_bytes(), str(path))
     except FileNotFoundError as error:
         raise ProvisionError(
             f"there is no {path}",
-            why="the cluster was not made by `provision cluster` to its end",
+            why="`provision cluster` did not finish creating the cluster",
             next_step="Run `provision cluster` again.",
         ) from error
 
 
 def keys_in_force(pki: Path) -> tuple[SealingKey, ...]:
-    """None where there is no such file yet, or somebody takes care of it by hand."""
+    """Return the keys, or nothing if the file is missing or managed manually."""
     try:
         return read_keys(pki)
     except ProvisionError:
@@ -106,7 +105,7 @@ def keys_in_force(pki: Path) -> tuple[SealingKey, ...]:
 
 
 def write_keys(pki: Path, keys: Sequence[SealingKey]) -> None:
-    """At once or not at all."""
+    """Write the keys atomically."""
     content = encryption_config.render([(key.name, key.secret) for key in keys])
     write_atomically(pki / encryption_config.FILE, content, mode=0o600)
 
@@ -116,13 +115,13 @@ def retired_names(pki: Path) -> list[str]:
 
 
 def with_retired(pki: Path, keys: Sequence[SealingKey]) -> tuple[SealingKey, ...]:
-    """These keys, and behind them those that were dropped."""
+    """Return the keys followed by the retired keys."""
     names = {key.name for key in keys}
     return (*keys, *(SealingKey(name, secret) for name, secret in _read_retired(pki) if name not in names))
 
 
 def retire(pki: Path, keys: Sequence[SealingKey]) -> None:
-    """Remember keys that are about to be dropped; before they are, so that none is lost."""
+    """Record keys as retired. Call this before removing them, so that none is lost."""
     known = dict(_read_retired(pki)) | {key.name: key.secret for key in keys}
     content = yaml.safe_dump({"keys": [{"name": name, "secret": secret} for name, secret in known.items()]})
     write_atomically(pki / RETIRED, content.encode(), mode=0o600)
@@ -138,5 +137,5 @@ def _read_retired(pki: Path) -> list[tuple[str, str]]:
         raise ProvisionError(
             f"cannot read {path}",
             why="it is not a list of keys with name and secret",
-            next_step="Restore it from a backup of the cluster's folder, or move it elsewhere.",
+            next_step="Restore it from a backup of the cluster's directory, or move it elsewhere.",
         ) from None

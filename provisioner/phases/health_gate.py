@@ -1,4 +1,4 @@
-"""The gate between one host and the next: whether what runs on it serves again."""
+"""The health gate between hosts in a rolling change: wait until a host's services are serving again."""
 
 from cluster.api import resources
 from cluster.client.rest import ApiClient
@@ -16,11 +16,13 @@ READY_PATIENCE = 60.0  # seconds
 
 async def wait_serving(run: Run, client: ApiClient, host: HostSpec) -> None:
     """
-    Its member of etcd is healthy, its apiserver ready, its Node Ready and able to run a Pod; of a federation its
-    controller manager and name server answer. As far as it has them.
+    Wait until the host's services are healthy, depending on its roles.
+
+    Checks the etcd member, the apiserver, the Node with a smoke test Pod, and a federation's controller manager and
+    name server.
 
     Raises:
-        ProvisionError: one of them is not, in time.
+        ProvisionError: A check timed out.
     """
     if host.has(Role.ETCD):
         await etcd.wait_healthy(run.transport(host))
@@ -33,7 +35,7 @@ async def wait_serving(run: Run, client: ApiClient, host: HostSpec) -> None:
 
 
 async def wait_api(run: Run, host: HostSpec) -> None:
-    """Its apiserver is ready, if it has one; for which it needs etcd. Raises ProvisionError."""
+    """Wait until the host's apiserver, if it has one, is ready, which requires etcd. Raises ProvisionError."""
     if host.serves_api:
         await wait_ready(host.api_url, operator_tls(run.home.pki), host.name)
 
@@ -41,13 +43,13 @@ async def wait_api(run: Run, host: HostSpec) -> None:
 async def _wait_federation(run: Run, host: HostSpec) -> None:
     zone = run.spec.federation.zone if run.spec.federation else ""
 
-    async def hindrance() -> str:
+    async def pending_reason() -> str:
         said = await federation_probe.controller_manager_fault(run.transport(host))
         return said or await federation_probe.name_server_fault(host.address, zone)
 
-    if why := await still_pending(hindrance, READY_PATIENCE):
+    if why := await still_pending(pending_reason, READY_PATIENCE):
         raise ProvisionError(
-            f"the federation is not served by this host after {READY_PATIENCE:g} s",
+            f"the federation's services on this host are not ready after {READY_PATIENCE:g} s",
             why=why,
             next_step="Read `journalctl -u federation-controller-manager -u federation-dns` on the host.",
             host=host.name,
@@ -57,13 +59,13 @@ async def _wait_federation(run: Run, host: HostSpec) -> None:
 async def _wait_node(run: Run, client: ApiClient, host: HostSpec) -> None:
     spec = run.narrowed([host]).spec
 
-    async def hindrance() -> str:
+    async def pending_reason() -> str:
         try:
             return not_ready(spec, [await client.get(resources.NODES, host.name)]).get(host.name, "")
         except ApiError as error:
             return str(error)
 
-    if why := await still_pending(hindrance, READY_PATIENCE):
+    if why := await still_pending(pending_reason, READY_PATIENCE):
         raise ProvisionError(
             f"node {host.name} is not Ready after {READY_PATIENCE:g} s",
             why=why,

@@ -1,9 +1,9 @@
 """
-Issue what is missing, ends soon or says something else than the catalogue wants; keep the rest.
+Issue certificates that are missing, expire soon or differ from the catalogue, and keep the rest.
 
-State lies below the cluster's `pki/`: CAs and the operator's certificate at the top, each host's in `hosts/NAME/`. Keys
-are 0600 in a 0700 folder and leave this machine as files that Ansible copies, never as variables. Hosts renew most of
-theirs by themselves: then what they have in use is judged, not what was once sent there.
+The CAs and the operator's certificate are in the cluster's `pki/`, and each host's in `pki/hosts/NAME/`. Keys have mode
+0600 in a 0700 directory and reach hosts as files that Ansible copies, never as variables. Hosts renew most certificates
+themselves, so the certificate in use is checked, not the one originally sent.
 """
 
 import datetime as dt
@@ -24,17 +24,17 @@ from provisioner.snapshots.keys import PUBLIC_FILE, ensure_keys, keys_pending
 
 
 def pending_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> list[str]:
-    """A sentence for each file that `issue_certificates` would write. Reads only."""
+    """Describe each file that `issue_certificates` would write. Read-only."""
     missing = [entry for entry in catalogue.AUTHORITIES if not (pki / f"{entry.path}.key").exists()]
-    found = [f"make CA {authority_name(entry, spec)}" for entry in missing]
+    found = [f"create CA {authority_name(entry, spec)}" for entry in missing]
     if not (pki / service_account_key.PRIVATE_FILE).exists():
-        found.append("make the key of ServiceAccount tokens")
+        found.append("create the ServiceAccount signing key")
     if not (pki / encryption_config.FILE).exists():
-        found.append("make the key that Secrets are sealed with")
+        found.append("create the Secret encryption key")
     if keys_pending(pki):
-        found.append("make the keys that snapshots are sealed and opened with")
+        found.append("create the snapshot encryption keys")
     if revocations_pending(pki):
-        found.append("make etcd's list of certificates that count no longer")
+        found.append("create etcd's certificate revocation list")
     for entry, host, stem in _leaves(spec, pki):
         reason = _reason(spec, entry, host, stem, pki, now)
         if reason:
@@ -43,7 +43,7 @@ def pending_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> list
 
 
 def hosts_with_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> set[str]:
-    """Names of the hosts for which nothing is pending."""
+    """Return the names of the hosts with no pending certificates."""
     shared = [*(f"{entry.path}.key" for entry in catalogue.AUTHORITIES), encryption_config.FILE, LIST, PUBLIC_FILE]
     if any(not (pki / name).exists() for name in shared):
         return set()
@@ -55,7 +55,7 @@ def hosts_with_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> s
 
 
 def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
-    """Write all that is pending; returns how many leaves. Blocks for about a millisecond each."""
+    """Write all pending files and return the number of leaf certificates issued. Blocks for about 1 ms each."""
     pki.mkdir(parents=True, exist_ok=True)
     pki.chmod(0o700)
     authorities = {entry.name: _ensure_authority(entry, spec, pki, now) for entry in catalogue.AUTHORITIES}
@@ -75,9 +75,10 @@ def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
             raise ProvisionError(
                 f"cannot issue {entry.name} for {host.name if host else 'the operator'}",
                 why=str(error),
-                next_step=f"Replace the CAs with `provision certs rotate-ca {spec.name}`; it needs no API.",
+                next_step=f"Replace the CAs with `provision certs rotate-ca {spec.name}`; this does not "
+                f"require the API.",
             ) from error
-        # The certificate last: it is the one that is looked at to see whether the pair is whole.
+        # Write the certificate last, because its presence marks the pair as complete.
         stem.with_name(f"{stem.name}.crt").unlink(missing_ok=True)
         write_atomically(stem.with_name(f"{stem.name}.key"), pair.key_pem, mode=0o600)
         write_atomically(stem.with_name(f"{stem.name}.crt"), pair.certificate_pem, mode=0o644)
@@ -88,7 +89,7 @@ def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
 
 
 def leaf_files(spec: ClusterSpec, pki: Path) -> list[tuple[CertificateEntry, str, Path]]:
-    """(entry of the catalogue, host or empty, certificate file) for every leaf, whether it exists or not."""
+    """Return (catalogue entry, host name or "", certificate path) for every leaf, whether or not it exists."""
     return [
         (entry, host.name if host else "", stem.with_name(f"{stem.name}.crt"))
         for entry, host, stem in _leaves(spec, pki)
@@ -96,7 +97,7 @@ def leaf_files(spec: ClusterSpec, pki: Path) -> list[tuple[CertificateEntry, str
 
 
 def host_files(host: HostSpec, pki: Path) -> dict[str, str]:
-    """Path below /etc/kubernetes/pki -> file here, for everything that belongs on the host."""
+    """Return path under /etc/kubernetes/pki -> local file, for all files that belong on the host."""
     facts = _facts(host)
     files: dict[str, Path] = {}
     for authority in catalogue.AUTHORITIES:
@@ -131,21 +132,21 @@ def _reason(
 ) -> str:
     certificate, authority = stem.with_name(f"{stem.name}.crt"), catalogue.authority_named(entry.authority)
     if not certificate.exists() or not stem.with_name(f"{stem.name}.key").exists():
-        return "there is none"
+        return "missing"
     signer = signer_pem(pki, authority)
     if not signer:
-        return "there is none"
+        return "missing"
     wanted = entry.content(_facts(host), _cluster_facts(spec))
     shown = in_use(certificate, _host_folder(pki, host) if host else pki)
-    return needs_renewal(shown, wanted, signer, now=now) if shown else "the one there does not fit its key"
+    return needs_renewal(shown, wanted, signer, now=now) if shown else "the existing certificate does not match its key"
 
 
 def signer_pem(pki: Path, entry: AuthorityEntry) -> bytes:
-    """The CA's certificate, of a bundle the one that signs; empty when there is none."""
+    """Return the CA certificate (the signing one, in a bundle), or empty bytes if there is none."""
     certificate, key = pki / f"{entry.path}.crt", pki / f"{entry.path}.key"
     if not certificate.exists():
         return b""
-    # A CA's key may be kept elsewhere until something is to be signed.
+    # A CA key may be stored elsewhere until something must be signed.
     return _load(certificate, key).certificate_pem if key.exists() else certificate.read_bytes()
 
 
@@ -156,12 +157,12 @@ def _load(certificate: Path, key: Path) -> Authority:
         raise ProvisionError(
             f"cannot use the CA {certificate}",
             why=str(error),
-            next_step="Restore certificate and key from a backup of the cluster's folder.",
+            next_step="Restore certificate and key from a backup of the cluster's directory.",
         ) from error
 
 
 def authority_name(entry: AuthorityEntry, spec: ClusterSpec) -> str:
-    """A federation's CA goes into the same clients' stores as those of its members."""
+    """Return the CA's common name. A federation's is distinct, because clients store it with those of its members."""
     return f"federation {spec.name} {entry.name}" if spec.federation else entry.common_name
 
 

@@ -1,6 +1,6 @@
 """
-Make hosts nodes: the container runtime as early as its files lie there, kubelet, proxy and DNS once there is an API;
-then wait until every Node is Ready.
+Join hosts as nodes: start the container runtime once its files are installed, start kubelet, kube-proxy and DNS once
+the API is up, then wait until every Node is Ready.
 """
 
 import contextlib
@@ -26,36 +26,37 @@ from provisioner.transports.base import Transport
 PROXY_UNIT = "kube-proxy"
 INGRESS_KEEPER = "cluster-ingress"
 INGRESS_FOLDERS = ("/var/lib/hanse/ingress", "/run/hanse-ingress")
-"""HAProxy's configurations, with the certificates of Ingresses and their keys; and its socket."""
+"""HAProxy's socket and configurations, which contain the certificates and keys of Ingresses."""
 READY_PATIENCE = 120.0  # seconds from the kubelet's start; it takes a few
 SERVICES = (*NODE_UNITS, *INGRESS_UNITS, BGP_UNIT, NODE_EXPORTER_UNIT)
-"""Of nodes, where they belong on them; who sends logs comes after."""
+"""The node services, started where they apply. The log shipper starts after them."""
 
 
 def require_bird(run: Run, release: str) -> None:
     """
-    Raises ProvisionError where routers are to be told by BGP and a host has this release, or runs one, that cannot:
-    what it is told to do then would end its kube-proxy, on the way back from an upgrade too.
+    Raise ProvisionError if BGP is enabled and a host's current or target release does not support it.
+
+    The BGP settings would make that release's kube-proxy exit, including after rolling back an upgrade.
     """
     for host in run.spec.hosts:
         facts = run.facts_of(host)
         for each in {release, facts.release} if host.tells_routes else ():
             if (known := facts.releases.get(each)) and not known.bird:
                 raise ProvisionError(
-                    f"release {each} has no BGP",
-                    why="it is older than the inventory's field `bgp`",
-                    next_step=f"Leave that out, run `{run.home.command('upgrade')}`, and put it back.",
+                    f"release {each} does not support BGP",
+                    why="it predates the inventory field `bgp`",
+                    next_step=f"Remove the field, run `{run.home.command('upgrade')}`, then add it again.",
                     host=host.name,
                 )
 
 
 async def start_runtime(run: Run) -> None:
-    """containerd, and the release's images imported."""
+    """Start containerd and import the release's images."""
     await _bring_up(run, RUNTIME_UNITS)
 
 
 async def start_node_services(run: Run) -> None:
-    """kubelet, kube-proxy with the pod network, cluster DNS; where the cluster has them, ingress and node-exporter."""
+    """Start kubelet, kube-proxy with the Pod network, and cluster DNS, plus ingress and node-exporter if enabled."""
     await _bring_up(run, SERVICES)
     await start_log_shippers(run)
 
@@ -79,17 +80,17 @@ async def _bring_up(run: Run, units: Sequence[str]) -> None:
 
 
 async def _forget_ingress(transport: Transport) -> None:
-    """The keys that it had are gone before the last of its units is: a run that is cut off does it again."""
+    """Delete the Ingress keys before the last unit stops, so that an interrupted run repeats the cleanup."""
     await stop_units(transport, (INGRESS_KEEPER,))
     await transport.run(["rm", "-rf", *INGRESS_FOLDERS])
 
 
 async def delete_outlived(client: ApiClient, provider_ids: Mapping[str, str]) -> list[str]:
     """
-    Delete Nodes that stand for machines of before, where clouds have others of that name; kubelets register anew.
+    Delete Nodes of cloud machines that were replaced under the same name. The kubelets register again.
 
     Args:
-        provider_ids: Host name -> what its Node has to say.
+        provider_ids: Host name -> the provider ID that its Node must have.
     """
     if not provider_ids:
         return []
@@ -104,16 +105,16 @@ async def delete_outlived(client: ApiClient, provider_ids: Mapping[str, str]) ->
 
 
 async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec) -> None:
-    """Raises ProvisionError that names every Node that is not, with its reason."""
+    """Wait until all Nodes are Ready. On timeout, raises ProvisionError listing the others with their reasons."""
 
-    async def hindrances() -> str:
+    async def pending_reasons() -> str:
         try:
             nodes = await client.list(resources.NODES)
         except ApiError as error:
-            return f"the API says: {error}"
+            return f"API error: {error}"
         return "; ".join(f"{name}: {reason}" for name, reason in not_ready(spec, nodes["items"]).items())
 
-    if why := await still_pending(hindrances, READY_PATIENCE):
+    if why := await still_pending(pending_reasons, READY_PATIENCE):
         raise ProvisionError(
             f"not every node is Ready after {READY_PATIENCE:g} s",
             why=why,
@@ -122,7 +123,7 @@ async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec) -> None:
 
 
 def not_ready(spec: ClusterSpec, nodes: Sequence[Object]) -> dict[str, str]:
-    """Node name -> why it is not Ready, for every host that should be a node."""
+    """Return Node name -> reason, for every node host that is not Ready."""
     found = {node["metadata"]["name"]: node for node in nodes}
     waiting = {}
     for host in spec.with_role(Role.NODE):
@@ -135,24 +136,24 @@ def not_ready(spec: ClusterSpec, nodes: Sequence[Object]) -> dict[str, str]:
 
 
 async def label_nodes(client: ApiClient, spec: ClusterSpec) -> None:
-    """A kubelet may not give itself these labels (NodeRestriction), so the operator does."""
+    """Set the labels that NodeRestriction forbids kubelets to set on themselves."""
     for name, labels in (await _missing(client, spec)).items():
         await client.patch(resources.NODES, name, {"metadata": {"labels": labels}})
 
 
 async def missing_labels(client: ApiClient, spec: ClusterSpec) -> list[str]:
-    """A sentence for each Node that `label_nodes` would change."""
+    """Describe each change that `label_nodes` would make."""
     found = []
     for name, labels in (await _missing(client, spec)).items():
         if CONTROL_PLANE_LABEL in labels:
             found.append(f"label Node {name} as control plane")
         if vouching.LABEL in labels:
-            found.append(f"vouch for the address of Node {name}")
+            found.append(f"label Node {name} with its verified address")
     return found
 
 
 async def _missing(client: ApiClient, spec: ClusterSpec) -> dict[str, dict[str, str]]:
-    """Node name -> labels that it lacks."""
+    """Return Node name -> its missing labels."""
     nodes = await client.list(resources.NODES)
     have = {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes["items"]}
     found = {}

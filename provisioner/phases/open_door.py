@@ -1,4 +1,4 @@
-"""The way to hosts of a cloud that have no public address: through a master that answers."""
+"""Choose a reachable master as the bastion for cloud hosts without a public address."""
 
 import dataclasses
 import socket
@@ -6,26 +6,26 @@ from collections.abc import Callable, Collection
 
 from inventory.model import ClusterSpec, HostSpec
 
-PATIENCE = 3.0  # seconds for one master
+PATIENCE = 3.0  # seconds per master
 
 
 def with_open_door(
     spec: ClusterSpec, avoid: Collection[str] = (), *, answers: Callable[[HostSpec], bool] | None = None
 ) -> ClusterSpec:
     """
-    The description with another bastion, where the one that it names is silent or among those to `avoid`.
+    Return the spec with another bastion if the current one is unreachable or in `avoid`.
 
     Args:
-        spec: Of any cluster; others than those of clouds come back as they are.
-        avoid: Names of masters that are about to go.
-        answers: Whether a master can be dialled.
+        spec: Any cluster. Clusters outside a cloud are returned unchanged.
+        avoid: Names of masters that are about to be removed.
+        answers: Checks whether a master accepts connections.
     """
-    doors = [host for host in spec.masters if host.ssh.address and host.name not in avoid]
-    if not spec.provider.is_cloud or not doors or not any(host.ssh.bastion for host in spec.hosts):
+    candidates = [host for host in spec.masters if host.ssh.address and host.name not in avoid]
+    if not spec.provider.is_cloud or not candidates or not any(host.ssh.bastion for host in spec.hosts):
         return spec
     named = {host.ssh.hop.address for host in spec.hosts if host.ssh.hop}
-    doors.sort(key=lambda host: host.ssh.address not in named)
-    found = next(filter(answers or _answers, doors), None)
+    candidates.sort(key=lambda host: host.ssh.address not in named)
+    found = next(filter(answers or _answers, candidates), None)
     if found is None or named == {found.ssh.address}:
         return spec
     bastion = f"{found.ssh.user}@{found.ssh.address}:{found.ssh.port}"

@@ -1,11 +1,11 @@
 """
-The operator's own files that belong to a cluster and go to its hosts, by their names below `ClusterHome.files`:
+Files that the operator supplies for a cluster's hosts, by their names under `ClusterHome.files`:
 
     addons/NAME          manifests that the masters keep applied
-    logs/credentials     for the receiver of logs, and
-    logs/ca.crt          the CA of its certificate
+    logs/credentials     credentials for the log receiver
+    logs/ca.crt          the CA certificate that verifies the log receiver
 
-They are read when `provision cluster` runs, and kept: whatever changes hosts later does without the originals.
+`provision cluster` reads and stores them, so later commands do not need the originals.
 """
 
 from collections.abc import Mapping
@@ -21,13 +21,13 @@ ADDONS, LOGS = "addons", "logs"
 
 
 def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
-    """All that the description names. Raises InventoryError for one that cannot be read or used."""
+    """Read all files that the inventory references. Raises InventoryError if one is unreadable or invalid."""
     found: dict[str, bytes] = {}
-    # The command line and the inventory may name the same.
+    # The command line and the inventory may list the same file.
     for path in {path.resolve(): path for named in spec.addons for path in _manifests(Path(named))}.values():
         name = f"{ADDONS}/{path.name}"
         if not _is_manifest(path):
-            raise _unusable(path, f"addons are called NAME{' or NAME'.join(SUFFIXES)}", "Rename it")
+            raise _unusable(path, f"an addon file must be named NAME{' or NAME'.join(SUFFIXES)}", "Rename it")
         if name in found:
             raise _unusable(path, "another addon has that file name", "Give one of them another name")
         found[name] = _read(path)
@@ -40,7 +40,7 @@ def read_operator_files(spec: ClusterSpec) -> dict[str, bytes]:
             read_receiver(spec.logs.to)
         except ReceiverError as error:
             raise InventoryError(
-                "logs cannot be sent there", why=str(error), next_step="Correct `logs.to`, or --logs-to."
+                "invalid log receiver", why=str(error), next_step="Correct `logs.to`, or --logs-to."
             ) from error
         for name, file in (("credentials", spec.logs.credentials), ("ca.crt", spec.logs.ca)):
             if file:
@@ -55,7 +55,7 @@ def _manifests(path: Path) -> list[Path]:
 
 
 def _is_manifest(path: Path) -> bool:
-    """By its name, as masters see it: they pass over others."""
+    """Return whether the file name is one that masters apply; they ignore other files."""
     return path.suffix in SUFFIXES and not path.name.startswith(".")
 
 
@@ -66,19 +66,17 @@ def _read(path: Path) -> bytes:
         raise _unusable(path, str(error.strerror), "Check the path and its mode") from error
 
 
-def _unusable(path: Path, why: str, cure: str) -> InventoryError:
-    return InventoryError(f"cannot use {path}", why=why, next_step=f"{cure}, then run again.")
+def _unusable(path: Path, why: str, fix: str) -> InventoryError:
+    return InventoryError(f"cannot use {path}", why=why, next_step=f"{fix}, then run again.")
 
 
 def pending_operator_files(given: Mapping[str, bytes] | None, folder: Path) -> list[str]:
-    """A sentence for each file that `keep_operator_files` would write or remove. None: all stay as they are."""
+    """Describe each file that `keep_operator_files` would write or remove. None means no changes."""
     if given is None:
         return []
     kept = kept_operator_files(folder)
-    changed = [
-        f"take over {name}" for name, text in given.items() if name not in kept or kept[name].read_bytes() != text
-    ]
-    return changed + [f"forget {name}" for name in kept if name not in given]
+    changed = [f"store {name}" for name, text in given.items() if name not in kept or kept[name].read_bytes() != text]
+    return changed + [f"remove {name}" for name in kept if name not in given]
 
 
 def keep_operator_files(given: Mapping[str, bytes] | None, folder: Path) -> None:
@@ -94,7 +92,7 @@ def keep_operator_files(given: Mapping[str, bytes] | None, folder: Path) -> None
 
 
 def kept_operator_files(folder: Path, below: str = "") -> dict[str, Path]:
-    """Name -> file here; of those `below` one of the folders, named from there."""
+    """Return name -> local file, for the files in the subdirectory `below`, relative to it."""
     root = folder / below
     found = sorted(path for path in root.rglob("*") if path.is_file() and not path.name.startswith("."))
     return {str(path.relative_to(root)): path for path in found}

@@ -1,4 +1,4 @@
-"""Before hosts are given up, as with `--dead`: none of them may answer."""
+"""Verify that hosts are really down before removing them without contact, as with `--dead`."""
 
 import asyncio
 from collections.abc import Sequence
@@ -14,30 +14,37 @@ from provisioner.run import Run
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError, NoLoginError
 from provisioner.transports.ssh import connect
 
-MOVES_FIRST = "Without it Pods move first. If a host is too ill for that, turn it off and run this again."
+MOVES_FIRST = (
+    "Without it, Pods are evicted first. If a host is too unhealthy for that, power it off and run this again."
+)
 MADE_ANEW = (
-    "Members on hosts that answer are made anew. If a host is lost all the same, turn it off and run this again."
+    "Members on reachable hosts are re-created by the restore. To exclude a host anyway, power it off and "
+    "run this again."
 )
 
 
 async def require_dead(run: Run, hosts: Sequence[HostSpec], *, option: str = "--dead", cure: str = MOVES_FIRST) -> None:
     """
+    Require that none of the hosts responds.
+
     Args:
-        run: Knows the way to them.
-        hosts: Those that are given up.
-        option: What said so.
-        cure: What to do about one that answers.
+        run: Provides the connection settings.
+        hosts: The hosts declared dead.
+        option: The option that declared them dead.
+        next_step: The advice to give if one responds.
 
     Raises:
-        InventoryError: One of them answers, in whatever way, or is silent and reports to the API.
-        HostUnreachableError: One cannot be asked, because a key or bastion keeps us from it.
+        InventoryError: A host responds in any way, or its kubelet still reports to the API.
+        HostUnreachableError: A key or bastion problem prevents contacting a host.
     """
     said = await answers(run, hosts)
     silent = [name for name in said if not said[name]]
-    said |= dict.fromkeys(await _reporting(run, silent), "it is silent on SSH, and its kubelet reports to the API")
+    said |= dict.fromkeys(
+        await _reporting(run, silent), "it does not respond to SSH, but its kubelet reports to the API"
+    )
     if alive := [name for name in said if said[name]]:
         raise InventoryError(
-            f"{' and '.join(alive)} {'answers' if len(alive) == 1 else 'answer'}: leave {option} out",
+            f"{' and '.join(alive)} {'is' if len(alive) == 1 else 'are'} still up, so {option} is not allowed",
             why="; ".join(said[name] for name in alive),
             next_step=cure,
         )
@@ -45,17 +52,18 @@ async def require_dead(run: Run, hosts: Sequence[HostSpec], *, option: str = "--
 
 async def answers(run: Run, hosts: Sequence[HostSpec]) -> dict[str, str]:
     """
-    Host name -> what one says that is asked to let us in; empty when it is silent. Machines of ours that do not run are
-    not in it. Raises HostUnreachableError where a key or bastion keeps us from asking.
+    Try to log in to each host and return its response by name, or "" if there is none. Skips stopped machines.
+
+    Raises HostUnreachableError if a key or bastion problem prevents contacting a host.
     """
-    if run.spec.provider.makes_machines:  # nobody knows better than who made them
+    if run.spec.provider.makes_machines:  # the provider knows the machines' state
         states = await asyncio.to_thread(run.provider.observe, hosts)
         hosts = [host for host in hosts if states[host.name] is MachineState.RUNNING]
     return dict(await for_each(hosts, lambda host: _answer(run, host)))
 
 
 async def _reporting(run: Run, names: Sequence[str]) -> set[str]:
-    """None when there is no API to ask."""
+    """Return the named Nodes that still report to the API; empty if there is no API."""
     path = run.home.path / "admin.conf"
     if not names or not path.exists():
         return set()
@@ -67,7 +75,7 @@ async def _reporting(run: Run, names: Sequence[str]) -> set[str]:
 
 
 async def _answer(run: Run, host: HostSpec) -> str:
-    """What a host says that is asked to let us in; empty when it is silent."""
+    """Try to log in to a host and describe its response, or return "" if there is none."""
     try:
         await (await connect(host, run.access)).close()
     except HostUnreachableError as error:
@@ -75,6 +83,6 @@ async def _answer(run: Run, host: HostSpec) -> str:
             raise
         answers = isinstance(error, (AuthenticationFailedError, HostKeyError, NoLoginError))
         return f"{error.what} ({error.why})" if answers else ""
-    except ProvisionError as error:  # it has no Python, or another fault that only a living one shows
+    except ProvisionError as error:  # e.g. missing Python, which only a running host can report
         return f"{error.what} ({error.why})"
-    return "it lets us in"
+    return "SSH login succeeds"

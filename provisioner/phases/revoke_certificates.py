@@ -1,8 +1,7 @@
 """
-Who is no member of the cluster any more has nothing to show to etcd: the serial numbers of a host's certificates from
-etcd's CA go to the list of those that count no longer, which members read at every handshake.
+Revoke the etcd certificates of removed hosts. Members read the revocation list on every handshake.
 
-The list lies beside the CA and is a file like the certificates: Ansible lays it down on the members.
+The list is stored next to the CA, and Ansible installs it on the members like the certificates.
 """
 
 import datetime as dt
@@ -17,29 +16,29 @@ from cluster.pki.revoke import is_signed_by, make_revocations, revoked_serials
 from cluster.process.atomic_file import write_atomically
 
 LIST = "etcd/ca.crl"
-"""Below `pki/`, and on members below /etc/kubernetes/pki."""
+"""Relative to `pki/`, and to /etc/kubernetes/pki on members."""
 _AUTHORITY = catalogue.authority_named("etcd-ca")
 
 
 def revocations_pending(pki: Path) -> bool:
-    """Whether there is no list, or one of a CA that is not trusted any more."""
+    """Return whether the list is missing or signed by a CA that is no longer trusted."""
     path, authority = pki / LIST, pki / f"{_AUTHORITY.path}.crt"
     if not path.exists() or not authority.exists():
         return True
-    # Two while CAs are rotated; members read serial numbers, whichever of them signed the list.
+    # There are two CAs during a rotation. Members read the serial numbers regardless of which signed the list.
     trusted = x509.load_pem_x509_certificates(authority.read_bytes())
     pems = (one.public_bytes(serialization.Encoding.PEM) for one in trusted)
     return not any(is_signed_by(path.read_bytes(), pem) for pem in pems)
 
 
 def ensure_revocations(pki: Path, now: dt.datetime) -> None:
-    """What was revoked stays so."""
+    """Write the list if needed, keeping all earlier revocations."""
     if revocations_pending(pki):
         _write(pki, _revoked(pki), now)
 
 
 def revoke_host(pki: Path, host: str, now: dt.datetime) -> int:
-    """All certificates that the host ever got from etcd's CA and that are still kept; returns how many are new."""
+    """Revoke all of the host's stored certificates from the etcd CA, and return how many were newly revoked."""
     known = _revoked(pki)
     found = _serials(pki / "hosts" / host, (pki / f"{_AUTHORITY.path}.crt").read_bytes())
     if found - known or revocations_pending(pki):
@@ -48,7 +47,7 @@ def revoke_host(pki: Path, host: str, now: dt.datetime) -> int:
 
 
 def is_revoked(pki: Path, host: str) -> bool:
-    """Whether none of the host's certificates counts for etcd."""
+    """Return whether all of the host's etcd certificates are revoked."""
     return _serials(pki / "hosts" / host, (pki / f"{_AUTHORITY.path}.crt").read_bytes()) <= _revoked(pki)
 
 

@@ -1,8 +1,8 @@
 """
-Which certificates hosts show, as they last told it, where these are not the ones that were sent there last.
+Record the certificates that hosts last reported as in use, where they differ from those last sent.
 
-Hosts renew most of theirs by themselves, and a run that was cut off leaves old ones in use. So whoever asks what is due
-asks for the certificate in use. Keys stay on hosts; `pki/hosts/NAME/shown.json` holds certificates alone.
+Hosts renew most certificates themselves, and an interrupted run leaves old ones in use, so expiry checks use this
+record. Keys stay on the hosts; `pki/hosts/NAME/shown.json` contains only certificates.
 """
 
 import json
@@ -16,12 +16,12 @@ from provisioner.state_files import known_format, write_stored
 
 def remember_shown(pki: Path, host: str, told: Mapping[str, str]) -> None:
     """
-    Keep what a host tells in place of what it told before.
+    Replace the record of a host's certificates.
 
     Args:
-        pki: The cluster's folder.
-        host: Its name.
-        told: Path on the host -> PEM, empty for a pair that is damaged. Nothing of a host that is new or unknown.
+        pki: The cluster's PKI directory.
+        host: The host name.
+        told: Path on the host -> PEM, or "" for a corrupt pair. Empty for a new or unknown host.
     """
     folder = pki / "hosts" / host
     found = {}
@@ -34,19 +34,19 @@ def remember_shown(pki: Path, host: str, told: Mapping[str, str]) -> None:
 
 
 def forget_shown(pki: Path, host: str, name: str) -> None:
-    """Another certificate will be sent: `name` is its path below the host's folder."""
+    """Drop one certificate from the record because it will be replaced. `name` is relative to the host's directory."""
     folder = pki / "hosts" / host
     _write(folder, {path: pem for path, pem in _read(folder).items() if path != name})
 
 
 def in_use(certificate: Path, folder: Path) -> bytes:
-    """The certificate that the host of that folder shows: what it renewed, else what was sent. Raises OSError."""
+    """Return the certificate in use on a host: the one it renewed, or else the one sent. Raises OSError."""
     renewed = _read(folder).get(str(certificate.relative_to(folder)))
     return certificate.read_bytes() if renewed is None else renewed.encode()
 
 
 def _read(folder: Path) -> dict[str, str]:
-    """A file that is damaged says nothing; hosts are asked again."""
+    """Read the record. A corrupt file counts as empty, and the hosts are queried again."""
     path = folder / "shown.json"
     try:
         with known_format():

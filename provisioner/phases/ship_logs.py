@@ -1,7 +1,4 @@
-"""
-Log shippers run on the nodes of a cluster that names a receiver. Where it names none any more they are stopped, and
-what they held back is let go.
-"""
+"""Run log shippers on the nodes if the cluster has a log receiver. Otherwise stop them and delete their backlog."""
 
 from pathlib import PurePosixPath
 
@@ -16,15 +13,16 @@ from provisioner.run import Run
 
 UNITS = (LOG_SHIPPER_UNIT,)
 HELD = settings.POD_LOG_DIR / ".log-shipper"
-"""Links to logs that are still to be sent: they would fill the disk when nobody sends them."""
+"""Links to unsent logs, which would fill the disk without a shipper."""
 _END = f"systemctl stop {LOG_SHIPPER_UNIT}.service; rm -rf {HELD} {settings.LOG_SHIPPER_DIR}"
-"""One command, which the host carries out to its end: who is stopped is not looked at again."""
+"""A single command, so that the cleanup always completes: a stopped shipper is not checked again."""
 
 
 async def require_log_shipper(run: Run, release: str) -> None:
     """
-    Raises ProvisionError where logs are to be sent for the first time and hosts have this release without the program.
-    A cluster that went back to such a release can still be mended; its unit waits for the next one.
+    Raise ProvisionError if log shipping is being enabled and the hosts' release has no log shipper.
+
+    A cluster that rolled back to such a release can still be repaired; its unit waits for the next upgrade.
     """
     program = PurePosixPath("/opt/hanse/releases", release, "bin", LOG_SHIPPER_UNIT)
     unit = f"/etc/systemd/system/{LOG_SHIPPER_UNIT}.service"
@@ -34,9 +32,9 @@ async def require_log_shipper(run: Run, release: str) -> None:
             return
         if (await run.transport(host).run(["test", "-e", str(program), "-o", "-e", unit])).exit_code != 0:
             raise ProvisionError(
-                f"release {release} sends no logs",
-                why="it is older than that",
-                next_step=f"Run `{run.home.command('upgrade')}` first, or leave the receiver out.",
+                f"release {release} does not support log shipping",
+                why="it predates the log shipper",
+                next_step=f"Run `{run.home.command('upgrade')}` first, or remove the log receiver.",
                 host=host.name,
             )
 
@@ -44,7 +42,7 @@ async def require_log_shipper(run: Run, release: str) -> None:
 
 
 async def start_log_shippers(run: Run) -> None:
-    """Also stops those that are not wanted."""
+    """Start the required log shippers and stop the others."""
 
     async def one(host: HostSpec) -> None:
         facts, transport = run.facts_of(host), run.transport(host)

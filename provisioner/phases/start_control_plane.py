@@ -1,6 +1,7 @@
 """
-Start what serves the API: apiserver, controller manager and scheduler on masters, apiserver and controller manager on a
-federation's hosts; wait until each apiserver says that it is ready.
+Start the control plane and wait until every apiserver is ready.
+
+Masters run the apiserver, controller manager and scheduler; federation hosts run the first two.
 """
 
 from collections.abc import Sequence
@@ -15,7 +16,7 @@ from provisioner.run import Run
 
 
 async def start_control_plane(run: Run) -> None:
-    """Afterwards every apiserver is ready. Restarts go master by master, so that the API stays."""
+    """Start all control plane services. Restarts happen one master at a time, so that the API stays available."""
     tls = operator_tls(run.home.pki)
     masters = [host for host in run.spec.hosts if host.serves_api]
 
@@ -25,7 +26,7 @@ async def start_control_plane(run: Run) -> None:
             await start_units(run.transport(host), units)
         stale = units_to_restart(host, run.facts_of(host), SERVING_UNITS)
         if stale and await readiness(_url(host), tls):
-            # It serves nobody, so waiting for its turn would wait for what the restart cures.
+            # It is not serving, and only the restart can fix that, so do not wait for its turn.
             await restart(host, stale)
         else:
             await wait_ready(_url(host), tls, host.name)

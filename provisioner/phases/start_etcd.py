@@ -1,6 +1,6 @@
 """
-Start etcd: all members that do not run at once, since a lone one waits for its quorum; then restart, one after the
-other, those that run from files that have changed, each only while all others are healthy.
+Start all stopped etcd members together, because a single member waits for quorum. Then restart members with changed
+files one at a time, each only while the others are healthy.
 """
 
 import dataclasses
@@ -20,9 +20,9 @@ UNITS = ("etcd",)
 
 async def start_etcd(run: Run) -> None:
     """
-    Afterwards every member is healthy, and the cluster remembers that it has a quorum.
+    Make every member healthy and record that the quorum has formed.
 
-    Raises ProvisionError: also for a member that has lost its data.
+    Raises ProvisionError, including when a member has lost its data.
     """
     members = run.spec.with_role(Role.ETCD)
     idle = [host for host in members if units_to_start(host, run.facts_of(host), UNITS)]
@@ -35,7 +35,7 @@ async def start_etcd(run: Run) -> None:
         transport = run.transport(host)
         if host in empty:
             await etcd.set_for_next_start(transport, "ETCD_INITIAL_CLUSTER_STATE=new")
-            await restart_units(transport, UNITS)  # after a boot in between it looks for members that there are not
+            await restart_units(transport, UNITS)  # after a reboot, it may be waiting for members that do not exist
         else:
             await start_units(transport, UNITS)
         await etcd.wait_healthy(transport)
@@ -48,18 +48,22 @@ async def start_etcd(run: Run) -> None:
 
 
 def _without_data(run: Run, empty: Sequence[HostSpec]) -> ProvisionError:
-    """Members that forgot what they voted for must not vote again: two of three would be a quorum of their own."""
+    """
+    Return the error for members without data. They must not vote again, or two of three would form their own quorum.
+    """
     names, spec = [host.name for host in empty], run.spec
     members = len(spec.with_role(Role.ETCD))
     if spec.federation:
-        cure = f"Bring it back from a backup of the host, or make the federation anew: `federate destroy {spec.name}`."
+        advice = f"Restore the host from a backup, or re-create the federation after `federate destroy {spec.name}`."
     elif members - len(names) > members // 2:
         commands = ", ".join(f"`provision etcd replace {spec.name} {name}`" for name in names)
-        cure = f"Let the others teach it: {commands}."
+        advice = f"Resync it from the other members: {commands}."
     else:
-        cure = f"Put the cluster back to a snapshot: `provision etcd restore {spec.name}`."
+        advice = f"Restore the cluster from a snapshot: `provision etcd restore {spec.name}`."
     return ProvisionError(
-        f"etcd has lost its data on {', '.join(names)}", why=f"{settings.ETCD_DATA_DIR} has no member's", next_step=cure
+        f"etcd has lost its data on {', '.join(names)}",
+        why=f"{settings.ETCD_DATA_DIR} contains no member data",
+        next_step=advice,
     )
 
 
@@ -70,17 +74,17 @@ def _remember_quorum(run: Run) -> None:
 
 
 async def restart_member(run: Run, host: HostSpec) -> None:
-    """Quorum first: with this member away, more than half must still answer."""
+    """Restart a member, provided that the others keep quorum without it."""
     members = run.spec.with_role(Role.ETCD)
     others = [other for other in members if other is not host]
     health = await for_each(others, lambda other: etcd.is_healthy(run.transport(other)))
     alive = sum(health.values())
     if others and alive < len(members) // 2 + 1:
         raise ProvisionError(
-            "etcd cannot be restarted on this host",
+            "cannot restart etcd on this host",
             host=host.name,
             why=f"{alive} of the {len(others)} other members are healthy, {len(members) // 2 + 1} are needed",
-            next_step="Bring the others back first (`provision status`), then run again.",
+            next_step="Restore the other members first (see `provision status`), then run again.",
         )
     run.progress.line("restart etcd", host.name)
     await restart_units(run.transport(host), UNITS)

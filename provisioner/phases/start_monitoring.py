@@ -1,7 +1,7 @@
 """
-Start the cluster's Prometheus, or stop it where the description has none any more, and see that it answers.
+Start the cluster's Prometheus and wait until it responds, or stop it if monitoring is disabled.
 
-What tells it the load of a host starts and stops with the node's services (join_nodes.py).
+The node exporter starts and stops with the node services (join_nodes.py).
 """
 
 from inventory.model import HostSpec
@@ -15,26 +15,23 @@ from provisioner.plan import units_to_restart, units_to_start, units_to_stop
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
-READY_PATIENCE = 60.0  # seconds; it reads what it has stored first
+READY_PATIENCE = 60.0  # seconds; Prometheus loads its stored data first
 
 
 def require_prometheus(run: Run, release: str) -> None:
-    """
-    Raises ProvisionError where the cluster is to be monitored and hosts have unpacked this release without Prometheus:
-    an earlier one.
-    """
+    """Raise ProvisionError if monitoring is enabled and the hosts' release predates Prometheus support."""
     for host in run.spec.hosts:
         known = run.facts_of(host).releases.get(release)
         if host.monitors and known and not known.prometheus:
             raise ProvisionError(
                 f"release {release} has no Prometheus",
-                why="it is older than `--monitoring`",
+                why="it predates `--monitoring`",
                 next_step=f"Run `{run.home.command('upgrade')}` first, or `{run.home.converging} --no-monitoring`.",
             )
 
 
 def monitoring_differs(run: Run) -> bool:
-    """Whether `start_monitoring` would do anything."""
+    """Return whether `start_monitoring` would change anything."""
     return any(
         units_to_stop(host, run.facts_of(host), (PROMETHEUS_UNIT,))
         or units_to_start(host, run.facts_of(host), (PROMETHEUS_UNIT,))
@@ -44,7 +41,7 @@ def monitoring_differs(run: Run) -> bool:
 
 
 async def start_monitoring(run: Run) -> None:
-    """Raises ProvisionError when Prometheus does not answer in time."""
+    """Start, restart or stop Prometheus. Raises ProvisionError if it does not respond in time."""
 
     async def one(host: HostSpec) -> None:
         facts, transport = run.facts_of(host), run.transport(host)
@@ -67,7 +64,7 @@ async def _wait_answer(run: Run, host: HostSpec) -> None:
     tls = operator_tls(run.home.pki)
     if why := await still_pending(lambda: readiness(host.api_url, tls), READY_PATIENCE):
         raise ProvisionError(
-            f"Prometheus does not answer after {READY_PATIENCE:g} s",
+            f"Prometheus does not respond after {READY_PATIENCE:g} s",
             why=why,
             next_step=f"Read `journalctl -u {PROMETHEUS_UNIT}` on the host, then run again.",
             host=host.name,

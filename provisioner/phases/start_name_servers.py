@@ -1,4 +1,4 @@
-"""Start what serves a federation's names, and who takes turns in holding its API's address; restart host by host."""
+"""Start a federation's name servers and virtual IP holders, and restart them one host at a time."""
 
 from inventory.model import HostSpec
 from provisioner.execution.fan_out import for_each
@@ -9,10 +9,11 @@ from provisioner.run import Run
 
 
 async def start_name_servers(run: Run) -> None:
-    """Returns when each answers. One that is restarted is away alone: the zone's other servers go on."""
+    """Start the services and wait until they are ready. Only one restarts at a time, so the zone stays available."""
 
     async def start(host: HostSpec) -> None:
-        if unwanted := units_to_stop(host, run.facts_of(host), FEDERATION_LATE_UNITS):  # others serve the zone now
+        # an external provider now serves the zone
+        if unwanted := units_to_stop(host, run.facts_of(host), FEDERATION_LATE_UNITS):
             await stop_units(run.transport(host), unwanted)
         if idle := units_to_start(host, run.facts_of(host), FEDERATION_LATE_UNITS):
             await start_units(run.transport(host), idle)

@@ -1,7 +1,7 @@
 """
-The keys of a federation's zone: what may change it where somebody else serves it, and what others copy it with.
+The keys of a federation's DNS zone, for updates at an external provider and for zone transfers.
 
-They come from files that the operator names, are kept beside the certificates, and go to the hosts as those do.
+They are read from the operator's files, stored with the certificates, and sent to the hosts in the same way.
 """
 
 from collections.abc import Mapping
@@ -11,12 +11,12 @@ from cluster.process.atomic_file import write_atomically
 from provisioner.errors import InventoryError
 
 UPDATE_KEY, TRANSFER_KEY, CREDENTIALS = "zone-update.key", "zone-transfer.key", "zone-credentials"
-"""TSIG keys for RFC 2136 updates and for zone transfers; a file of credentials as Amazon's tools have it."""
+"""TSIG keys for RFC 2136 updates and zone transfers, and an AWS shared credentials file."""
 ZONE_KEYS = (UPDATE_KEY, TRANSFER_KEY, CREDENTIALS)
 
 
 def read_zone_keys(files: Mapping[str, Path]) -> dict[str, bytes]:
-    """Raises InventoryError."""
+    """Read the key files. Raises InventoryError."""
     found = {}
     for name, path in files.items():
         try:
@@ -29,11 +29,11 @@ def read_zone_keys(files: Mapping[str, Path]) -> dict[str, bytes]:
 
 
 def pending_zone_keys(given: Mapping[str, bytes] | None, pki: Path) -> list[str]:
-    """A sentence for each file that `keep_zone_keys` would write or remove. None: all stays as it is."""
+    """Describe each file that `keep_zone_keys` would write or remove. None means no changes."""
     if given is None:
         return []
-    changed = [f"take over {name}" for name, content in given.items() if _kept(pki / name) != content]
-    return changed + [f"forget {name}" for name in ZONE_KEYS if name not in given and (pki / name).exists()]
+    changed = [f"store {name}" for name, content in given.items() if _kept(pki / name) != content]
+    return changed + [f"remove {name}" for name in ZONE_KEYS if name not in given and (pki / name).exists()]
 
 
 def keep_zone_keys(given: Mapping[str, bytes] | None, pki: Path) -> None:
@@ -47,7 +47,7 @@ def keep_zone_keys(given: Mapping[str, bytes] | None, pki: Path) -> None:
 
 
 def kept_zone_keys(pki: Path) -> dict[str, Path]:
-    """Path below /etc/kubernetes/pki -> file here."""
+    """Return path under /etc/kubernetes/pki -> local file."""
     return {name: pki / name for name in ZONE_KEYS if (pki / name).exists()}
 
 

@@ -1,1 +1,1 @@
-"""What runs did to a cluster, as one page for people."""
+"""An HTML report of the runs on a cluster."""

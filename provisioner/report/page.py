@@ -1,8 +1,7 @@
 """
-One page of HTML over runs: a timeline a host, and what changed. Pure.
+Render runs as one HTML page, with a timeline per host and the changes. Pure.
 
-It carries its own style, no script, and asks nobody for anything; everything from the ledger is escaped, and what looks
-like a secret is taken out.
+The page has inline styles, no scripts and no external resources. Ledger text is escaped and secrets are redacted.
 """
 
 import html
@@ -11,7 +10,7 @@ from collections.abc import Sequence
 from provisioner.diagnosis.redact import redacted
 from provisioner.report.runs import Recorded, Step
 
-_LEAST = 0.4  # percent of a timeline's width that a step is drawn with at least
+_LEAST = 0.4  # minimum width of a step, in percent of the timeline
 _HEAD = """<!doctype html>
 <html lang="en"><head><meta charset="utf-8">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
@@ -37,7 +36,7 @@ td:first-child, td:nth-child(4) {{ white-space: nowrap; }}
 
 
 def render(cluster: str, runs: Sequence[Recorded]) -> str:
-    """The newest run first."""
+    """Render the page, newest run first."""
     title = f"Runs of {cluster}"
     parts = [_HEAD.format(title=_text(title)), f"<h1>{_text(title)}</h1>\n"]
     if not runs:
@@ -49,12 +48,12 @@ def render(cluster: str, runs: Sequence[Recorded]) -> str:
 def _run(run: Recorded) -> str:
     seconds = (run.ended - run.began).total_seconds()
     facts = [
-        ("Began", f"{run.began:%Y-%m-%d %H:%M:%S} UTC"),
-        ("Took", f"{seconds:.1f} s"),
+        ("Started", f"{run.began:%Y-%m-%d %H:%M:%S} UTC"),
+        ("Duration", f"{seconds:.1f} s"),
         ("By", run.operator or "unknown"),
-        ("Ended", run.outcome if run.outcome != "cut off" else "has no end: it was cut off, or goes on"),
-        *([("Why", run.why)] if run.why else []),
-        ("Changed", f"{len(run.changed)} of {len(run.steps)} steps had something to do"),
+        ("Result", run.outcome if run.outcome != "cut off" else "unfinished: interrupted or still running"),
+        *([("Error", run.why)] if run.why else []),
+        ("Changed", f"{len(run.changed)} of {len(run.steps)} steps made changes"),
     ]
     listed = "".join(f"<dt>{_text(name)}</dt><dd>{_text(value)}</dd>" for name, value in facts)
     heading = f"{_mark(run.outcome)}{_text(run.what or run.verb)} <small>{_text(run.verb)}, run {_text(run.id)}</small>"
@@ -68,10 +67,10 @@ def _row(run: Recorded, host: str) -> str:
 
 
 def _bar(run: Recorded, step: Step) -> str:
-    whole = (run.ended - run.began).total_seconds() or 1.0
-    left = max(0.0, min(100.0, (step.began - run.began).total_seconds() / whole * 100))
-    width = max(_LEAST, min(100.0 - left, _seconds(step) / whole * 100))
-    said = f"{step.what}: {step.outcome}, {_seconds(step):.1f} s"
+    duration = (run.ended - run.began).total_seconds() or 1.0
+    left = max(0.0, min(100.0, (step.began - run.began).total_seconds() / duration * 100))
+    width = max(_LEAST, min(100.0 - left, _seconds(step) / duration * 100))
+    said = f"{step.what}: {_label(step.outcome)}, {_seconds(step):.1f} s"
     return f'<i class="{_class(step.outcome)}" style="left:{left:.2f}%;width:{width:.2f}%" title="{_text(said)}"></i>'
 
 
@@ -79,11 +78,11 @@ def _table(run: Recorded) -> str:
     if not run.steps:
         return ""
     rows = "".join(
-        f"<tr><td>{_mark(step.outcome)}{_text(step.outcome)}</td><td>{_text(step.host or 'all')}</td>"
+        f"<tr><td>{_mark(step.outcome)}{_label(step.outcome)}</td><td>{_text(step.host or 'all')}</td>"
         f"<td>{_text(step.what)}{': ' + _text(step.why) if step.why else ''}</td><td>{_seconds(step):.1f} s</td></tr>"
         for step in run.steps
     )
-    head = "<tr><th></th><th>Host</th><th>Step</th><th>Took</th></tr>"
+    head = "<tr><th></th><th>Host</th><th>Step</th><th>Duration</th></tr>"
     return f"<details><summary>{len(run.steps)} steps</summary><table>{head}{rows}</table></details>"
 
 
@@ -93,6 +92,10 @@ def _seconds(step: Step) -> float:
 
 def _mark(outcome: str) -> str:
     return f'<span class="mark {_class(outcome)}"></span>'
+
+
+def _label(outcome: str) -> str:
+    return {"held already": "already done", "cut off": "interrupted"}.get(outcome, outcome)
 
 
 def _class(outcome: str) -> str:

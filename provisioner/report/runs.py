@@ -1,4 +1,4 @@
-"""From the ledger's lines to runs and their steps. Pure."""
+"""Group ledger entries into runs and their steps. Pure."""
 
 import datetime as dt
 from collections.abc import Iterable, Iterator, Mapping
@@ -11,14 +11,14 @@ Outcome = Literal["done", "failed", "held already", "cut off"]
 _ENDS: dict[str, Outcome] = {"done": "done", "failed": "failed", "held-already": "held already"}
 
 _ENDS_TOO: Mapping[str, tuple[str, ...]] = {
-    "etcd restore": ("etcd replace", "etcd repair"),  # every member has new data then
+    "etcd restore": ("etcd replace", "etcd repair"),  # a restore gives every member new data
 }
-"""Verb -> others that need not be gone on with once it has come to its end."""
+"""Command -> other commands that no longer need resuming once it has finished."""
 
 
 @dataclass(slots=True)
 class Step:
-    """One action of a run. Without an end it was cut off, or goes on."""
+    """One action of a run. Without an end entry, it was interrupted or is still running."""
 
     action: str
     host: str
@@ -39,16 +39,16 @@ class Recorded:
     operator: str
     began: dt.datetime
     ended: dt.datetime
-    """When it was last heard of, if it has no end."""
+    """For an unfinished run, the time of its last entry."""
     outcome: Outcome = "cut off"
     why: str = ""
     steps: list[Step] = field(default_factory=list)
     command: str = ""
-    """What goes on with it, as far as it was written down."""
+    """The command that resumes the run, if it was recorded."""
 
     @property
     def hosts(self) -> list[str]:
-        """In the order in which they were reached; empty for what concerns no host."""
+        """Host names in order of first appearance; "" stands for steps without a host."""
         return list(dict.fromkeys(step.host for step in self.steps))
 
     @property
@@ -57,7 +57,7 @@ class Recorded:
 
 
 def runs_in(entries: Iterable[Entry]) -> list[Recorded]:
-    """In the order of their beginning. A line whose time cannot be read is left out."""
+    """Return the runs in start order. Entries with an invalid timestamp are skipped."""
     found: dict[str, Recorded] = {}
     for entry, at in _timed(entries):
         run = found.get(entry.run)
@@ -79,7 +79,10 @@ def runs_in(entries: Iterable[Entry]) -> list[Recorded]:
 
 
 def open_runs(runs: Iterable[Recorded]) -> dict[str, Recorded]:
-    """Verb -> the first run that changed something since one of its kind came to its end; its command is the last's."""
+    """
+    Return, per command, the first unfinished run that made changes since its last success, with the latest command
+    line.
+    """
     found: dict[str, Recorded] = {}
     for run in runs:
         if run.outcome == "done":

@@ -1,1 +1,1 @@
-"""Runbooks: pages of `playbooks/runbooks/` that are read by people and carried out by `provision runbook run`."""
+"""Runbooks: the pages in `playbooks/runbooks/`, which people read and `provision runbook run` executes."""

@@ -1,7 +1,7 @@
 """
-Carry a runbook's mitigation out: probes, then commands and gates in the order of the page, and rollbacks when it fails.
+Execute a runbook's mitigation: its probes, then its commands and gates in order, and a rollback on failure.
 
-Commands are the page's own, for bash, on the operator's machine; nothing is made of what they print.
+Commands run in bash on the operator's machine. Their output is displayed but not interpreted.
 """
 
 import asyncio
@@ -18,40 +18,42 @@ from provisioner.errors import InventoryError, ProvisionError
 from provisioner.progress import Progress
 from provisioner.runbooks.page import Block, Purpose, Runbook
 
-ASK_AGAIN = 1.0  # seconds between two questions of a gate
+ASK_AGAIN = 1.0  # seconds between checks of a gate
 _PROGRAMS = ("provision", "federate", "kubectl")
-"""What pages call that not every machine has."""
-_CANNOT_RUN = (126, 127)  # bash: a program may not be executed, or is not found
-_SECONDS = re.compile(r"^ *\d+\.\d s  ")  # before each line of `provision`; ours have their own
+"""Programs that runbooks call and that may not be installed."""
+_CANNOT_RUN = (126, 127)  # bash: not executable, or not found
+_SECONDS = re.compile(r"^ *\d+\.\d s  ")  # the timestamp on `provision` output, which would be duplicated
 _LONGEST_LINE = 1 << 24  # bytes
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """One block's end."""
+    """The result of one block."""
 
     exit_code: int
     output: str
-    """Both streams, as they came."""
+    """Interleaved stdout and stderr."""
 
 
 async def carry_out(runbook: Runbook, variables: Mapping[str, str], progress: Progress, *, programs: str = "") -> None:
     """
+    Execute a runbook.
+
     Args:
-        runbook: The page.
-        variables: What it needs.
-        progress: Hears of each step, and what its commands say meanwhile.
-        programs: Folder that comes first in the PATH of its commands.
+        runbook: The runbook.
+        variables: The values of its variables.
+        progress: Receives each step and the commands' output.
+        programs: A directory to prepend to the commands' PATH.
 
     Raises:
-        InventoryError: a variable is missing or not asked for; the page is about something else than what is there.
-        ProvisionError: a program is missing; a command or gate failed; what the page says to roll back was rolled back.
+        InventoryError: A variable is missing or unknown, or the runbook does not apply.
+        ProvisionError: A program is missing, or a command or gate failed. The runbook's rollback has been run.
     """
     environment = _environment(runbook, variables)
     if programs:
         environment["PATH"] = os.pathsep.join(filter(None, (programs, environment.get("PATH") or os.defpath)))
     _require_programs(runbook, environment)
-    with progress.phase("See whether the page is about this"):
+    with progress.phase("Check that the runbook applies"):
         for block in runbook.mitigation:
             if block.purpose is Purpose.PROBE:
                 await _probe(runbook, block, environment)
@@ -74,12 +76,12 @@ def _environment(runbook: Runbook, variables: Mapping[str, str]) -> dict[str, st
         told = "; ".join(f"{name}: {runbook.needs[name]}" for name in missing if runbook.needs[name])
         raise InventoryError(
             f"runbook {runbook.name} needs {', '.join(missing)}",
-            why=told or "its commands name them",
-            next_step=f"Give them, as in --set {missing[0]}=VALUE.",
+            why=told or "its commands use them",
+            next_step=f"Set them, e.g. --set {missing[0]}=VALUE.",
         )
-    if strange := [name for name in variables if name not in runbook.needs]:
+    if unknown := [name for name in variables if name not in runbook.needs]:
         raise InventoryError(
-            f"runbook {runbook.name} does not know {', '.join(strange)}",
+            f"runbook {runbook.name} has no variable {', '.join(unknown)}",
             why=f"it needs {', '.join(runbook.needs)}",
             next_step="Remove it.",
         )
@@ -87,30 +89,30 @@ def _environment(runbook: Runbook, variables: Mapping[str, str]) -> dict[str, st
 
 
 def _require_programs(runbook: Runbook, environment: Mapping[str, str]) -> None:
-    """A shell goes on where one is missing in a pipe, and a probe would draw the wrong conclusion."""
+    """Check for the programs up front. A shell continues if one is missing in a pipe, which would mislead a probe."""
     commands = "\n".join(block.commands for block in runbook.mitigation)
     called = [name for name in _PROGRAMS if re.search(rf"(?<![\w./-]){name} ", commands)]
     if missing := [name for name in called if shutil.which(name, path=environment.get("PATH")) is None]:
         raise ProvisionError(
-            f"runbook {runbook.name} cannot be carried out",
+            f"cannot run runbook {runbook.name}",
             why=f"{' and '.join(missing)} not found",
-            next_step="Nothing was done. Install what is missing, or put its folder in PATH, then run again.",
+            next_step="Nothing was done. Install the missing program or add its directory to PATH, then run again.",
         )
 
 
 async def _probe(runbook: Runbook, block: Block, environment: Mapping[str, str]) -> None:
-    ended = await _run(block, environment)
-    if ended.exit_code in _CANNOT_RUN:
+    result = await _run(block, environment)
+    if result.exit_code in _CANNOT_RUN:
         raise ProvisionError(
             f"runbook {runbook.name}: its probe cannot run",
-            why=_last_line(ended) or "a program is missing",
-            next_step="Nothing was done. Install what is missing, or put its folder in PATH, then run again.",
+            why=_last_line(result) or "a program is missing",
+            next_step="Nothing was done. Install the missing program or add its directory to PATH, then run again.",
         )
-    if ended.exit_code:
+    if result.exit_code:
         raise InventoryError(
-            f"runbook {runbook.name} is not about this",
-            why=_last_line(ended) or f"a probe says {ended.exit_code}",
-            next_step="Nothing was done. `provision runbook list` has others.",
+            f"runbook {runbook.name} does not apply",
+            why=_last_line(result) or f"a probe exited with {result.exit_code}",
+            next_step="Nothing was done. `provision runbook list` shows the other runbooks.",
         )
 
 
@@ -120,28 +122,28 @@ async def _perform(runbook: Runbook, block: Block, environment: Mapping[str, str
             progress.line(said)
 
     end = time.monotonic() + block.patience
-    # What a gate says each time that it is asked is of interest only when it fails for good.
-    while (ended := await _run(block, environment, None if block.purpose is Purpose.GATE else tell)).exit_code:
+    # A gate's output matters only if it finally fails.
+    while (result := await _run(block, environment, None if block.purpose is Purpose.GATE else tell)).exit_code:
         if block.purpose is Purpose.GATE and time.monotonic() < end:
             await asyncio.sleep(ASK_AGAIN)
             continue
-        kind = f"its gate does not hold after {block.patience} s" if block.patience else "a command failed"
+        kind = f"its gate did not pass within {block.patience} s" if block.patience else "a command failed"
         raise ProvisionError(
             f"runbook {runbook.name}: {kind}",
-            why=_last_line(ended) or f"exit code {ended.exit_code}",
-            next_step=f"Read the page (`provision runbook show {runbook.name}`); it stopped at: {_title(block)}.",
+            why=_last_line(result) or f"exit code {result.exit_code}",
+            next_step=f"Read the runbook (`provision runbook show {runbook.name}`); it stopped at: {_title(block)}.",
         )
 
 
 async def _roll_back(block: Block, environment: Mapping[str, str], progress: Progress) -> None:
     with progress.phase(f"Roll back: {_title(block)}"):
-        ended = await _run(block, environment)
-        if ended.exit_code:
-            progress.line(f"rolling back failed: {_last_line(ended)}")
+        result = await _run(block, environment)
+        if result.exit_code:
+            progress.line(f"rolling back failed: {_last_line(result)}")
 
 
 async def _run(block: Block, environment: Mapping[str, str], tell: Callable[[str], None] | None = None) -> Ended:
-    """`tell` hears each line as it comes."""
+    """Run a block, passing each output line to `on_line`."""
     argv: Sequence[str] = ["bash", "-euo", "pipefail", "-c", block.commands]
     process = await asyncio.create_subprocess_exec(
         *argv,
@@ -152,7 +154,7 @@ async def _run(block: Block, environment: Mapping[str, str], tell: Callable[[str
         start_new_session=True,
         limit=_LONGEST_LINE,
     )
-    assert process.stdout is not None  # noqa: S101 - asked for above
+    assert process.stdout is not None  # noqa: S101 - stdout is a pipe
     output = b""
     try:
         async for line in process.stdout:
@@ -164,17 +166,17 @@ async def _run(block: Block, environment: Mapping[str, str], tell: Callable[[str
         os.killpg(process.pid, signal.SIGTERM)
         await process.wait()
         raise
-    assert process.returncode is not None  # noqa: S101 - it was waited for
+    assert process.returncode is not None  # noqa: S101 - the process has exited
     return Ended(process.returncode, output.decode(errors="replace"))
 
 
 def _title(block: Block) -> str:
-    """The first sentence of what the page says about it."""
+    """Return the first sentence of the text before the block."""
     first = block.commands.strip().splitlines()[0] if block.commands.strip() else ""
     sentence = re.split(r"(?<=[.:]) (?=[A-Z(])", block.about, maxsplit=1)[0].rstrip(".:")
     return textwrap.shorten(sentence or first, 100, placeholder=" …")
 
 
-def _last_line(ended: Ended) -> str:
-    lines = [line.strip() for line in ended.output.splitlines() if line.strip()]
+def _last_line(result: Ended) -> str:
+    lines = [line.strip() for line in result.output.splitlines() if line.strip()]
     return lines[-1][:300] if lines else ""

@@ -8,7 +8,7 @@ from provisioner.runbooks.page import Runbook, read_page
 
 FOLDER = Path(playbooks.__path__[0]) / "runbooks"
 OLD_NAMES = {"replace_first_master": "replace_master"}
-"""Pages that are parts of others, by the names that scripts may have."""
+"""Former runbook names that scripts may still use, mapped to the runbooks that replaced them."""
 
 
 def runbook_names() -> list[str]:
@@ -16,12 +16,12 @@ def runbook_names() -> list[str]:
 
 
 def runbook(name: str) -> Runbook:
-    """Raises InventoryError for one that does not exist. A page that is none is a bug of ours."""
+    """Load a runbook. Raises InventoryError if it does not exist. A malformed runbook is a bug in Hanse."""
     name = OLD_NAMES.get(name, name)
     if name not in runbook_names():
         raise InventoryError(
             f"there is no runbook {name}",
-            why=f"there are {', '.join(runbook_names())}",
-            next_step="`provision runbook list` says what each is for.",
+            why=f"the available runbooks are {', '.join(runbook_names())}",
+            next_step="`provision runbook list` shows what each is for.",
         )
     return read_page(name, (FOLDER / f"{name}.md").read_text())

@@ -1,23 +1,23 @@
 """
-A runbook's page, read and judged. Pure.
+Parse and validate a runbook. Pure.
 
     # Title
     Needs: CLUSTER, HOST (the dead host's name)
 
-    ## Meaning        what has happened
+    ## Meaning        what happened
     ## Impact         what works and what does not
-    ## Diagnosis      how to see that it is this
-    ## Mitigation     what to do
-    ## Rehearsed by   the tests that cause the fault and carry this page out
+    ## Diagnosis      how to confirm the problem
+    ## Mitigation     how to fix it
+    ## Rehearsed by   the tests that cause the failure and run this runbook
 
-Commands stand in fenced blocks whose first word is `sh`; a second word says what a block is for:
+Commands are in fenced `sh` blocks. An optional second word gives the block's purpose:
 
-    sh             do it; an exit code other than 0 ends the run
-    sh probe       has to succeed before anything is done: the page is about this
-    sh gate        is asked again until it succeeds or its patience is over (`sh gate 60`, in seconds)
-    sh rollback    is done when something after it, up to the next rollback, fails
+    sh             run it; a non-zero exit code stops the run
+    sh probe       must succeed before anything else runs, to confirm that the runbook applies
+    sh gate        is retried until it succeeds or times out (`sh gate 60`, in seconds)
+    sh rollback    runs if a later block fails, up to the next rollback block
 
-Commands see the variables of `Needs` in their environment. Text in angle brackets is for people alone.
+The variables in `Needs` are passed in the environment. Text in angle brackets is only for readers.
 """
 
 import itertools
@@ -41,53 +41,55 @@ class Purpose(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """Commands that belong together, and the sentence before them."""
+    """A block of commands and the paragraph before it."""
 
     purpose: Purpose
     commands: str
     about: str = ""
     patience: int = 0
-    """Seconds that a gate is asked again."""
+    """The timeout of a gate in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Runbook:
-    """One page."""
+    """A parsed runbook."""
 
     name: str
     title: str
     needs: dict[str, str]
-    """Variable -> what it is, in words; empty where the name says it."""
+    """Variable -> explanation; empty if the name is self-explanatory."""
     sections: dict[str, str]
     diagnosis: tuple[Block, ...]
     mitigation: tuple[Block, ...]
     rehearsed_by: tuple[str, ...]
-    """Tests, as pytest calls them: path, or path::name."""
+    """pytest node IDs: path, or path::name."""
     text: str
 
 
 class PageFault(ValueError):
-    """The page is no runbook. The message says what is missing and where."""
+    """The page is not a valid runbook. The message explains what is wrong and where."""
 
 
 def read_page(name: str, text: str) -> Runbook:
-    """Raises PageFault."""
+    """Parse a runbook. Raises InvalidRunbookError."""
     lines = text.splitlines()
     if not lines or not lines[0].startswith("# "):
-        raise PageFault(f"{name}: the first line is no title (`# What has happened`)")
+        raise PageFault(f"{name}: the first line is not a title (`# What has happened`)")
     sections = _sections(name, lines)
     if missing := [section for section in SECTIONS if not sections.get(section, "").strip()]:
-        raise PageFault(f"{name}: nothing stands under {', '.join(f'## {section}' for section in missing)}")
+        raise PageFault(f"{name}: there is no text under {', '.join(f'## {section}' for section in missing)}")
     if strange := [section for section in sections if section and section not in SECTIONS]:
-        raise PageFault(f"{name}: {', '.join(strange)} is no section of a runbook; they are {', '.join(SECTIONS)}")
+        raise PageFault(
+            f"{name}: {', '.join(strange)} is not a runbook section; the sections are {', '.join(SECTIONS)}"
+        )
     needs = _needs(name, sections[""])
     mitigation = tuple(_blocks(name, sections["Mitigation"]))
     if not any(block.purpose is Purpose.DO for block in mitigation):
-        raise PageFault(f"{name}: its mitigation does nothing; commands stand in blocks that begin with ```sh")
+        raise PageFault(f"{name}: its mitigation has no commands; put them in blocks that start with ```sh")
     diagnosis = tuple(_blocks(name, sections["Diagnosis"]))
     used = set(re.findall(r"\$\{?([A-Z][A-Z_]*)\b", "\n".join(one.commands for one in (*diagnosis, *mitigation))))
     if unknown := sorted(used - set(needs) - {"HOME", "PATH", "KUBECONFIG", "HANSE_HOME"}):
-        raise PageFault(f"{name}: commands use ${unknown[0]}, which its line `Needs:` does not name")
+        raise PageFault(f"{name}: commands use ${unknown[0]}, which is not listed under `Needs:`")
     rehearsed = tuple(re.findall(r"`(tests/[\w./]+(?:::\w+)?)`", sections["Rehearsed by"]))
     if not rehearsed:
         raise PageFault(f"{name}: no test is named under ## Rehearsed by")
@@ -95,7 +97,7 @@ def read_page(name: str, text: str) -> Runbook:
 
 
 def _sections(name: str, lines: list[str]) -> dict[str, str]:
-    """Heading -> what stands below it; what stands before the first is under an empty one."""
+    """Return heading -> text. The text before the first heading has the key ""."""
     found: dict[str, list[str]] = {"": []}
     here, fenced = "", False
     for line in lines[1:]:
@@ -107,19 +109,19 @@ def _sections(name: str, lines: list[str]) -> dict[str, str]:
         else:
             found[here].append(line)
     if fenced:
-        raise PageFault(f"{name}: a block of commands does not end")
+        raise PageFault(f"{name}: a code block is not closed")
     return {heading: "\n".join(body) for heading, body in found.items()}
 
 
 def _needs(name: str, text: str) -> dict[str, str]:
     found = re.search(r"^Needs:(.*)$", text, re.M)
     if not found:
-        raise PageFault(f"{name}: there is no line `Needs:` below the title; `Needs: CLUSTER` names what it is about")
+        raise PageFault(f"{name}: there is no `Needs:` line below the title; list the variables, e.g. `Needs: CLUSTER`")
     needs = {}
     for part in re.split(r",\s*(?![^(]*\))", found[1].strip()):
         word = re.fullmatch(r"([A-Z][A-Z_]*)(?:\s*\((.*)\))?", part.strip())
         if not word:
-            raise PageFault(f"{name}: {part.strip()!r} is no variable; write `HOST (the dead host's name)`")
+            raise PageFault(f"{name}: {part.strip()!r} is not a valid variable; write `HOST (the dead host's name)`")
         needs[word[1]] = word[2] or ""
     return needs
 
@@ -143,7 +145,7 @@ def _block(name: str, words: list[str], commands: str, about: str) -> Block:
         purpose = Purpose(words[0]) if words else Purpose.DO
         patience = int(words[1]) if len(words) > 1 else GATE_PATIENCE
     except ValueError:
-        raise PageFault(f"{name}: a block `sh {' '.join(words)}` is of no known purpose") from None
+        raise PageFault(f"{name}: a block `sh {' '.join(words)}` has an unknown purpose") from None
     return Block(purpose, commands, about, patience if purpose is Purpose.GATE else 0)
 
 

@@ -1,1 +1,1 @@
-"""Snapshots of etcd on the operator's side: sealed, named, kept and thrown away."""
+"""etcd snapshots on the operator's machine: encryption, naming and retention."""

@@ -1,4 +1,4 @@
-"""A file of a host, streamed to this machine: under its name when it is whole, on the disk and as it should be."""
+"""Stream a file from a host to this machine. It gets its final name only once it is complete, synced and verified."""
 
 import asyncio
 import os
@@ -23,15 +23,15 @@ async def fetch_file(
     check: Callable[[Path], None] = lambda file: None,
 ) -> None:
     """
-    Args:
-        transport: To the host.
-        path: There.
-        target: Here; its folder is made.
-        size: Bytes on the host.
-        through: What becomes of its pieces on the way.
-        check: Looks at what was written before it gets its name; what it raises is raised.
+    Download a file. Raises ProvisionError if the download is incomplete.
 
-    Raises ProvisionError when it does not arrive whole.
+    Args:
+        transport: The connection to the host.
+        path: The path on the host.
+        target: The local path. Its directory is created.
+        size: The file's size on the host.
+        through: Transforms the chunks as they arrive.
+        check: Verifies the temporary file before it is renamed. Its exceptions propagate.
     """
     pieces: queue.Queue[bytes | None] = queue.Queue(maxsize=16)
     target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -43,18 +43,18 @@ async def fetch_file(
         arrived += len(piece)
         pieces.put(piece)
 
-    whole, partial = False, None
+    complete, partial = False, None
     try:
         try:
             result = await transport.stream_out(["cat", path], take)
-            whole = result.exit_code == 0 and arrived == size
+            complete = result.exit_code == 0 and arrived == size
         finally:
             pieces.put(None)
             partial = await writing
-        if not whole:
+        if not complete:
             raise ProvisionError(
-                f"{target.name} did not arrive whole",
-                why=f"{arrived} of {size} bytes came; {result.stderr.strip()[-200:]}",
+                f"the download of {target.name} is incomplete",
+                why=f"received {arrived} of {size} bytes; {result.stderr.strip()[-200:]}",
                 next_step="Run it again.",
                 host=transport.host,
             )
@@ -66,7 +66,7 @@ async def fetch_file(
 
 
 def _write(target: Path, through: Through, pieces: "queue.Queue[bytes | None]") -> Path:
-    """In a thread of its own. Returns the file under its provisional name."""
+    """Write the chunks to a temporary file and return its path. Runs in a thread."""
     arriving = _until_end(pieces)
     with tempfile.NamedTemporaryFile(dir=target.parent, prefix=f".{target.name}.", delete=False) as file:
         try:
@@ -76,7 +76,7 @@ def _write(target: Path, through: Through, pieces: "queue.Queue[bytes | None]") 
             os.fsync(file.fileno())
         except BaseException:
             Path(file.name).unlink()
-            for _ in arriving:  # whoever brings them would wait for a place for ever
+            for _ in arriving:  # drain the queue, or the producer would block forever
                 continue
             raise
     return Path(file.name)

@@ -1,4 +1,4 @@
-"""The cluster's keys for snapshots: hosts with etcd have the public one, which seals; this machine has the other."""
+"""The cluster's snapshot encryption keys. etcd hosts have the public key; only this machine has the private key."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ from provisioner.errors import InventoryError
 
 PRIVATE_FILE = "snapshot.key"
 PUBLIC_FILE = "etcd/snapshot-public.key"
-"""Below the cluster's `pki/`, and on hosts below /etc/kubernetes/pki."""
+"""Relative to the cluster's `pki/`, and to /etc/kubernetes/pki on hosts."""
 
 
 def keys_pending(pki: Path) -> bool:
@@ -16,7 +16,7 @@ def keys_pending(pki: Path) -> bool:
 
 
 def ensure_keys(pki: Path) -> bytes:
-    """The public key; both are made when there are none."""
+    """Create the key pair if needed, and return the public key."""
     private, public = pki / PRIVATE_FILE, pki / PUBLIC_FILE
     if not private.exists():
         write_atomically(private, make_key(), mode=0o600)
@@ -27,12 +27,12 @@ def ensure_keys(pki: Path) -> bytes:
 
 
 def private_key(pki: Path) -> bytes:
-    """The one that opens. Raises InventoryError when it is lost."""
+    """Return the decryption key. Raises InventoryError if it is missing."""
     file = pki / PRIVATE_FILE
     if not file.exists():
         raise InventoryError(
-            "no snapshot can be opened",
+            "cannot decrypt snapshots",
             why=f"there is no {file}",
-            next_step="Put back the file that they were sealed for; it lay beside the cluster's CAs.",
+            next_step="Restore that key file from a backup; it was stored with the cluster's CAs.",
         )
     return file.read_bytes()

@@ -1,10 +1,9 @@
 """
-Sealed snapshots in a bucket of S3, or of what speaks its protocol.
+Store encrypted snapshots in an S3 or S3-compatible bucket.
 
-Credentials and server are found where boto3 looks for them (environment, ~/.aws, the machine's role); nobody passes
-credentials through here. What is uploaded is sealed already: the bucket's owner reads names and sizes.
-
-Checksums are Amazon's own: Wasabi, R2, B2 and others refuse requests that have them, or the trailers they come in.
+boto3 finds the credentials and endpoint (environment, ~/.aws, instance role); they never pass through this module.
+Uploads are already encrypted, so the bucket's owner sees only names and sizes. Checksums are sent only to Amazon,
+because Wasabi, R2, B2 and others reject them or the trailers that carry them.
 """
 
 import contextlib
@@ -22,15 +21,15 @@ SCHEME = "s3://"
 
 
 class S3Folder:
-    """Where snapshots are in a bucket. Raises InventoryError for what is no `s3://BUCKET/PREFIX`, or without boto3."""
+    """A snapshot location in a bucket. Raises InventoryError for an invalid `s3://BUCKET/PREFIX` or without boto3."""
 
     def __init__(self, url: str, *, endpoint: str = "") -> None:
         bucket, _, prefix = url.removeprefix(SCHEME).partition("/")
         if not url.startswith(SCHEME) or not bucket:
             raise InventoryError(
-                f"{url} is no place in S3",
-                why="it has to be s3://BUCKET or s3://BUCKET/PREFIX",
-                next_step="Correct it; another server than Amazon's is named with --s3-endpoint.",
+                f"{url} is not a valid S3 location",
+                why="expected s3://BUCKET or s3://BUCKET/PREFIX",
+                next_step="Correct the URL. For a server other than Amazon S3, use --s3-endpoint.",
             )
         self.bucket = bucket
         self.prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
@@ -41,11 +40,11 @@ class S3Folder:
         return f"{SCHEME}{self.bucket}/{self.prefix}"
 
     def snapshots(self, cluster: str = "") -> list[Snapshot]:
-        """Oldest first, of one cluster or of all; `path` is the name alone. Raises ProvisionError."""
+        """List the snapshots of one or all clusters, oldest first. `path` is only the name. Raises ProvisionError."""
         found = []
         with self._explained("list"):
             lister = self._client.get_paginator("list_objects_v2")
-            pages = lister.paginate(Bucket=self.bucket, Prefix=self.prefix, Delimiter="/")  # not what lies in folders
+            pages = lister.paginate(Bucket=self.bucket, Prefix=self.prefix, Delimiter="/")  # skip subdirectories
             for page in pages:
                 for entry in page.get("Contents", ()):
                     one = parsed(Path(entry["Key"].removeprefix(self.prefix)))
@@ -54,20 +53,20 @@ class S3Folder:
         return sorted(found, key=lambda one: (one.taken, one.revision))
 
     def put(self, snapshot: Path) -> None:
-        """Whole under its name, or not at all; Amazon compares the SHA-256. Raises ProvisionError."""
+        """Upload a snapshot atomically; Amazon verifies its SHA-256. Raises ProvisionError."""
         extra = {"ChecksumAlgorithm": "SHA256"} if self._is_amazon else {}
         with self._explained("put"):
             self._client.upload_file(str(snapshot), self.bucket, self.prefix + snapshot.name, ExtraArgs=extra)
             stored = self._client.head_object(Bucket=self.bucket, Key=self.prefix + snapshot.name)["ContentLength"]
         if stored != snapshot.stat().st_size:
             raise ProvisionError(
-                f"{snapshot.name} is not whole in {self}",
-                why=f"{stored} of {snapshot.stat().st_size} bytes are there",
+                f"{snapshot.name} is incomplete in {self}",
+                why=f"{stored} of {snapshot.stat().st_size} bytes were stored",
                 next_step="Run it again.",
             )
 
     def fetch(self, name: str, folder: Path) -> Path:
-        """Into the folder, whole under its name. Raises ProvisionError."""
+        """Download a snapshot into `folder` atomically. Raises ProvisionError."""
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=folder) as scratch, self._explained("get"):
             partial = Path(scratch) / "partial"
@@ -76,7 +75,7 @@ class S3Folder:
             return partial.rename(folder / name)
 
     def prune(self, cluster: str, keep: int) -> list[str]:
-        """Names of the cluster's oldest beyond `keep`, which are gone now. Raises ProvisionError."""
+        """Delete the cluster's oldest snapshots beyond `keep` and return their names. Raises ProvisionError."""
         names = [one.name for one in surplus(self.snapshots(cluster), keep)]
         with self._explained("delete"):
             for name in names:
@@ -94,7 +93,7 @@ class S3Folder:
             server = "Amazon" if self._is_amazon else self._client.meta.endpoint_url
             raise ProvisionError(
                 f"cannot {what} snapshots in {self}",
-                why=f"{server} says: {error}",
+                why=f"{server} returned: {error}",
                 next_step="Check bucket, credentials (AWS_PROFILE or AWS_ACCESS_KEY_ID in the environment) and "
                 "--s3-endpoint, then run again.",
             ) from error
@@ -107,11 +106,11 @@ def is_amazon(url: str) -> bool:
 
 def _client(endpoint: str) -> Any:
     try:
-        import boto3  # half a second, which only those pay who keep snapshots there
+        import boto3  # imported lazily, because it takes half a second
         from botocore.config import Config
     except ImportError as error:
         raise InventoryError(
-            "S3 cannot be spoken to",
+            "cannot use S3",
             why="the package boto3 is not installed",
             next_step=f"Install it: `{install_command('s3')}`.",
         ) from error

@@ -15,6 +15,7 @@ from provisioner.actions.write_files import write_files
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import failures_in, raise_together
 from provisioner.facts.ownership import raise_if_foreign
+from provisioner.phase_titles import INSTALL_FILES
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates, pending_certificates
@@ -61,7 +62,7 @@ async def renew_due(run: Run) -> int:
         with run.progress.phase("Issue certificates"):
             issued = await asyncio.to_thread(issue_certificates, served.spec, run.home.pki, now)
         if lacking:
-            with run.progress.phase("Install files"):
+            with run.progress.phase(INSTALL_FILES):
                 await write_files(run, lacking)
     refresh_kubeconfig(run)
     if failures and pending_certificates(run.spec, run.home.pki, now):

@@ -8,12 +8,13 @@ from inventory.sources.placement import placed_at_home, placed_elsewhere
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.machines.cloud.driver import CapacityError
 from provisioner.machines.cloud.machines import CloudMachines, letting_in
+from provisioner.phase_titles import CREATE_NETWORK
 from provisioner.plan import Change
 from provisioner.progress import Progress
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
-NETWORK = "Make the network"
+NETWORK = CREATE_NETWORK
 TRYING_ELSEWHERE = "the cloud has no capacity for some machines; trying another instance type or zone"
 
 
