@@ -15,13 +15,11 @@ LABEL_PATTERN: Final = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
 
 HOST_NAME_PATTERN: Final = rf"(?=.{{1,63}}$){LABEL_PATTERN}(\.{LABEL_PATTERN})*"
 """DNS subdomain, like a Node name. The `kubernetes.io/hostname` label limits it to 63 characters."""
-HOST_NAME_WORDS: Final = (
-    "dot-separated labels of lower-case letters, digits and hyphens, at most 63 characters in total"
-)
+HOST_NAME_HINT: Final = "dot-separated labels of lower-case letters, digits and hyphens, at most 63 characters in total"
 
 CLUSTER_NAME_PATTERN: Final = r"[a-z]([-a-z0-9]{0,18}[a-z0-9])?"
 """Kept short, because it is part of machine, interface and kubeconfig context names."""
-CLUSTER_NAME_WORDS: Final = "up to 20 lower-case letters, digits and hyphens, starting with a letter"
+CLUSTER_NAME_HINT: Final = "up to 20 lower-case letters, digits and hyphens, starting with a letter"
 
 DNS_NAME_PATTERN: Final = r"[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?"
 
@@ -72,7 +70,7 @@ HOST: Final[Mapping[str, Field]] = {
         kind="string",
         required=True,
         pattern=HOST_NAME_PATTERN,
-        words=HOST_NAME_WORDS,
+        words=HOST_NAME_HINT,
         meaning="Name of the host and its Node.",
     ),
     "address": Field(kind="addresses", required=True, meaning="IP address at which the other hosts reach this host."),
@@ -261,7 +259,7 @@ CLUSTER: Final[Mapping[str, Field]] = {
         kind="string",
         default="dev",
         pattern=CLUSTER_NAME_PATTERN,
-        words=CLUSTER_NAME_WORDS,
+        words=CLUSTER_NAME_HINT,
         meaning="The cluster's name.",
     ),
     "kubernetes_version": Field(

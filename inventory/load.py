@@ -33,7 +33,7 @@ from inventory.validate import validate
 from inventory.yaml_tree import parse
 
 _NO_ROLES = "all hosts of a federation have the same roles; remove this key"
-_KIND_WORDS = {
+_KIND_NAMES = {
     "string": "a string",
     "integer": "an integer",
     "boolean": "true or false",
@@ -82,7 +82,7 @@ def load_cluster(
             spec = topology.with_federation_roles(dataclasses.replace(spec, federation=federation))
             faults += validate(spec)
         else:
-            faults += topology.override_faults(len(spec.hosts), masters, etcd_members)
+            faults += topology.validate_counts(len(spec.hosts), masters, etcd_members)
         if not faults and not federation:
             spec = topology.with_default_roles(spec, masters=masters, etcd_members=etcd_members)
             faults += validate(spec)
@@ -140,7 +140,7 @@ class _Checker:
                 return []
             return [self.section(item, field.section or {}, (*path, number)) for number, item in enumerate(value)]
         if field.kind == "words":
-            return self._words(value, field, path)
+            return self._string_list(value, field, path)
         if field.kind == "labels":
             return self._labels(value, path)
         return self._plain(value, field, path)
@@ -199,7 +199,7 @@ class _Checker:
                 )
             )
 
-    def _words(self, value: Any, field: Field, path: Path) -> list[str]:
+    def _string_list(self, value: Any, field: Field, path: Path) -> list[str]:
         if not isinstance(value, list) or not all(isinstance(word, str) for word in value):
             self._wrong_kind(value, field.kind, path)
             return []
@@ -226,7 +226,7 @@ class _Checker:
             if isinstance(value, list)
             else "a mapping"
         )
-        self.faults.append(Fault(path, f"expected {_KIND_WORDS[kind]}, got {shown}"))
+        self.faults.append(Fault(path, f"expected {_KIND_NAMES[kind]}, got {shown}"))
 
 
 def _build(given: Mapping[str, Any], name: str) -> ClusterSpec:

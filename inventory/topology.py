@@ -38,7 +38,7 @@ def default_etcd_members(machines: int, masters: int) -> int:
     return wanted if wanted % 2 else wanted - 1
 
 
-def override_faults(machines: int, masters: int | None, etcd_members: int | None) -> list[Fault]:
+def validate_counts(machines: int, masters: int | None, etcd_members: int | None) -> list[Fault]:
     """Validate the machine, master and etcd member counts from the command line."""
     faults = []
     if machines < 1:
@@ -50,11 +50,11 @@ def override_faults(machines: int, masters: int | None, etcd_members: int | None
             most = min(machines, MAX_ETCD_MEMBERS)
             faults.append(Fault(("etcd",), f"{etcd_members} is not between 1 and {most}"))
         if etcd_members % 2 == 0:
-            faults.append(Fault(("etcd",), even_quorum(etcd_members)))
+            faults.append(Fault(("etcd",), even_member_count_message(etcd_members)))
     return faults
 
 
-def even_quorum(members: int) -> str:
+def even_member_count_message(members: int) -> str:
     return (
         f"{members} etcd members are an even number: they tolerate the loss of {max(members // 2 - 1, 0)}, the "
         f"same as {members - 1}; use {members - 1} or {members + 1}"
@@ -114,11 +114,11 @@ def with_monitoring(spec: ClusterSpec) -> ClusterSpec:
     return dataclasses.replace(spec, hosts=hosts)
 
 
-def federation_size_faults(hosts: int) -> list[Fault]:
+def validate_federation_size(hosts: int) -> list[Fault]:
     """Validate the number of a federation's hosts."""
     if hosts in FEDERATION_SIZES:
         return []
-    why = even_quorum(hosts) if hosts in (2, 4) else "use 1, 3 or 5"
+    why = even_member_count_message(hosts) if hosts in (2, 4) else "use 1, 3 or 5"
     return [Fault(("hosts",), f"a federation cannot have {hosts} hosts: {why}")]
 
 

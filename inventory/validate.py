@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from itertools import combinations
 
 from inventory.faults import Fault, Path, not_allowed
-from inventory.fields import CLUSTER_NAME_PATTERN, CLUSTER_NAME_WORDS, LABEL_PATTERN
+from inventory.fields import CLUSTER_NAME_HINT, CLUSTER_NAME_PATTERN, LABEL_PATTERN
 from inventory.model import ZONE_PROVIDERS, ClusterSpec, HostSpec, Network, Role, ZoneSettings
 from inventory.snapshot_times import SHORTEST
-from inventory.topology import MAX_ETCD_MEMBERS, even_quorum, federation_size_faults
+from inventory.topology import MAX_ETCD_MEMBERS, even_member_count_message, validate_federation_size
 
 MIN_SERVICE_ADDRESSES = 16
 """The API uses the first address of the service network, and cluster DNS the tenth."""
@@ -36,7 +36,7 @@ def validate(spec: ClusterSpec) -> list[Fault]:
     """Return all validation errors. Roles must already be assigned (`topology.with_default_roles`)."""
     faults: list[Fault] = []
     if not re.fullmatch(CLUSTER_NAME_PATTERN, spec.name):
-        faults.append(Fault(("name",), not_allowed(spec.name, CLUSTER_NAME_PATTERN, CLUSTER_NAME_WORDS)))
+        faults.append(Fault(("name",), not_allowed(spec.name, CLUSTER_NAME_PATTERN, CLUSTER_NAME_HINT)))
     faults += _unique(spec)
     faults += _federation(spec) if spec.federation else _roles(spec)
     faults += _hosts(spec)
@@ -80,7 +80,7 @@ def _roles(spec: ClusterSpec) -> list[Fault]:
             faults.append(Fault(("hosts",), f"no host has the role {role}, which {needs}"))
     members = count[Role.ETCD]
     if members and members % 2 == 0:
-        faults.append(Fault(("hosts",), even_quorum(members)))
+        faults.append(Fault(("hosts",), even_member_count_message(members)))
     if members > MAX_ETCD_MEMBERS:
         faults.append(Fault(("hosts",), f"at most {MAX_ETCD_MEMBERS} etcd members are supported, got {members}"))
     return faults
@@ -88,7 +88,7 @@ def _roles(spec: ClusterSpec) -> list[Fault]:
 
 def _federation(spec: ClusterSpec) -> list[Fault]:
     assert spec.federation is not None  # noqa: S101 - checked by the caller
-    faults = [*federation_size_faults(len(spec.hosts)), *zone_faults(spec.federation.zone)]
+    faults = [*validate_federation_size(len(spec.hosts)), *validate_zone(spec.federation.zone)]
     faults += _zone_settings(spec.federation.served)
     if spec.monitoring:
         faults.append(Fault(("monitoring",), "monitoring is not supported on a federation's hosts"))
@@ -125,7 +125,7 @@ def _zone_settings(served: ZoneSettings) -> list[Fault]:
     ]
 
 
-def zone_faults(zone: str) -> list[Fault]:
+def validate_zone(zone: str) -> list[Fault]:
     """Validate a DNS zone, given in lower case and without a trailing dot."""
     labels = zone.split(".")
     if len(labels) >= 2 and len(zone) <= MAX_ZONE and all(re.fullmatch(LABEL_PATTERN, label) for label in labels):
@@ -165,7 +165,7 @@ def _networks(spec: ClusterSpec) -> list[Fault]:
             why = f"{service} has fewer than {MIN_SERVICE_ADDRESSES} addresses"
             faults.append(Fault(("network", "service_cidr"), why))
     for pods in every_pods:
-        faults += _node_shares(spec, pods)
+        faults += _node_subnets(spec, pods)
     places: list[tuple[Path, str]] = [
         (("hosts", n, "address"), address) for n, host in enumerate(spec.hosts) for address in host.addresses
     ]
@@ -192,11 +192,11 @@ def _families(spec: ClusterSpec) -> list[Fault]:
     return [
         Fault(("hosts", number, "address"), why)
         for number, host in enumerate(spec.hosts)
-        if (why := _lacks(host, services))
+        if (why := _family_mismatch(host, services))
     ]
 
 
-def _lacks(host: HostSpec, families: Sequence[int]) -> str:
+def _family_mismatch(host: HostSpec, families: Sequence[int]) -> str:
     """Explain why a host's addresses do not match the cluster's IP families, or return ""."""
     has = [ipaddress.ip_address(address).version for address in host.addresses]
     if has[: len(families)] == list(families):
@@ -263,7 +263,7 @@ def _virtual_address(spec: ClusterSpec) -> list[Fault]:
     return []
 
 
-def _node_shares(spec: ClusterSpec, pods: Network) -> list[Fault]:
+def _node_subnets(spec: ClusterSpec, pods: Network) -> list[Fault]:
     size = spec.network.share_size(pods)
     path: Path = ("network", "node_mask_size" if pods.version == 4 else "node_mask_size_ipv6")
     if size <= pods.prefixlen:

@@ -46,7 +46,7 @@ def parse(text: str) -> Document:
     try:
         node = yaml.compose(text, Loader=yaml.CSafeLoader)
     except (yaml.YAMLError, ValueError) as error:
-        document.faults.append(_syntax_fault(error))
+        document.faults.append(_syntax_error(error))
         return document
     if node is None:
         document.faults.append(Fault((), "the file is empty", 1, 1))
@@ -79,11 +79,11 @@ def _unsafe(text: str) -> Fault | None:
             if documents > 1:
                 return Fault((), "the file has more than one YAML document", *place)
     except (yaml.YAMLError, ValueError) as error:
-        return _syntax_fault(error)
+        return _syntax_error(error)
     return None
 
 
-def _syntax_fault(error: Exception) -> Fault:
+def _syntax_error(error: Exception) -> Fault:
     if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
         said = " ".join(part for part in (error.context, error.problem) if part)
         return Fault((), f"invalid YAML: {said}", error.problem_mark.line + 1, error.problem_mark.column + 1)

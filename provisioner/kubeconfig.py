@@ -137,15 +137,15 @@ def read(path: Path) -> Config:
     try:
         found = yaml.safe_load(text_file.read(path))
     except (yaml.YAMLError, ValueError) as error:
-        raise _not_ours(path, f"invalid YAML: {str(error).splitlines()[0]}") from error
+        raise _malformed_error(path, f"invalid YAML: {str(error).splitlines()[0]}") from error
     if found is None:
         return {}
     if not isinstance(found, dict):
-        raise _not_ours(path, "the file is not a YAML mapping")
+        raise _malformed_error(path, "the file is not a YAML mapping")
     return found
 
 
-def _not_ours(path: Path, why: str) -> ProvisionError:
+def _malformed_error(path: Path, why: str) -> ProvisionError:
     return ProvisionError(
         f"cannot merge into {path}",
         why=why,

@@ -50,7 +50,7 @@ class Phase(StrEnum):
     START_MONITORING = "Start monitoring"
 
 
-class PhaseRow(NamedTuple):
+class PhaseDefinition(NamedTuple):
     """A phase's dependencies, and which units it starts on which hosts."""
 
     after: tuple[Phase, ...] = ()
@@ -61,28 +61,30 @@ class PhaseRow(NamedTuple):
     """The units to start, on the hosts where they belong."""
 
 
-PHASES: Mapping[Phase, PhaseRow] = {
+PHASES: Mapping[Phase, PhaseDefinition] = {
     # The spec has all addresses, so certificates do not depend on the machines.
-    Phase.CREATE_MACHINES: PhaseRow(),
-    Phase.ISSUE_CERTIFICATES: PhaseRow(),
-    Phase.CHECK_HOSTS: PhaseRow((Phase.CREATE_MACHINES, Phase.ISSUE_CERTIFICATES)),
-    Phase.PUSH_BUNDLE: PhaseRow((Phase.CHECK_HOSTS,)),
-    Phase.CONFIGURE_HOSTS: PhaseRow((Phase.PUSH_BUNDLE,)),
+    Phase.CREATE_MACHINES: PhaseDefinition(),
+    Phase.ISSUE_CERTIFICATES: PhaseDefinition(),
+    Phase.CHECK_HOSTS: PhaseDefinition((Phase.CREATE_MACHINES, Phase.ISSUE_CERTIFICATES)),
+    Phase.PUSH_BUNDLE: PhaseDefinition((Phase.CHECK_HOSTS,)),
+    Phase.CONFIGURE_HOSTS: PhaseDefinition((Phase.PUSH_BUNDLE,)),
     # The runtime has no other dependency, and importing images is slow. Its units are planned under JOIN_NODES.
-    Phase.START_RUNTIME: PhaseRow((Phase.CONFIGURE_HOSTS,), frozenset({Role.NODE})),
-    Phase.START_ETCD: PhaseRow((Phase.CONFIGURE_HOSTS,), frozenset({Role.ETCD}), (ETCD_UNIT,)),
-    Phase.START_CONTROL_PLANE: PhaseRow(
+    Phase.START_RUNTIME: PhaseDefinition((Phase.CONFIGURE_HOSTS,), frozenset({Role.NODE})),
+    Phase.START_ETCD: PhaseDefinition((Phase.CONFIGURE_HOSTS,), frozenset({Role.ETCD}), (ETCD_UNIT,)),
+    Phase.START_CONTROL_PLANE: PhaseDefinition(
         (Phase.START_ETCD,), frozenset({Role.CONTROL_PLANE, Role.FEDERATION}), SERVING_UNITS
     ),
-    Phase.JOIN_NODES: PhaseRow(
+    Phase.JOIN_NODES: PhaseDefinition(
         (Phase.START_CONTROL_PLANE,),
         frozenset({Role.NODE}),
         (*RUNTIME_UNITS, *NODE_UNITS, *OPTIONAL_UNITS),
     ),
-    Phase.START_NAME_SERVERS: PhaseRow((Phase.APPLY_ADDONS,), frozenset({Role.FEDERATION}), FEDERATION_LATE_UNITS),
-    Phase.APPLY_ADDONS: PhaseRow((Phase.START_CONTROL_PLANE,)),
+    Phase.START_NAME_SERVERS: PhaseDefinition(
+        (Phase.APPLY_ADDONS,), frozenset({Role.FEDERATION}), FEDERATION_LATE_UNITS
+    ),
+    Phase.APPLY_ADDONS: PhaseDefinition((Phase.START_CONTROL_PLANE,)),
     # The add-ons include Prometheus' RBAC rules.
-    Phase.START_MONITORING: PhaseRow(
+    Phase.START_MONITORING: PhaseDefinition(
         (Phase.APPLY_ADDONS, Phase.JOIN_NODES), frozenset({Role.CONTROL_PLANE}), (PROMETHEUS_UNIT,)
     ),
 }

@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 
-async def still_pending(ask: Callable[[], Awaitable[str]], patience: float, *, again: float = 0.25) -> str:
+async def still_pending(check: Callable[[], Awaitable[str]], max_wait: float, *, again: float = 0.25) -> str:
     """
-    Poll until `ask` returns "", and return "". On timeout, return its last result.
+    Poll until `check` returns "", and return "". On timeout, return its last result.
 
     Args:
         ask: Returns the reason why the condition does not hold yet, or "". Its exceptions propagate immediately.
@@ -15,9 +15,9 @@ async def still_pending(ask: Callable[[], Awaitable[str]], patience: float, *, a
     """
     why = "no response"
     try:
-        async with asyncio.timeout(patience) as limit:
+        async with asyncio.timeout(max_wait) as limit:
             while True:
-                why = await ask()
+                why = await check()
                 if not why:
                     return ""
                 await asyncio.sleep(again)

@@ -32,7 +32,7 @@ from cluster import stored_formats
 from cluster.cli_support import home_layout
 from cluster.cli_support.operator_files import state_folder
 from inventory.model import LogSettings, ZoneSettings
-from inventory.sources.cloud import CloudSettings, GivenNetwork
+from inventory.sources.cloud import CloudSettings, ExistingNetwork
 from provisioner.errors import ProvisionError
 from provisioner.remove_tree import remove_tree
 from provisioner.state_files import read_stored, write_stored
@@ -264,7 +264,7 @@ def record_of(told: Any) -> ClusterRecord:
         "logs": LogSettings(**(told.get("logs") or {})),
         "roles": roles,
         "served": ZoneSettings(**served),
-        "cloud": CloudSettings(**{**cloud, "given": GivenNetwork(**given) if given else None}) if cloud else None,
+        "cloud": CloudSettings(**{**cloud, "given": ExistingNetwork(**given) if given else None}) if cloud else None,
     }
     return ClusterRecord(**{**told, **read})
 

@@ -51,7 +51,7 @@ class WayOut(StrEnum):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class GivenNetwork:
+class ExistingNetwork:
     """An existing network, which is not deleted with the cluster."""
 
     vpc: str
@@ -76,7 +76,7 @@ class CloudSettings:
     """Hosts are assigned to these zones round-robin."""
     network: str = "10.90.0.0/16"
     """CIDR of the network created for the cluster."""
-    given: GivenNetwork | None = None
+    given: ExistingNetwork | None = None
     """An existing network to use instead of creating one."""
     instance_type: str
     substitutes: tuple[str, ...] = ()
@@ -177,8 +177,8 @@ def cloud_cluster(
     Raises:
         DescriptionError: The options do not form a valid cluster.
     """
-    sizes = topology.federation_size_faults(machines) if federation else ()
-    faults = [*sizes, *topology.override_faults(machines, masters, etcd_members), *_network_faults(machines, settings)]
+    sizes = topology.validate_federation_size(machines) if federation else ()
+    faults = [*sizes, *topology.validate_counts(machines, masters, etcd_members), *_network_faults(machines, settings)]
     if faults:
         raise DescriptionError("command line", faults)
     networks = {zone: ipaddress.ip_network(text) for zone, text in zone_networks(settings).items()}

@@ -58,7 +58,7 @@ def local_cluster(
         DescriptionError: The options do not form a valid cluster.
     """
     network = network or NetworkSettings()
-    faults = topology.override_faults(machines, masters, etcd_members)
+    faults = topology.validate_counts(machines, masters, etcd_members)
     if faults:
         raise DescriptionError("command line", faults)
     subnets = [subnet if one.version == 4 else ipv6_subnet(subnet) for one in network.service_networks]
@@ -74,7 +74,7 @@ def local_cluster(
 
 def local_federation(name: str, machines: int, subnet: str, key: str, settings: FederationSettings) -> ClusterSpec:
     """Build the spec of a federation's control plane on local machines. Arguments and errors match `local_cluster`."""
-    if faults := topology.federation_size_faults(machines):
+    if faults := topology.validate_federation_size(machines):
         raise DescriptionError("command line", faults)
     address = _last_address(subnet) if machines > 1 else ""
     spec = ClusterSpec(

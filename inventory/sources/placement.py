@@ -14,18 +14,18 @@ from inventory.model import HostSpec
 from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, home_zone, is_control
 
 
-class Place(NamedTuple):
+class Placement(NamedTuple):
     zone: str
     type: str
     is_spot: bool
 
 
-def place_of(settings: CloudSettings, host: HostSpec) -> Place:
+def placement_of(settings: CloudSettings, host: HostSpec) -> Placement:
     is_spot = settings.spot_workers and not is_control(host) and host.name not in settings.full_price
-    return Place(host.labels[ZONE_LABEL], host.labels[TYPE_LABEL], is_spot)
+    return Placement(host.labels[ZONE_LABEL], host.labels[TYPE_LABEL], is_spot)
 
 
-def places(settings: CloudSettings, host: HostSpec, home: str) -> Iterator[Place]:
+def placements(settings: CloudSettings, host: HostSpec, home: str) -> Iterator[Placement]:
     """Yield all placements to try, in order. `home` is the host's preferred zone."""
     begin = settings.zones.index(home)
     zones = (home,) if is_control(host) else (*settings.zones[begin:], *settings.zones[:begin])
@@ -33,10 +33,10 @@ def places(settings: CloudSettings, host: HostSpec, home: str) -> Iterator[Place
     for zone in zones:
         for is_spot in markets:
             for kind in (settings.instance_type, *settings.substitutes):
-                yield Place(zone, kind, is_spot)
+                yield Placement(zone, kind, is_spot)
 
 
-def placed_at_home(settings: CloudSettings, names: Collection[str]) -> CloudSettings:
+def with_preferred_placement(settings: CloudSettings, names: Collection[str]) -> CloudSettings:
     """Reset these hosts to their preferred placement, because capacity may be available later."""
     return dataclasses.replace(
         settings,
@@ -69,8 +69,8 @@ def placed_evenly(settings: CloudSettings, hosts: Sequence[HostSpec], new: Colle
 
 def placed_elsewhere(settings: CloudSettings, host: HostSpec, home: str) -> CloudSettings | None:
     """Return settings with this host's next placement, or None if all were tried."""
-    known = list(places(settings, host, home))
-    now = place_of(settings, host)
+    known = list(placements(settings, host, home))
+    now = placement_of(settings, host)
     rest = known[known.index(now) + 1 :] if now in known else known
     if not rest:
         return None

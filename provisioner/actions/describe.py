@@ -24,11 +24,11 @@ from inventory.model import (
 )
 from inventory.sources.cloud import cloud_cluster
 from inventory.sources.nspawn import ipv6_subnet, local_cluster, local_federation
-from inventory.validate import zone_faults
+from inventory.validate import validate_zone
 from provisioner.actions.describe_cloud import NO_CLOUD, cloud_machines, cloud_record
-from provisioner.actions.inventory_file import InventoryFile, shown, with_whole_paths
-from provisioner.actions.lasting import refuse_another, require_numbers
-from provisioner.actions.pending_change import refuse_unfinished
+from provisioner.actions.immutable_fields import reject_immutable_changes, require_numbers
+from provisioner.actions.inventory_file import InventoryFile, shown, with_absolute_paths
+from provisioner.actions.pending_change import require_no_pending_change
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.machines.base import MachineProvider
 from provisioner.machines.cloud.options import CloudOptions
@@ -92,7 +92,7 @@ def describe_options(home: ClusterHome, options: ClusterOptions) -> DescribedClu
             why="an earlier destroy did not finish",
             next_step=f"Run `{home.command('destroy')}` again, then create it again.",
         )
-    refuse_unfinished(home)
+    require_no_pending_change(home)
     if options.cloud and not Provider(options.provider or (known.provider if known else "local")).is_cloud:
         raise InventoryError(
             "these options require a cloud provider",
@@ -133,7 +133,7 @@ def describe_options(home: ClusterHome, options: ClusterOptions) -> DescribedClu
     record = dataclasses.replace(record, ingress=_ingress(describe_record(home, record).network, known, options))
     spec = describe_record(home, record)
     if known:
-        refuse_another(home, describe_record(home, known), spec)
+        reject_immutable_changes(home, describe_record(home, known), spec)
     require_numbers(home, spec, options.masters, options.etcd_members)
     return DescribedCluster(spec, record)
 
@@ -196,7 +196,7 @@ def _dns_zone(home: ClusterHome, known: ClusterRecord | None, options: ClusterOp
                 why="the DNS names of its Services are created in that zone",
                 next_step="Specify one, e.g. --dns-zone=fed.example.com.",
             )
-        if faults := zone_faults(wanted):
+        if faults := validate_zone(wanted):
             raise DescriptionError("command line", faults)
         return wanted
     if wanted and wanted != known.dns_zone:
@@ -368,7 +368,7 @@ def _as_described(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
             str(home.ssh_key),
             masters=record.masters,
             etcd_members=record.etcd_members,
-            labels=_place(record),
+            labels=_topology_labels(record),
             network=_networks(record.service_cidr, record.pod_cidr),
         )
     if record.cloud is not None:
@@ -390,10 +390,10 @@ def _as_described(home: ClusterHome, record: ClusterRecord) -> ClusterSpec:
         etcd_members=record.etcd_members,
         federation=federation,
     )
-    return with_whole_paths(spec, record.inventory_name)
+    return with_absolute_paths(spec, record.inventory_name)
 
 
-def _place(record: ClusterRecord) -> dict[str, str]:
+def _topology_labels(record: ClusterRecord) -> dict[str, str]:
     labels = {REGION_LABEL: record.region, ZONE_LABEL: record.zone}
     return {key: value for key, value in labels.items() if value}
 

@@ -15,7 +15,7 @@ from provisioner.machines.aws.driver import AwsDriver
 from provisioner.machines.aws.session import Session
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.machines.cloud.options import Choices, CloudOptions
-from provisioner.machines.hetzner import choose as hetzner_choices, things as hetzner_things
+from provisioner.machines.hetzner import choose as hetzner_choices, cluster_resources as hetzner_things
 from provisioner.machines.hetzner.driver import HetznerDriver
 from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
 
@@ -43,13 +43,13 @@ def cloud_record(
     """
     Return the record. An existing cluster's location and machine type are immutable. Raises InventoryError, CloudError.
     """
-    _refuse_unknown(provider, options)
+    _reject_aws_only_options(provider, options)
     if known is not None and known.cloud is not None:
         settings = dataclasses.replace(known.cloud, profile=options.profile or known.cloud.profile)
         if options.control_role == NONE and settings.control_role == MADE and not _has_role(home):
             settings = dataclasses.replace(settings, control_role="")
         settings = _with_admins(home, provider, settings, options)
-        _refuse_another(home, settings, options)
+        _reject_immutable_changes(home, settings, options)
         if options.control_role and not settings.control_role:
             settings = dataclasses.replace(settings, control_role=_role(provider, options), is_prepared=False)
     else:
@@ -141,7 +141,7 @@ def _with_admins(home: ClusterHome, provider: Provider, have: CloudSettings, opt
     return dataclasses.replace(have, admin_cidrs=options.admin_cidrs, is_prepared=False)
 
 
-def _refuse_unknown(provider: Provider, options: CloudOptions) -> None:
+def _reject_aws_only_options(provider: Provider, options: CloudOptions) -> None:
     """Reject AWS-only options for other providers."""
     given = {
         "--aws-profile": options.profile,
@@ -172,7 +172,7 @@ def _role(provider: Provider, options: CloudOptions) -> str:
     return options.control_role or MADE
 
 
-def _refuse_another(home: ClusterHome, have: CloudSettings, options: CloudOptions) -> None:
+def _reject_immutable_changes(home: ClusterHome, have: CloudSettings, options: CloudOptions) -> None:
     asked = {
         "--region": (options.region, have.region),
         "--zones": (options.zones, have.zones),
@@ -202,8 +202,8 @@ def cloud_machines(home: ClusterHome, spec: ClusterSpec, settings: CloudSettings
         return CloudMachines(
             home,
             HetznerDriver(spec.name, settings.cluster_id, home.ssh_key),
-            hetzner_things.network_things(spec, settings),
-            lambda host, identity: hetzner_things.machine_things(host, settings, identity),
+            hetzner_things.network_resources(spec, settings),
+            lambda host, identity: hetzner_things.machine_resources(host, settings, identity),
             reach=reach,
         )
     session = Session(settings.region, settings.profile)

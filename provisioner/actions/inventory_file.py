@@ -93,7 +93,7 @@ def home_for(home: Path, typed: str, inventory: InventoryFile | None, kind: str)
     return ClusterHome(home, name, kind=kind), f"{inventory.shown}: {said}" if inventory and said else ""
 
 
-def with_whole_paths(spec: ClusterSpec, source: str) -> ClusterSpec:
+def with_absolute_paths(spec: ClusterSpec, source: str) -> ClusterSpec:
     """Resolve paths relative to the inventory file, so that they do not depend on the current directory."""
     folder = Path(source).parent
 

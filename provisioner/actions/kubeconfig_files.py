@@ -11,7 +11,7 @@ from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
-SHARED_ADDRESS_PATIENCE = 20.0  # seconds for a master to acquire the virtual IP; usually takes two
+SHARED_ADDRESS_TIMEOUT = 20.0  # seconds for a master to acquire the virtual IP; usually takes two
 
 
 async def write_kubeconfig(run: Run) -> None:
@@ -19,24 +19,26 @@ async def write_kubeconfig(run: Run) -> None:
     spec = run.spec
     server = spec.api_endpoint
     if not spec.control_plane.shared_address:
-        server = await first_that_answers(spec.api_urls, run.home.pki)
-    elif why := await _wait_answer(run, server):
-        server = await first_that_answers(spec.api_urls, run.home.pki)
-        run.progress.line(f"{_which(spec)} {spec.control_plane.shared_address} does not respond: {why}; using {server}")
+        server = await first_ready_server(spec.api_urls, run.home.pki)
+    elif why := await _wait_ready(run, server):
+        server = await first_ready_server(spec.api_urls, run.home.pki)
+        run.progress.line(
+            f"{_shared_address_kind(spec)} {spec.control_plane.shared_address} does not respond: {why}; using {server}"
+        )
     write_for(run, server)
 
 
-def _which(spec: ClusterSpec) -> str:
+def _shared_address_kind(spec: ClusterSpec) -> str:
     return "the load balancer" if spec.control_plane.load_balancer else "the virtual address"
 
 
-async def ensure_answering(run: Run) -> None:
+async def ensure_reachable_server(run: Run) -> None:
     """If there is no shared address, point the kubeconfig to a reachable master, if any."""
     spec = run.spec
     if spec.control_plane.shared_address or len(spec.api_urls) == 1:
         return
     named = named_server(run)
-    server = await first_that_answers([*([named] if named in spec.api_urls else []), *spec.api_urls], run.home.pki)
+    server = await first_ready_server([*([named] if named in spec.api_urls else []), *spec.api_urls], run.home.pki)
     if server != named:
         write_for(run, server)
         user_kubeconfigs.refresh_login(run.home)
@@ -48,7 +50,7 @@ def named_server(run: Run) -> str:
     return str(clusters[0]["cluster"]["server"]) if clusters else ""
 
 
-async def first_that_answers(servers: Sequence[str], pki: Path) -> str:
+async def first_ready_server(servers: Sequence[str], pki: Path) -> str:
     """Return the first ready server. If none is ready, return the first, so that using it reports the actual error."""
     tls = operator_tls(pki)
     for server in servers[1:] and servers:
@@ -57,9 +59,9 @@ async def first_that_answers(servers: Sequence[str], pki: Path) -> str:
     return servers[0]
 
 
-async def _wait_answer(run: Run, url: str) -> str:
+async def _wait_ready(run: Run, url: str) -> str:
     tls = operator_tls(run.home.pki)
-    return await still_pending(lambda: readiness(url, tls), SHARED_ADDRESS_PATIENCE)
+    return await still_pending(lambda: readiness(url, tls), SHARED_ADDRESS_TIMEOUT)
 
 
 def refresh_kubeconfig(run: Run) -> None:

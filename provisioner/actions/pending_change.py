@@ -50,7 +50,7 @@ def forget_pending(home: ClusterHome) -> None:
     _path(home).unlink(missing_ok=True)
 
 
-def begun(home: ClusterHome, command: Sequence[str]) -> PendingChange | None:
+def pending_change_of(home: ClusterHome, command: Sequence[str]) -> PendingChange | None:
     """
     Return the change that this command started, if any. Raises ProvisionError if another command's change is pending.
     """
@@ -60,7 +60,7 @@ def begun(home: ClusterHome, command: Sequence[str]) -> PendingChange | None:
     return pending
 
 
-def refuse_unfinished(home: ClusterHome) -> None:
+def require_no_pending_change(home: ClusterHome) -> None:
     """Raise ProvisionError during a control plane change, when the hosts differ from the record."""
     pending = read_pending(home)
     if pending is not None:

@@ -5,14 +5,14 @@ import datetime as dt
 
 import click
 
-from provisioner.actions.certs.plan_rotate_ca import plan_rotation, stage_before, stages_ahead, told
-from provisioner.actions.certs.rotate import ask_hosts, renew_due
+from provisioner.actions.certs.plan_rotate_ca import describe_rotation, plan_rotation, stage_before, stages_ahead
+from provisioner.actions.certs.rotate import read_host_certificates, renew_due
 from provisioner.actions.certs.rotate_ca import authorities_have_expired, rotate_authorities
 from provisioner.actions.certs.schedule import schedule as schedule_renewals, unschedule
 from provisioner.actions.certs.status import (
     SOON_EXIT_CODE,
     advice,
-    give_up_leaves,
+    discard_leaves,
     lines,
     pending_leaves,
     read_certificates,
@@ -43,7 +43,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
         run, pki = work.run(), work.home.pki
-        for failure in work.finish(run, ask_hosts(run)):
+        for failure in work.finish(run, read_host_certificates(run)):
             click.echo(
                 f"Showing the last known certificates of {failure.host}: {failure.what}: {failure.why}", err=True
             )
@@ -55,12 +55,12 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
             click.echo(line)
         rotation = read_progress(pki)
         if rotation != Progress():
-            click.echo(told(rotation, work.home), err=True)
+            click.echo(describe_rotation(rotation, work.home), err=True)
         if said := advice(found, work.home):
             click.echo(said, err=True)
-        if any(one.has_ended for one in found):
+        if any(one.has_expired for one in found):
             raise click.exceptions.Exit(1)
-        if any(one.ends_soon for one in found):
+        if any(one.expires_soon for one in found):
             raise click.exceptions.Exit(SOON_EXIT_CODE)
 
 
@@ -85,7 +85,7 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
             count = work.finish(run, renew_due(run))
         else:
             now = dt.datetime.now(dt.UTC)
-            give_up_leaves(run.spec, work.home.pki, now)
+            discard_leaves(run.spec, work.home.pki, now)
             # includes certificates that an interrupted run discarded
             count = pending_leaves(run.spec, work.home.pki, now)
             work.finish(run, apply_cluster(run, work.cluster.record))
@@ -150,7 +150,7 @@ def rotate_ca(
         if stages:
             work.finish(run, rotate_authorities(run, stages, back=rollback, dead=dead))
         found = read_progress(pki)
-        work.say(told(found, work.home), stage=found.stage, stages=list(stages))
+        work.say(describe_rotation(found, work.home), stage=found.stage, stages=list(stages))
         if work.home.kind == FEDERATION and not as_json:
             click.echo(
                 f"If federate created this federation, run `federate init {name}` to pick up the new kubeconfig."

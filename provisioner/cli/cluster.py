@@ -11,7 +11,7 @@ from provisioner.actions.cluster.login import page_login
 from provisioner.actions.cluster.preflight import check_hosts
 from provisioner.actions.cluster.verify import verify_cluster
 from provisioner.actions.describe import ClusterOptions, describe_options
-from provisioner.actions.kubeconfig_files import ensure_answering
+from provisioner.actions.kubeconfig_files import ensure_reachable_server
 from provisioner.cli import lifecycle
 from provisioner.cli.cloud_options import cloud_options, read_cloud_options
 from provisioner.cli.frame import (
@@ -27,12 +27,12 @@ from provisioner.cli.frame import (
     HowToReach,
     Work,
     connected,
-    home_described,
     home_of,
     new_run,
     print_json,
     read_cluster,
     reported,
+    resolve_home,
     run_to_end,
     sudo_password,
     working_on,
@@ -134,7 +134,7 @@ def cluster(
     """Create a cluster, or reconcile it with its inventory. Safe to run repeatedly."""
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = home_described(name, inventory, progress)
+        home, file = resolve_home(name, inventory, progress)
         options = ClusterOptions(
             nodes=nodes,
             masters=masters,
@@ -147,7 +147,7 @@ def cluster(
             service_cidr=service_cidr,
             release=release,
             logs=_read_log_settings(logs_to, logs_credentials, logs_ca),
-            addons=tuple(map(_whole, filter(None, addons))) if addons else None,
+            addons=tuple(map(_absolute_path, filter(None, addons))) if addons else None,
             ingress=ingress,
             monitoring=monitoring,
             cloud=read_cloud_options(cloud),
@@ -155,13 +155,13 @@ def cluster(
         if dry_run:
             lifecycle.show_plan(home, options, progress, how, as_json=as_json)
             return
-        spec, changes = lifecycle.carry_out(home, options, progress, how, merge=not no_merge)
+        spec, changes = lifecycle.reconcile(home, options, progress, how, merge=not no_merge)
         if as_json:
             print_json(
                 {"event": "done", "cluster": home.name, "changes": len(changes), "kubeconfig": str(home.kubeconfig)}
             )
         elif changes:
-            _tell_ready(home, len(spec.hosts), merged=not no_merge)
+            _print_ready(home, len(spec.hosts), merged=not no_merge)
         else:
             click.echo(f"Nothing to do: cluster {home.name} is up to date.")
 
@@ -171,15 +171,15 @@ def _read_log_settings(to: str | None, credentials: str, ca: str) -> LogSettings
         if credentials or ca:
             raise click.UsageError("--logs-credentials and --logs-ca require --logs-to.")
         return None
-    return LogSettings(to=to, credentials=credentials and _whole(credentials), ca=ca and _whole(ca))
+    return LogSettings(to=to, credentials=credentials and _absolute_path(credentials), ca=ca and _absolute_path(ca))
 
 
-def _whole(path: str) -> str:
+def _absolute_path(path: str) -> str:
     """Return the absolute path. Expands `~`, which shells do not do in `--option=~/file`."""
     return str(Path(path).expanduser().absolute())
 
 
-def _tell_ready(home: ClusterHome, nodes: int, *, merged: bool) -> None:
+def _print_ready(home: ClusterHome, nodes: int, *, merged: bool) -> None:
     click.echo(f"Cluster {home.name} is ready: {nodes} node{'s' if nodes > 1 else ''}.")
     if merged:
         click.echo(f"Context:    {kubeconfig.context_name(home.name)} in {kubeconfig.user_file()}")
@@ -221,7 +221,7 @@ def preflight(
 
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = home_described(name, inventory, progress)
+        home, file = resolve_home(name, inventory, progress)
         described = describe_options(home, ClusterOptions(inventory=file)) if file else read_cluster(home)
         run = new_run(home, described, progress, how)
         found = run_offline_checks(run.spec, skipped)
@@ -277,7 +277,7 @@ def verify(name: str, as_json: bool) -> None:
 def print_kubeconfig(name: str) -> None:
     """Print the cluster's kubeconfig. If there is no virtual IP, it points to a reachable master."""
     with working_on(name, False, HowToReach(), changes=False) as work:
-        _require_answering(work)
+        _require_reachable_master(work)
         click.echo(work.home.kubeconfig.read_text(), nl=False)
 
 
@@ -289,12 +289,12 @@ def print_kubeconfig(name: str) -> None:
 def print_ui(name: str, view: bool, hours: int, as_json: bool) -> None:
     """Print the web UI's URL, a login token, and how to trust its certificate."""
     with working_on(name, as_json, HowToReach(), changes=False) as work:
-        _require_answering(work)
+        _require_reachable_master(work)
         login = run_to_end(page_login(work.home, hours, view=view))
         print_json(login.to_json()) if as_json else click.echo(login.to_text())
 
 
-def _require_answering(work: Work) -> None:
+def _require_reachable_master(work: Work) -> None:
     """Raise ProvisionError unless the kubeconfig exists and points to a reachable master."""
     if not work.home.kubeconfig.exists():
         raise ProvisionError(
@@ -302,7 +302,7 @@ def _require_answering(work: Work) -> None:
             why="its certificates have not been issued",
             next_step=f"Run `provision cluster {work.home.name}` to resume.",
         )
-    run_to_end(ensure_answering(work.run()))
+    run_to_end(ensure_reachable_server(work.run()))
 
 
 @click.command()
@@ -329,7 +329,7 @@ def destroy(
     """Destroy a cluster and the resources that were created for it."""
     how = HowToReach.asking(ask_become_pass)
     with reported(as_json) as progress:
-        lifecycle.take_away(
+        lifecycle.destroy(
             home_of(name),
             progress,
             how,

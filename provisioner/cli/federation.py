@@ -25,10 +25,10 @@ from provisioner.cli.frame import (
     SKIP,
     YES,
     HowToReach,
-    home_described,
     home_of,
     print_json,
     reported,
+    resolve_home,
     sudo_password,
     working_on,
 )
@@ -114,7 +114,7 @@ def init(
     served, keys = _zone({key: said for key, said in given.items() if key.startswith("dns_") and key != "dns_name"})
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
-        home, file = home_described(name, inventory, progress)
+        home, file = resolve_home(name, inventory, progress)
         options = ClusterOptions(
             nodes=nodes,
             provider=provider or "",
@@ -129,7 +129,7 @@ def init(
         if dry_run:
             lifecycle.show_plan(home, options, progress, how, as_json=as_json)
             return
-        spec, changes = lifecycle.carry_out(home, options, progress, how)
+        spec, changes = lifecycle.reconcile(home, options, progress, how)
         if as_json:
             print_json(
                 {
@@ -205,7 +205,7 @@ def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable:
     """Uninstall a federation from its hosts and delete the resources that were created for it."""
     how = HowToReach.asking(ask_become_pass)
     with reported(as_json) as progress:
-        lifecycle.take_away(
+        lifecycle.destroy(
             home_of(name),
             progress,
             how,

@@ -30,8 +30,8 @@ from inventory.faults import DescriptionError
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.actions.inventory_file import InventoryFile, home_for, read_inventory
 from provisioner.errors import InventoryError, ProvisionError
+from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import disconnect
-from provisioner.phases.open_door import with_open_door
 from provisioner.preflight.run import require_known
 from provisioner.progress import JsonProgress, LiveProgress, PlainProgress, Progress
 from provisioner.run import Run
@@ -102,7 +102,7 @@ def password_in_file() -> str:
     return found
 
 
-def kind_meant() -> str:
+def current_kind() -> str:
     """Return FEDERATION under `provision federation`, otherwise CLUSTER."""
     context = click.get_current_context(silent=True)
     return (context.obj if context else "") or CLUSTER
@@ -110,17 +110,17 @@ def kind_meant() -> str:
 
 def home_of(name: str) -> ClusterHome:
     """Return the state directory of the named cluster or federation, depending on the current command."""
-    return ClusterHome(hanse_home(), name, kind=kind_meant())
+    return ClusterHome(hanse_home(), name, kind=current_kind())
 
 
-def home_described(name: str, inventory: Path | None, progress: Progress) -> tuple[ClusterHome, InventoryFile | None]:
+def resolve_home(name: str, inventory: Path | None, progress: Progress) -> tuple[ClusterHome, InventoryFile | None]:
     """
     Return the state directory and the inventory file. Without a NAME argument, use the inventory's name and report it.
     """
     file = read_inventory(inventory) if inventory is not None else None
     is_typed = click.get_current_context().get_parameter_source("name") is not ParameterSource.DEFAULT
     typed = name if is_typed else ""
-    home, said = home_for(hanse_home(), typed, file, kind_meant())
+    home, said = home_for(hanse_home(), typed, file, current_kind())
     if said:
         progress.line(said)
     return home, file
@@ -176,7 +176,7 @@ def new_run(
         become_password=how.password or password_in_file(),
     )
     return Run(
-        spec=with_open_door(cluster.spec),
+        spec=with_reachable_bastion(cluster.spec),
         home=home,
         provider=machine_provider(home, cluster.record),
         access=access,

@@ -11,10 +11,10 @@ from inventory.model import ClusterSpec
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.apply import apply_cluster, plan_cluster
 from provisioner.actions.cluster.cloud import (
-    TRYING_ELSEWHERE,
-    elsewhere,
+    TRYING_FALLBACK,
     expected_cost,
     planned_network,
+    with_fallback_placement,
     with_ways_in,
 )
 from provisioner.actions.cluster.destroy import destroy_cluster
@@ -50,7 +50,7 @@ def show_plan(
     home: ClusterHome, options: ClusterOptions, progress: Progress, how: HowToReach, *, as_json: bool
 ) -> None:
     described = describe_options(home, options)
-    _heed_description(described.spec, progress, how)
+    _check_inventory(described.spec, progress, how)
     run = new_run(home, described, progress, how, _zone_keys(options))
     run = dataclasses.replace(run, operator_files=_operator_files(described.spec, options, progress))
     changes = (*run_to_end(planned_network(run, described.record)), *run_to_end(connected(run, plan_cluster(run))))
@@ -71,14 +71,14 @@ def show_plan(
     click.echo(f"{len(changes)} changes" if changes else f"Nothing to do: {home.kind} {home.name} is up to date.")
 
 
-def carry_out(
+def reconcile(
     home: ClusterHome, options: ClusterOptions, progress: Progress, how: HowToReach, *, merge: bool = False
 ) -> tuple[ClusterSpec, Sequence[Change]]:
     """Apply the needed changes and return the spec and the changes. With `merge`, also update the user's kubeconfig."""
     home.remove_remains()
     existed = home.path.exists()
     described = describe_options(home, options)
-    _heed_description(described.spec, progress, how)
+    _check_inventory(described.spec, progress, how)
     zone_keys = _zone_keys(options)
     operator_files = _operator_files(described.spec, options, progress)
     with home.lock():
@@ -91,12 +91,12 @@ def carry_out(
                 end_joining(home)
                 break
             except BaseException as failure:
-                if not existed and _made_nothing(home):
+                if not existed and _created_nothing(home):
                     home.remove()  # keep no state, so that the next run can use different options
-                found = elsewhere(home, described, failure)
+                found = with_fallback_placement(home, described, failure)
                 if found is None:
                     raise
-                progress.line(TRYING_ELSEWHERE)
+                progress.line(TRYING_FALLBACK)
                 described = found
         if merge:
             user_kubeconfigs.merge_login(home)
@@ -104,7 +104,7 @@ def carry_out(
     return described.spec, changes
 
 
-def _made_nothing(home: ClusterHome) -> bool:
+def _created_nothing(home: ClusterHome) -> bool:
     """
     Return whether no resource was created. A cloud cluster is recorded first, and each resource is journaled before it
     is created.
@@ -113,7 +113,7 @@ def _made_nothing(home: ClusterHome) -> bool:
     return record is None or (record.cloud is not None and not Journal(home.journal).entries())
 
 
-def _heed_description(spec: ClusterSpec, progress: Progress, how: HowToReach) -> None:
+def _check_inventory(spec: ClusterSpec, progress: Progress, how: HowToReach) -> None:
     """Print inventory warnings. Raise InventoryError for problems that would fail on every host."""
     found = run_offline_checks(spec, how.skipped)
     for warning in warnings_of(found):
@@ -158,7 +158,7 @@ def show_status(work: Work) -> None:
         raise click.exceptions.Exit(1)
 
 
-def take_away(
+def destroy(
     home: ClusterHome,
     progress: Progress,
     how: HowToReach,
@@ -190,10 +190,10 @@ def take_away(
     if as_json:
         print_json({"event": "destroyed", home.kind: home.name})
     else:
-        click.echo(f"{home.kind.capitalize()} {home.name} was destroyed.{_stays(home)}")
+        click.echo(f"{home.kind.capitalize()} {home.name} was destroyed.{_remaining_snapshots_note(home)}")
 
 
-def _stays(home: ClusterHome) -> str:
+def _remaining_snapshots_note(home: ClusterHome) -> str:
     """Describe the snapshots that remain after destroying a cluster, and how to use them."""
     if not home.has_snapshots():
         return ""

@@ -8,12 +8,12 @@ from pathlib import Path
 import click
 
 from inventory.model import HostSpec
-from provisioner.actions.cluster.cloud import TRYING_ELSEWHERE, elsewhere
+from provisioner.actions.cluster.cloud import TRYING_FALLBACK, with_fallback_placement
 from provisioner.actions.describe import DescribedCluster, hosts_named
 from provisioner.actions.nodes.add import add_nodes
 from provisioner.actions.nodes.begin_change import (
-    carry_out_change,
-    change_elsewhere,
+    change_with_fallback_placement,
+    execute_change,
     first_change,
     resumed_change,
     without,
@@ -24,7 +24,7 @@ from provisioner.actions.nodes.plan import check_addition, plan_addition, plan_r
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange
 from provisioner.actions.nodes.remove import remove_nodes
 from provisioner.actions.nodes.resize import with_new_hosts, with_replaced_hosts
-from provisioner.actions.pending_change import PendingChange, begun
+from provisioner.actions.pending_change import PendingChange, pending_change_of
 from provisioner.cli.frame import (
     ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
@@ -38,10 +38,10 @@ from provisioner.cli.frame import (
 from provisioner.cli.host_keys import accept_key
 from provisioner.cli.plans import DRY_RUN_PLAN, plan_is_wanted
 from provisioner.execution.actions import ActionPlan
-from provisioner.operations.node_volumes import data_to_give_up
+from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.require_dead import require_dead
 
-Wanted = Callable[[ActionPlan], bool]
+Approval = Callable[[ActionPlan], bool]
 
 NAME = click.argument("name")
 INVENTORY = click.option(
@@ -98,13 +98,13 @@ def add(
 ) -> None:
     """Add workers or masters. Adding masters reconfigures every host; adding workers changes no other host."""
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
-    command_line = _typed(
+    command_line = _command_line(
         "add", name, *(("--control-plane",) if control_plane else ()), count=count, inventory=inventory
     )
-    wanted = _wanted(digest, dry_run=dry_run, as_json=as_json)
+    wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
     with working_on(name, as_json, how) as work:
-        if pending := begun(work.home, command_line):
-            names = _go_on_adding_masters(work, pending, wanted)
+        if pending := pending_change_of(work.home, command_line):
+            names = _resume_adding_masters(work, pending, wanted)
         elif coming := joining(work.home, work.cluster.spec, command_line):
             names = _add_workers(work, work.cluster, coming, command_line, wanted)
         else:
@@ -141,10 +141,10 @@ def remove(
     Masters are removed two at a time, and leave etcd first.
     """
     how = HowToReach(False, sudo_password(ask_become_pass))
-    command_line = _typed("remove", name, *hosts)
+    command_line = _command_line("remove", name, *hosts)
     with working_on(name, as_json, how) as work:
         home, (spec, record) = work.home, work.cluster
-        if pending := begun(home, command_line):
+        if pending := pending_change_of(home, command_line):
             change, names = resumed_change(home, spec, "nodes remove", pending, dead=dead), list(pending.going)
         else:
             going = hosts_named(spec, hosts)
@@ -152,8 +152,8 @@ def remove(
             change, begins = first_change(home, spec, "nodes remove", left, (), going, dead=dead, command=command_line)
         run = work.run()
         if pending or change.concerns_masters:
-            wanted = _wanted(digest, dry_run=dry_run, as_json=as_json)
-            if not _carry_out(
+            wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
+            if not _execute_change(
                 work,
                 change,
                 pending or begins,
@@ -166,11 +166,11 @@ def remove(
         else:
             if dead:
                 work.finish(run, require_dead(run, going))
-            data = data_to_give_up(home.path / "admin.conf", names, wanted=delete_volumes)
+            data = claims_to_delete(home.path / "admin.conf", names, wanted=delete_volumes)
             plan = plan_removal(spec, going, dead=dead, data=work.finish(run, data))
             if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
                 return
-            work.finish(run, remove_nodes(run, going, left, plan, patience=drain_timeout))
+            work.finish(run, remove_nodes(run, going, left, plan, drain_timeout=drain_timeout))
         work.say(f"Removed {', '.join(names)} from cluster {name}.", cluster=name, removed=names)
 
 
@@ -202,10 +202,10 @@ def replace(
 ) -> None:
     """Replace running or dead hosts with new ones. Works for any master."""
     how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
-    command_line = _typed("replace", name, *hosts, inventory=inventory)
+    command_line = _command_line("replace", name, *hosts, inventory=inventory)
     with working_on(name, as_json, how) as work:
         home, spec = work.home, work.cluster.spec
-        pending = begun(home, command_line)
+        pending = pending_change_of(home, command_line)
         resumed = pending is not None
         if pending:
             change = resumed_change(home, spec, "nodes replace", pending, dead=dead)
@@ -215,31 +215,35 @@ def replace(
             change, pending = first_change(
                 home, spec, "nodes replace", after, new, going, dead=dead, command=command_line
             )
-        wanted = _wanted(digest, dry_run=dry_run, as_json=as_json)
-        if not _carry_out(work, change, pending, wanted, drain_timeout, delete_volumes=delete_volumes, resumed=resumed):
+        wanted = _approval(digest, dry_run=dry_run, as_json=as_json)
+        if not _execute_change(
+            work, change, pending, wanted, drain_timeout, delete_volumes=delete_volumes, resumed=resumed
+        ):
             return
         pairs = ", ".join(f"{old} with {new}" for new, old in zip(pending.coming, pending.going, strict=True))
         added, removed = list(pending.coming), list(pending.going)
         work.say(f"Replaced {pairs} in cluster {name}.", cluster=name, added=added, removed=removed)
 
 
-def _typed(verb: str, name: str, *words: str, count: int | None = None, inventory: Path | None = None) -> list[str]:
+def _command_line(
+    verb: str, name: str, *words: str, count: int | None = None, inventory: Path | None = None
+) -> list[str]:
     """Return the command line that repeats this command."""
     options = [f"--count={count}"] if count else []
     options += [f"--inventory={shlex.quote(str(inventory))}"] if inventory else []
     return ["provision", "nodes", verb, name, *words, *options]
 
 
-def _wanted(digest: str, *, dry_run: bool, as_json: bool) -> Wanted:
+def _approval(digest: str, *, dry_run: bool, as_json: bool) -> Approval:
     return functools.partial(plan_is_wanted, digest=digest, dry_run=dry_run, as_json=as_json)
 
 
-def _carry_out(
+def _execute_change(
     work: Work,
     change: ControlPlaneChange,
     pending: PendingChange,
-    wanted: Wanted,
-    patience: float = 300.0,
+    wanted: Approval,
+    drain_timeout: float = 300.0,
     *,
     delete_volumes: bool = False,
     resumed: bool,
@@ -250,31 +254,31 @@ def _carry_out(
     """
     while True:
         run = work.run()
-        doing = carry_out_change(
+        doing = execute_change(
             run,
             change,
             pending,
-            functools.partial(_is_wanted, wanted),
-            patience=patience,
+            functools.partial(_is_approved, wanted),
+            drain_timeout=drain_timeout,
             delete_volumes=delete_volumes,
             resumed=resumed,
         )
         try:
             return work.finish(run, doing) is not None
         except BaseException as failure:
-            found = change_elsewhere(work.home, pending, failure)
+            found = change_with_fallback_placement(work.home, pending, failure)
             if found is None:
                 raise
-        work.progress.line(TRYING_ELSEWHERE)
-        pending, resumed, wanted = found, True, _is_agreed
+        work.progress.line(TRYING_FALLBACK)
+        pending, resumed, wanted = found, True, _already_approved
         change = resumed_change(work.home, work.cluster.spec, change.verb, pending, dead=False)
 
 
-def _is_wanted(wanted: Wanted, plan: Plan) -> bool:
+def _is_approved(wanted: Approval, plan: Plan) -> bool:
     return wanted(plan.actions)
 
 
-def _is_agreed(_: ActionPlan) -> bool:
+def _already_approved(_: ActionPlan) -> bool:
     """Approve a plan that was already approved before the change started."""
     return True
 
@@ -284,7 +288,7 @@ def _add_new(
     cluster: DescribedCluster,
     new: Sequence[HostSpec],
     command_line: list[str],
-    wanted: Wanted,
+    wanted: Approval,
 ) -> list[str]:
     """
     Add hosts and return their names, or an empty list if the plan was not approved. `cluster` includes the new hosts.
@@ -295,13 +299,13 @@ def _add_new(
     )
     if not change.concerns_masters:
         return _add_workers(work, cluster, new, command_line, wanted)
-    done = _carry_out(work, change, begins, wanted, resumed=False)
+    done = _execute_change(work, change, begins, wanted, resumed=False)
     return [host.name for host in new] if done else []
 
 
-def _go_on_adding_masters(work: Work, pending: PendingChange, wanted: Wanted) -> list[str]:
+def _resume_adding_masters(work: Work, pending: PendingChange, wanted: Approval) -> list[str]:
     change = resumed_change(work.home, work.cluster.spec, "nodes add", pending, dead=False)
-    return list(pending.coming) if _carry_out(work, change, pending, wanted, resumed=True) else []
+    return list(pending.coming) if _execute_change(work, change, pending, wanted, resumed=True) else []
 
 
 def _add_workers(
@@ -309,7 +313,7 @@ def _add_workers(
     cluster: DescribedCluster,
     coming: Sequence[HostSpec],
     command_line: Sequence[str],
-    wanted: Wanted,
+    wanted: Approval,
 ) -> list[str]:
     names = [host.name for host in coming]
     if not wanted(plan_addition(cluster.spec, coming)):
@@ -320,10 +324,10 @@ def _add_workers(
         try:
             work.finish(run, add_nodes(run, hosts_named(cluster.spec, names), cluster.record))
         except BaseException as failure:
-            found = elsewhere(work.home, cluster, failure)
+            found = with_fallback_placement(work.home, cluster, failure)
             if found is None:
                 raise
-            work.progress.line(TRYING_ELSEWHERE)
+            work.progress.line(TRYING_FALLBACK)
             cluster = found
         else:
             end_joining(work.home)

@@ -2,10 +2,10 @@
 
 import click
 
-from provisioner.actions.secrets.rotate_key import look, plan_for, rotate_key as apply_rotation
+from provisioner.actions.secrets.rotate_key import plan_for, read_key_usage, rotate_key as apply_rotation
 from provisioner.cli.frame import ASK_BECOME_PASS, JSON, HowToReach, working_on
 from provisioner.cli.plans import DRY_RUN_PLAN, plan_is_wanted
-from provisioner.operations.sealed_values import SealedValues
+from provisioner.operations.secret_key_usage import KeyUsage
 from provisioner.phases.connect import connect_hosts
 from provisioner.phases.encryption_keys import read_keys
 from provisioner.run import Run
@@ -31,7 +31,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
         run = work.run()
         keys = [key.name for key in read_keys(work.home.pki)]
-        found = work.finish(run, _look(run, keys[0]))
+        found = work.finish(run, _count_secrets(run, keys[0]))
         counted = [f"{key}: {count} Secrets" for key, count in sorted(found.counts.items())]
         said = "\n".join([f"Keys: {', '.join(keys)}; the first one encrypts new data.", *counted])
         work.say(said, cluster=name, keys=keys, sealed=dict(found.counts))
@@ -39,9 +39,9 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
             raise click.exceptions.Exit(1)
 
 
-async def _look(run: Run, wanted: str) -> SealedValues:
+async def _count_secrets(run: Run, wanted: str) -> KeyUsage:
     await connect_hosts(run, run.spec.hosts, booting=False)
-    return await look(run, wanted)
+    return await read_key_usage(run, wanted)
 
 
 @secrets.command("rotate-key")

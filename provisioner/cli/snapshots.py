@@ -19,7 +19,7 @@ from provisioner.cli.frame import (
     JSON,
     HowToReach,
     Work,
-    kind_meant,
+    current_kind,
     print_json,
     working_on,
 )
@@ -61,7 +61,7 @@ KEEP = click.option(
 @ASK_BECOME_PASS
 def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     """Back up etcd to a verified, encrypted snapshot. It is stored on this machine, and in S3 if a bucket is given."""
-    bucket = bucket_at(s3_url, s3_endpoint, kind_meant())
+    bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
         taken = work.finish(run, take_snapshot(run, keep=keep))
@@ -84,7 +84,7 @@ def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool,
 @ASK_BECOME_PASS
 def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     """List the snapshots on this machine, on the hosts and in S3, oldest first."""
-    bucket = bucket_at(s3_url, s3_endpoint, kind_meant())
+    bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=verify) as work:
         run = with_etcd(work.run())
         if not verify:
@@ -120,7 +120,7 @@ def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, 
     Snapshots that are not collected are lost with the hosts. Each is decrypted to verify it. Meant to be run from a
     timer.
     """
-    bucket = bucket_at(s3_url, s3_endpoint, kind_meant())
+    bucket = bucket_at(s3_url, s3_endpoint, current_kind())
     with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
         done = work.finish(run, collect_snapshots(run, keep=keep, bucket=bucket))

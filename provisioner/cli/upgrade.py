@@ -93,7 +93,7 @@ def upgrade(
             temporary = release not in before
         elif not release and kept is not None:
             release = kept.going_to
-        with _standing_told(run):
+        with _report_state_on_interrupt(run):
             wanted = _upgrade(run, release, Way(batch, pause_after, back), digest, dry_run=dry_run, as_json=as_json)
             bundle, plan = work.finish(run, wanted)
         if temporary and (plan is None or not any(action.id == "pause" for action in plan)):
@@ -101,25 +101,25 @@ def upgrade(
         if plan is None:
             return
         if any(action.id == "pause" for action in plan):
-            work.say(_standing(run), release=bundle.digest, paused_after=pause_after)
+            work.say(_describe_state(run), release=bundle.digest, paused_after=pause_after)
             return
         said = f"{work.home.kind.capitalize()} {name} runs release {bundle.digest}."
         work.say(said if len(plan) else f"Nothing to do: {said}", release=bundle.digest)
 
 
 @contextlib.contextmanager
-def _standing_told(run: Run) -> Iterator[None]:
+def _report_state_on_interrupt(run: Run) -> Iterator[None]:
     """Print the state of the upgrade when the user presses Ctrl-C."""
     try:
         yield
     except (KeyboardInterrupt, asyncio.CancelledError):
         run.progress.end()
-        if said := _standing(run):
+        if said := _describe_state(run):
             click.echo(said, err=True)
         raise
 
 
-def _standing(run: Run) -> str:
+def _describe_state(run: Run) -> str:
     """Describe the last observed state of the upgrade, or return "" if none is in progress."""
     state = upgrade_state(
         run.home, read_kept(run.home), {host.name: run.facts_of(host).release for host in run.spec.hosts}

@@ -10,7 +10,7 @@ LIMIT = 200_000
 """Maximum characters of output per command. The end is kept, because it matters most in a log."""
 
 
-def said(argv: "list[str]") -> str:
+def command_output(argv: "list[str]") -> str:
     try:
         done = subprocess.run(argv, capture_output=True, timeout=20, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
@@ -21,7 +21,7 @@ def said(argv: "list[str]") -> str:
 
 def main() -> None:
     request = json.loads(sys.argv[1])
-    found = {title: said(argv) for title, argv in request["commands"].items()}
+    found = {title: command_output(argv) for title, argv in request["commands"].items()}
     print(json.dumps(found))  # noqa: T201 - the caller reads stdout
 
 

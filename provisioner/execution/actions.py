@@ -39,7 +39,7 @@ class Action:
         return f"{self.host}: {self.what}" if self.host else self.what
 
 
-class PlanFault(ValueError):
+class InvalidPlanError(ValueError):
     """The plan is invalid, which is a bug in the command that built it."""
 
 
@@ -59,9 +59,9 @@ class ActionPlan:
         seen: set[str] = set()
         for action in self.actions:
             if action.id in seen:
-                raise PlanFault(f"action {action.id} is planned twice")
+                raise InvalidPlanError(f"action {action.id} is planned twice")
             if missing := [need for need in action.after if need not in seen]:
-                raise PlanFault(f"action {action.id} needs {', '.join(missing)}, which is not an earlier action")
+                raise InvalidPlanError(f"action {action.id} needs {', '.join(missing)}, which is not an earlier action")
             seen.add(action.id)
 
     def __iter__(self) -> Iterator[Action]:

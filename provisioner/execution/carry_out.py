@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, ActionPlan
 from provisioner.execution.failpoints import reach
-from provisioner.execution.fan_out import HOSTS_AT_ONCE, despite_losses, raise_together
+from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS, despite_losses, raise_together
 from provisioner.execution.ledger import Entry, Ledger
 
 
@@ -25,7 +25,7 @@ Told = Callable[[Entry], Awaitable[None]]
 """A callback that receives each ledger entry during the run."""
 
 
-async def nobody(_: Entry) -> None:
+async def ignore_entry(_: Entry) -> None:
     """Ignore a ledger entry."""
 
 
@@ -34,7 +34,12 @@ class _NotReachedError(Exception):
 
 
 async def carry_out(
-    plan: ActionPlan, steps: Mapping[str, Step], ledger: Ledger, *, tell: Told = nobody, at_once: int = HOSTS_AT_ONCE
+    plan: ActionPlan,
+    steps: Mapping[str, Step],
+    ledger: Ledger,
+    *,
+    tell: Told = ignore_entry,
+    concurrency: int = MAX_CONCURRENT_HOSTS,
 ) -> tuple[Action, ...]:
     """
     Execute the plan and return the actions performed, excluding those whose postcondition already held.
@@ -51,7 +56,7 @@ async def carry_out(
     """
     if missing := [action.id for action in plan if action.id not in steps]:
         raise KeyError(f"no step for {', '.join(missing)}")
-    slots = asyncio.Semaphore(at_once)
+    slots = asyncio.Semaphore(concurrency)
     ends: dict[str, asyncio.Future[bool]] = {a.id: asyncio.get_running_loop().create_future() for a in plan}
 
     async def one(action: Action) -> bool:

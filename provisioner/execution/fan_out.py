@@ -12,10 +12,10 @@ from inventory.model import HostSpec
 from provisioner.errors import ConnectionLostError, ProvisionError
 from provisioner.execution.failpoints import reach
 
-HOSTS_AT_ONCE = 50
+MAX_CONCURRENT_HOSTS = 50
 """Higher concurrency only queues for this machine's CPUs and network."""
 
-LOSSES = 3
+MAX_CONNECTION_LOSSES = 3
 """Number of lost connections after which an operation is still retried."""
 
 ResultT = TypeVar("ResultT")
@@ -38,7 +38,7 @@ class SeveralHostsError(ProvisionError):
 
 
 async def for_each(
-    hosts: Sequence[HostSpec], do: Callable[[HostSpec], Awaitable[ResultT]], *, at_once: int = HOSTS_AT_ONCE
+    hosts: Sequence[HostSpec], do: Callable[[HostSpec], Awaitable[ResultT]], *, concurrency: int = MAX_CONCURRENT_HOSTS
 ) -> Mapping[str, ResultT]:
     """
     Run `do` on every host and return the results by host name.
@@ -46,7 +46,7 @@ async def for_each(
     Raises:
         ProvisionError: The single failure, or SeveralHostsError. Other exceptions propagate unchanged.
     """
-    slots = asyncio.Semaphore(at_once)
+    slots = asyncio.Semaphore(concurrency)
     step = getattr(do, "__qualname__", "")
 
     async def one(host: HostSpec) -> ResultT:
@@ -90,7 +90,7 @@ async def despite_losses(do: Callable[[], Awaitable[None]], done: Callable[[], A
 
     Raises ProvisionError, including when the connection is lost repeatedly.
     """
-    for _ in range(LOSSES):
+    for _ in range(MAX_CONNECTION_LOSSES):
         try:
             await do()
         except ProvisionError as error:

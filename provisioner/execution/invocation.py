@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import click
 from click.core import ParameterSource
 
-_OF_ONE_RUN = frozenset({"as_json", "digest", "dry_run", "sure"})
+_PER_RUN_PARAMETERS = frozenset({"as_json", "digest", "dry_run", "sure"})
 """Parameters that apply to a single run (output format, plan, confirmation) and are not repeated."""
 
 
@@ -18,7 +18,7 @@ def typed_command() -> str:
     given = [
         (parameter, context.params.get(parameter.name or ""))
         for parameter in context.command.params
-        if parameter.name not in _OF_ONE_RUN
+        if parameter.name not in _PER_RUN_PARAMETERS
         and context.get_parameter_source(parameter.name or "") is ParameterSource.COMMANDLINE
     ]
     arguments = [str(one) for parameter, value in given if isinstance(parameter, click.Argument) for one in _all(value)]

@@ -57,7 +57,7 @@ class Ledger:
     @contextlib.contextmanager
     def running(self, what: str) -> Iterator[None]:
         """Record the start and end of a run around the block. A run without an end entry was killed."""
-        self._make_room()
+        self._rotate_if_large()
         self.write("run-begun", what=what, why=self.operator, command=typed_command())
         try:
             yield
@@ -77,7 +77,7 @@ class Ledger:
         self._is_marked = True
         return entry
 
-    def _make_room(self) -> None:
+    def _rotate_if_large(self) -> None:
         if self.path.exists() and self.path.stat().st_size > KEPT_BYTES:
             self.path.replace(self.path.with_name(f"{self.path.name}.1"))
 

@@ -30,7 +30,7 @@ def choose_subnet(avoid: Iterable[str], chosen: Path = CHOSEN) -> str:
 
     The reservation lasts until this process exits. Raises ProvisionError if no subnet is free.
     """
-    with _kept(chosen) as others:
+    with _reservations(chosen) as others:
         taken = [ipaddress.ip_network(text) for text in (*avoid, *_routed(), *others)]
         for subnet in POOL.subnets(new_prefix=24):
             if not any(subnet.version == other.version and subnet.overlaps(other) for other in taken):
@@ -61,7 +61,7 @@ def require_unused(subnet: ipaddress.IPv4Network | ipaddress.IPv6Network) -> Non
 
 
 @contextlib.contextmanager
-def _kept(path: Path) -> Iterator[dict[str, tuple[int, float]]]:
+def _reservations(path: Path) -> Iterator[dict[str, tuple[int, float]]]:
     """Lock the file and yield the reservations of running processes. Additions are written back."""
     if not os.access(path.parent, os.W_OK):
         yield {}  # a user without write access cannot create machines and is only planning
@@ -74,13 +74,13 @@ def _kept(path: Path) -> Iterator[dict[str, tuple[int, float]]]:
             known = {str(subnet): (int(pid), float(began)) for subnet, (pid, began) in told.items()}
         except (ValueError, TypeError, AttributeError):
             known = {}  # truncated by a crash, so its processes have exited
-        alive = {subnet: process for subnet, process in known.items() if _lives(*process)}
+        alive = {subnet: process for subnet, process in known.items() if _is_running(*process)}
         yield alive
         file.truncate(0)
         file.write(json.dumps(alive))
 
 
-def _lives(pid: int, began: float) -> bool:
+def _is_running(pid: int, began: float) -> bool:
     try:
         return abs(psutil.Process(pid).create_time() - began) < 1
     except psutil.NoSuchProcess:

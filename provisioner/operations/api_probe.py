@@ -10,8 +10,8 @@ from cluster.net.server_verification import verifying_context
 from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
 
-READY_PATIENCE = 120.0  # seconds; startup takes a few, even when all services start on shared CPUs
-_ONE_TRY = aiohttp.ClientTimeout(total=3)
+READY_TIMEOUT = 120.0  # seconds; startup takes a few, even when all services start on shared CPUs
+_REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=3)
 
 
 def operator_tls(pki: Path) -> ssl.SSLContext:
@@ -25,7 +25,7 @@ async def readiness(url: str, tls: ssl.SSLContext) -> str:
     """Return "" if `url`/readyz succeeds, otherwise the error."""
     try:
         async with (
-            aiohttp.ClientSession(timeout=_ONE_TRY) as session,
+            aiohttp.ClientSession(timeout=_REQUEST_TIMEOUT) as session,
             session.get(f"{url}/readyz?verbose", ssl=tls) as response,
         ):
             text = await response.text()
@@ -38,9 +38,9 @@ async def readiness(url: str, tls: ssl.SSLContext) -> str:
 
 async def wait_ready(url: str, tls: ssl.SSLContext, host: str) -> None:
     """Wait until the apiserver is ready. On timeout, raises ProvisionError with the last response."""
-    if said := await still_pending(lambda: readiness(url, tls), READY_PATIENCE):
+    if said := await still_pending(lambda: readiness(url, tls), READY_TIMEOUT):
         raise ProvisionError(
-            f"the apiserver is not ready after {READY_PATIENCE:g} s",
+            f"the apiserver is not ready after {READY_TIMEOUT:g} s",
             why=said,
             next_step=f"Read `journalctl -u kube-apiserver` on the host; {url} must be reachable from this machine.",
             host=host,

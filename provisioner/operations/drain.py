@@ -16,7 +16,7 @@ from cluster.machinery.objects import Object, key_of
 from cluster.machinery.status_errors import Conflict, NotFound, TooManyRequests
 from provisioner.errors import ProvisionError
 
-_ASK_AGAIN = 0.5  # seconds
+_POLL_INTERVAL = 0.5  # seconds
 _MIRROR = "kubernetes.io/config.mirror"
 
 
@@ -35,10 +35,10 @@ async def cordon(client: ApiClient, node: str, *, unschedulable: bool = True) ->
 async def pods_to_evict(client: ApiClient, node: str) -> list[Object]:
     """Return the Pods that must be evicted before the Node is removed."""
     pods = (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]
-    return [pod for pod in pods if not stays(pod)]
+    return [pod for pod in pods if not is_skipped(pod)]
 
 
-def stays(pod: Object) -> bool:
+def is_skipped(pod: Object) -> bool:
     """Return whether draining skips the Pod: a DaemonSet Pod, a mirror Pod or a finished Pod. Pure."""
     metadata = pod["metadata"]
     if _MIRROR in (metadata.get("annotations") or {}):
@@ -62,7 +62,7 @@ async def counts_on(client: ApiClient, node: str) -> bool:
     """Return whether a Pod on the Node is still serving or blocks its replacement."""
     pods = (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]
     # A DaemonSet re-creates its Pod, which never becomes ready on a dead host.
-    return any(not pod["metadata"].get("deletionTimestamp") and (not stays(pod) or _is_ready(pod)) for pod in pods)
+    return any(not pod["metadata"].get("deletionTimestamp") and (not is_skipped(pod) or _is_ready(pod)) for pod in pods)
 
 
 def _is_ready(pod: Object) -> bool:
@@ -70,14 +70,14 @@ def _is_ready(pod: Object) -> bool:
     return any(condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions)
 
 
-async def drain(client: ApiClient, node: str, patience: float) -> None:
+async def drain(client: ApiClient, node: str, max_wait: float) -> None:
     """
     Evict Pods until none is left.
 
     Raises:
         ProvisionError: Pods remain after the timeout. The error lists them and what blocks them.
     """
-    end = time.monotonic() + patience
+    end = time.monotonic() + max_wait
     refused: dict[str, str] = {}
     while left := await pods_to_evict(client, node):
         refused = {}
@@ -85,8 +85,8 @@ async def drain(client: ApiClient, node: str, patience: float) -> None:
             if not pod["metadata"].get("deletionTimestamp") and (why := await _evict(client, pod)):
                 refused[str(key_of(pod))] = why
         if time.monotonic() > end:
-            raise _not_empty(node, left, refused, patience)
-        await asyncio.sleep(_ASK_AGAIN)
+            raise _not_empty(node, left, refused, max_wait)
+        await asyncio.sleep(_POLL_INTERVAL)
 
 
 async def _evict(client: ApiClient, pod: Object) -> str:
@@ -102,12 +102,12 @@ async def _evict(client: ApiClient, pod: Object) -> str:
     return ""
 
 
-def _not_empty(node: str, left: Sequence[Object], refused: dict[str, str], patience: float) -> ProvisionError:
+def _not_empty(node: str, left: Sequence[Object], refused: dict[str, str], max_wait: float) -> ProvisionError:
     names = [str(key_of(pod)) for pod in left]
     told = "; ".join(f"{name}: {refused.get(name, 'still terminating')}" for name in names[:5])
     more = f" and {len(names) - 5} more" if len(names) > 5 else ""
     return ProvisionError(
-        f"node {node} still has {len(names)} Pods after {patience:g} s",
+        f"node {node} still has {len(names)} Pods after {max_wait:g} s",
         why=told + more,
         next_step="Add capacity on other nodes or change their disruption budgets, then run again. Use "
         "--drain-timeout to wait longer.",

@@ -11,7 +11,7 @@ from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
 from provisioner.transports.base import CommandResult, Transport
 
-HEALTH_PATIENCE = 60.0  # seconds for a quorum to form; normally takes one or two
+HEALTH_TIMEOUT = 60.0  # seconds for a quorum to form; normally takes one or two
 _NEXT_START = "/run/hanse-etcd-start.env"
 
 
@@ -32,7 +32,7 @@ async def is_healthy(transport: Transport) -> bool:
     return (await etcdctl(transport, "endpoint", "health")).exit_code == 0
 
 
-async def takes_part(transport: Transport) -> bool:
+async def is_in_quorum(transport: Transport) -> bool:
     """Like `is_healthy`, but ignores a NOSPACE alarm, which does not affect reads."""
     return (await etcdctl(transport, "get", "hanse-asks-whether-there-is-a-quorum")).exit_code == 0
 
@@ -45,9 +45,9 @@ async def wait_healthy(transport: Transport) -> None:
         said = (result.stderr or result.stdout).strip()[-300:]
         return "" if result.exit_code == 0 else said or f"exit code {result.exit_code}"
 
-    if why := await still_pending(health_error, HEALTH_PATIENCE):
+    if why := await still_pending(health_error, HEALTH_TIMEOUT):
         raise ProvisionError(
-            f"etcd is not healthy after {HEALTH_PATIENCE:g} s",
+            f"etcd is not healthy after {HEALTH_TIMEOUT:g} s",
             why=why,
             next_step="Read `journalctl -u etcd` on the host; TCP 2380 must be open between members.",
             host=transport.host,

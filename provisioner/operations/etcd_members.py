@@ -17,9 +17,9 @@ from provisioner.operations import etcd
 from provisioner.operations.membership import Member
 from provisioner.transports.base import CommandResult, Transport
 
-CATCH_UP_PATIENCE = 300.0  # seconds for a learner to catch up; several gigabytes take minutes
-SETTLE_PATIENCE = 30.0  # seconds; etcd requires members to be connected for 5 s before adding another
-_ASK_AGAIN = 0.2  # seconds
+CATCH_UP_TIMEOUT = 300.0  # seconds for a learner to catch up; several gigabytes take minutes
+SETTLE_TIMEOUT = 30.0  # seconds; etcd requires members to be connected for 5 s before adding another
+_POLL_INTERVAL = 0.2  # seconds
 
 # Retryable etcd errors. Source: api/v3rpc/rpctypes/error.go.
 _NOT_YET = (
@@ -141,19 +141,21 @@ async def spoken_version(transport: Transport) -> str:
 async def add_learner(transport: Transport, host: HostSpec) -> None:
     """Add a non-voting member, which does not affect quorum even if it never starts. Raises ProvisionError."""
     argv = ["member", "add", host.name, "--learner", f"--peer-urls={peer_url(host)}"]
-    await _when_it_may(transport, argv, f"add {host.name}", SETTLE_PATIENCE, done="Peer URLs already exists")
+    await _etcdctl_with_retry(transport, argv, f"add {host.name}", SETTLE_TIMEOUT, done="Peer URLs already exists")
 
 
 async def promote(transport: Transport, member_id: str, name: str) -> None:
     """Promote a learner, waiting until it has caught up. Raises ProvisionError."""
     done = "can only promote a learner member"
-    await _when_it_may(transport, ["member", "promote", member_id], f"promote {name}", CATCH_UP_PATIENCE, done=done)
+    await _etcdctl_with_retry(
+        transport, ["member", "promote", member_id], f"promote {name}", CATCH_UP_TIMEOUT, done=done
+    )
 
 
 async def remove(transport: Transport, member_id: str, name: str) -> None:
     """Remove a member. Its process, if running, exits by itself. Raises ProvisionError."""
-    await _when_it_may(
-        transport, ["member", "remove", member_id], f"remove {name}", SETTLE_PATIENCE, done="member not found"
+    await _etcdctl_with_retry(
+        transport, ["member", "remove", member_id], f"remove {name}", SETTLE_TIMEOUT, done="member not found"
     )
 
 
@@ -165,9 +167,11 @@ async def move_leader(transport: Transport, quorum: Quorum, to: str) -> None:
         raise _failed(transport, f"transfer leadership to {to}", result)
 
 
-async def _when_it_may(transport: Transport, argv: Sequence[str], what: str, patience: float, *, done: str) -> None:
+async def _etcdctl_with_retry(
+    transport: Transport, argv: Sequence[str], what: str, max_wait: float, *, done: str
+) -> None:
     """Run etcdctl, retrying transient errors. `done` is the error message that means the change is already applied."""
-    deadline = asyncio.get_running_loop().time() + patience
+    deadline = asyncio.get_running_loop().time() + max_wait
     while True:
         result = await etcd.etcdctl(transport, "--command-timeout=10s", *argv)
         said = result.stderr + result.stdout
@@ -176,7 +180,7 @@ async def _when_it_may(transport: Transport, argv: Sequence[str], what: str, pat
             return
         if not not_yet or asyncio.get_running_loop().time() > deadline:
             raise _failed(transport, what, result)
-        await asyncio.sleep(_ASK_AGAIN)
+        await asyncio.sleep(_POLL_INTERVAL)
 
 
 def _failed(transport: Transport, what: str, result: CommandResult) -> ProvisionError:

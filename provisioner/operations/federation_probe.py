@@ -7,7 +7,7 @@ import dns.rcode
 
 from provisioner.transports.base import Transport
 
-_ONE_TRY = 2.0  # seconds
+_QUERY_TIMEOUT = 2.0  # seconds
 
 _HEALTH = """
 import ssl, sys, urllib.request
@@ -21,16 +21,16 @@ except OSError as error:
 """Runs on the host, because the controller manager listens only on loopback."""
 
 
-async def controller_manager_fault(transport: Transport) -> str:
+async def controller_manager_error(transport: Transport) -> str:
     """Return the controller manager's health error, if any."""
     result = await transport.run(["python3", "-I", "-"], stdin=_HEALTH.encode())
     return "" if result.exit_code == 0 else f"its controller manager does not respond: {result.stderr.strip()[-200:]}"
 
 
-async def name_server_fault(address: str, zone: str) -> str:
+async def name_server_error(address: str, zone: str) -> str:
     """Query the zone's name server from the operator's machine, and return the error, if any."""
     try:
-        answer = await dns.asyncquery.udp(dns.message.make_query(zone, "SOA"), address, timeout=_ONE_TRY)
+        answer = await dns.asyncquery.udp(dns.message.make_query(zone, "SOA"), address, timeout=_QUERY_TIMEOUT)
     except (dns.exception.DNSException, OSError) as error:
         return f"its name server does not respond: {str(error) or type(error).__name__}"
     if answer.rcode() != dns.rcode.NOERROR or not answer.answer:

@@ -14,7 +14,7 @@ UNIT = "etcd-snapshot"
 MISSED = 3
 """Intervals without any snapshot before a warning. Losing one of three members causes a gap of two."""
 
-_ASK = r"""
+_LIST_SCRIPT = r"""
 systemctl is-failed "$2.service" || true
 stat --format=%Y "/etc/systemd/system/$2.timer" 2>/dev/null || echo 0
 cd "$1" 2>/dev/null && find . -maxdepth 1 -type f -name '*.snapshot' -printf '%s %f\n' || true
@@ -39,7 +39,7 @@ class HostSnapshots(NamedTuple):
 
 async def read_host_snapshots(transport: Transport, cluster: str) -> HostSnapshots:
     """Read a host's snapshots with one command. Raises HostUnreachableError."""
-    result = await transport.run(["sh", "-c", _ASK, "sh", str(settings.SNAPSHOT_DIR), UNIT])
+    result = await transport.run(["sh", "-c", _LIST_SCRIPT, "sh", str(settings.SNAPSHOT_DIR), UNIT])
     return parse_host_snapshots(result.stdout, cluster)
 
 

@@ -12,7 +12,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from inventory.topology import MAX_ETCD_MEMBERS, even_quorum
+from inventory.topology import MAX_ETCD_MEMBERS, even_member_count_message
 from provisioner.errors import InventoryError, ProvisionError
 
 
@@ -60,7 +60,7 @@ def plan_membership(now: Sequence[Member], coming: Sequence[str], going: Collect
         InventoryError: The resulting member count is even, zero or too high.
         QuorumRefusalError: A step is unsafe.
     """
-    _check_end([member.name for member in now if member.voter], coming, going)
+    _check_final_count([member.name for member in now if member.voter], coming, going)
     learners = [one.name for one in now if not one.voter and one.name not in coming]
     voters = [one for one in now if one.voter and one.name in going]
     dead = [one.name for one in voters if not one.healthy]
@@ -73,12 +73,12 @@ def plan_membership(now: Sequence[Member], coming: Sequence[str], going: Collect
     steps += [MembershipStep(StepKind.REMOVE, name) for name in alive]
     members = tuple(now)
     for step in steps:
-        prove(members, step)
+        require_safe(members, step)
         members = after(members, step)
     return tuple(steps)
 
 
-def holds(members: Sequence[Member], step: MembershipStep) -> bool:
+def is_applied(members: Sequence[Member], step: MembershipStep) -> bool:
     """Return whether the step is already applied."""
     known = {member.name: member for member in members}
     found = known.get(step.member)
@@ -89,7 +89,7 @@ def holds(members: Sequence[Member], step: MembershipStep) -> bool:
 
 def after(members: Sequence[Member], step: MembershipStep) -> tuple[Member, ...]:
     """Return the members after the step."""
-    if holds(members, step):
+    if is_applied(members, step):
         return tuple(members)
     if step.kind is StepKind.ADD:
         return (*members, Member(step.member, voter=False))
@@ -99,9 +99,9 @@ def after(members: Sequence[Member], step: MembershipStep) -> tuple[Member, ...]
     return tuple(one for one in members if one.name != step.member)
 
 
-def prove(members: Sequence[Member], step: MembershipStep) -> None:
+def require_safe(members: Sequence[Member], step: MembershipStep) -> None:
     """Raise QuorumRefusalError if the step is unsafe now."""
-    if holds(members, step):
+    if is_applied(members, step):
         return
     voters = [one for one in members if one.voter]
     unhealthy = [one.name for one in voters if not one.healthy]
@@ -132,7 +132,7 @@ def _refusal(step: MembershipStep, why: str) -> QuorumRefusalError:
     )
 
 
-def _check_end(now: Sequence[str], coming: Sequence[str], going: Collection[str]) -> None:
+def _check_final_count(now: Sequence[str], coming: Sequence[str], going: Collection[str]) -> None:
     end = {*now, *coming} - set(going)
     if not end:
         raise InventoryError(
@@ -144,7 +144,7 @@ def _check_end(now: Sequence[str], coming: Sequence[str], going: Collection[str]
         one = "two masters, or none" if coming else "two masters, or replace one with `provision nodes replace`"
         raise InventoryError(
             f"etcd would have {len(end)} members",
-            why=even_quorum(len(end)),
+            why=even_member_count_message(len(end)),
             next_step=f"{'Add' if coming else 'Remove'} {one}.",
         )
     if len(end) > MAX_ETCD_MEMBERS:

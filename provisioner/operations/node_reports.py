@@ -8,10 +8,10 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 
 NAMESPACE = "kube-node-lease"
-PATIENCE = 15.0  # seconds; kubelets renew their Lease every ten
+LEASE_TIMEOUT = 15.0  # seconds; kubelets renew their Lease every ten
 
 
-async def still_reporting(client: ApiClient, names: Collection[str], patience: float = PATIENCE) -> set[str]:
+async def still_reporting(client: ApiClient, names: Collection[str], max_wait: float = LEASE_TIMEOUT) -> set[str]:
     """
     Return the named Nodes that are Ready and renew their Lease during the wait. Raises ApiError.
 
@@ -21,7 +21,7 @@ async def still_reporting(client: ApiClient, names: Collection[str], patience: f
     waiting &= set(names)
     before = await _renewals(client) if waiting else {}
     found: set[str] = set()
-    end = asyncio.get_running_loop().time() + patience
+    end = asyncio.get_running_loop().time() + max_wait
     while waiting and asyncio.get_running_loop().time() < end:
         await asyncio.sleep(0.5)
         now = await _renewals(client)

@@ -24,7 +24,7 @@ HOSTNAME = "kubernetes.io/hostname"
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class DataHolder:
     """An object that holds data: a claim, or a retained volume whose claim was deleted."""
 
     resource: Resource
@@ -37,14 +37,14 @@ class Kept:
 
 def data_on(
     going: Collection[str], nodes: Iterable[Object], volumes: Iterable[Object], claims: Iterable[Object]
-) -> dict[str, list[Kept]]:
+) -> dict[str, list[DataHolder]]:
     """Return the objects that lose their data with each removed host, by host name. Pure."""
     labels = {name: {HOSTNAME: name} for name in going}  # a Node may be deleted already
     labels |= {node["metadata"]["name"]: node["metadata"].get("labels") or {} for node in nodes}
     known = {claim["metadata"]["uid"]: claim for claim in claims}
-    found: dict[str, list[Kept]] = {}
+    found: dict[str, list[DataHolder]] = {}
     for volume in volumes:
-        if (kept := _kept_by(volume, known)) is None:
+        if (kept := _data_holder(volume, known)) is None:
             continue
         reaching = [name for name, those in labels.items() if volume_reaches_node(volume, those)]
         if reaching and set(reaching) <= set(going):
@@ -52,22 +52,22 @@ def data_on(
     return found
 
 
-def _kept_by(volume: Object, claims: Mapping[str, Object]) -> Kept | None:
+def _data_holder(volume: Object, claims: Mapping[str, Object]) -> DataHolder | None:
     """Return the object that holds a volume's data, or None if it has no data or is already being deleted."""
     holder, policy = volume["spec"].get("claimRef") or {}, volume["spec"].get("persistentVolumeReclaimPolicy")
     claim = claims.get(holder.get("uid") or "")
     if claim is not None:
-        return None if _is_going(claim) else Kept(CLAIMS, key_of(claim), claim["metadata"]["uid"])
-    if not holder.get("uid") or policy == "Delete" or _is_going(volume):
+        return None if _is_terminating(claim) else DataHolder(CLAIMS, key_of(claim), claim["metadata"]["uid"])
+    if not holder.get("uid") or policy == "Delete" or _is_terminating(volume):
         return None
-    return Kept(VOLUMES, key_of(volume), volume["metadata"]["uid"])
+    return DataHolder(VOLUMES, key_of(volume), volume["metadata"]["uid"])
 
 
-def _is_going(obj: Object) -> bool:
+def _is_terminating(obj: Object) -> bool:
     return bool(obj["metadata"].get("deletionTimestamp"))
 
 
-async def find_data(client: ApiClient, going: Collection[str]) -> dict[str, list[Kept]]:
+async def find_data(client: ApiClient, going: Collection[str]) -> dict[str, list[DataHolder]]:
     """Apply `data_on` to the current cluster. Raises ApiError."""
     volumes = (await client.list(VOLUMES)).get("items") or ()
     bound = [volume for volume in volumes if volume["spec"].get("nodeAffinity") and volume["spec"].get("claimRef")]
@@ -77,7 +77,7 @@ async def find_data(client: ApiClient, going: Collection[str]) -> dict[str, list
     return data_on(going, nodes.get("items") or (), bound, claims.get("items") or ())
 
 
-async def give_up_data(client: ApiClient, kept: Sequence[Kept]) -> None:
+async def delete_data(client: ApiClient, kept: Sequence[DataHolder]) -> None:
     """Delete the objects. Each is removed once no Pod uses it."""
     for one in kept:
         with contextlib.suppress(NotFound, Conflict):  # already deleted, or replaced by an object with the same name
@@ -85,7 +85,7 @@ async def give_up_data(client: ApiClient, kept: Sequence[Kept]) -> None:
             await client.delete(one.resource, one.key.name, namespace=one.key.namespace, options=options)
 
 
-async def data_to_give_up(kubeconfig: Path, going: Collection[str], *, wanted: bool) -> Mapping[str, Sequence[str]]:
+async def claims_to_delete(kubeconfig: Path, going: Collection[str], *, wanted: bool) -> Mapping[str, Sequence[str]]:
     """
     Return the names of the claims whose data is lost with these hosts, by host.
 

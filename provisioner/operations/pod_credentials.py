@@ -53,7 +53,7 @@ async def read_pod_credentials(transport: Transport) -> list[PodCredentials]:
     return [PodCredentials(one["pod"], one["ca"], one["kid"]) for one in told]
 
 
-def behind(found: Collection[PodCredentials], running: Collection[str], authorities: str) -> list[str]:
+def with_outdated_bundle(found: Collection[PodCredentials], running: Collection[str], authorities: str) -> list[str]:
     """Return the UIDs of running Pods that do not have this CA bundle yet. Pure."""
     return sorted({one.pod for one in found if one.pod in running and one.authorities != authorities})
 

@@ -9,7 +9,7 @@ import aiohttp
 from cluster.net.connection_errors import why
 
 PATH = "/prometheus"
-_PATIENCE = aiohttp.ClientTimeout(total=5)
+_REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ async def monitoring(api: str, tls: ssl.SSLContext) -> Monitoring:
 async def _get(url: str, tls: ssl.SSLContext) -> tuple[str, str]:
     """Return (error, response body)."""
     try:
-        async with aiohttp.ClientSession(timeout=_PATIENCE) as session, session.get(url, ssl=tls) as response:
+        async with aiohttp.ClientSession(timeout=_REQUEST_TIMEOUT) as session, session.get(url, ssl=tls) as response:
             text = await response.text()
             return ("", text) if response.status == 200 else (f"HTTP {response.status}: {text.strip()[:300]}", "")
     except (aiohttp.ClientError, TimeoutError, OSError) as error:

@@ -25,14 +25,14 @@ async def scratch_etcd(
     await stop_units(transport, (UNIT,))
     try:
         await etcd.must(transport, ["chown", "-R", "hanse-etcd:", folder], "change the owner of the data")
-        await etcd.must(transport, _starting(folder, quota_bytes, flags), "open the data", once=True)
+        await etcd.must(transport, _start_command(folder, quota_bytes, flags), "open the data", once=True)
         yield ENDPOINT
     finally:
         await stop_units(transport, (UNIT,))
         await transport.run(["rm", "-rf", folder])
 
 
-def _starting(folder: str, quota_bytes: int, flags: Sequence[str]) -> list[str]:
+def _start_command(folder: str, quota_bytes: int, flags: Sequence[str]) -> list[str]:
     """Return the command that starts etcd and waits until it is ready."""
     pki = settings.ETCD_PKI_DIR
     return [

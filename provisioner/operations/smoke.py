@@ -11,7 +11,7 @@ from provisioner.errors import ProvisionError
 from provisioner.polling import still_pending
 
 NAMESPACE = "kube-system"
-PATIENCE = 60.0  # seconds; it takes one or two
+START_TIMEOUT = 60.0  # seconds; it takes one or two
 _IMAGE = "hanse.local/web:1"
 
 
@@ -27,10 +27,10 @@ async def run_pod(client: ApiClient, node: str) -> None:
         return "" if pod.get("status", {}).get("phase") == "Running" else _why(pod)
 
     try:
-        if why := await still_pending(pending_reason, PATIENCE):
+        if why := await still_pending(pending_reason, START_TIMEOUT):
             raise ProvisionError(
                 f"node {node} cannot run a Pod",
-                why=f"after {PATIENCE:g} s: {why}",
+                why=f"after {START_TIMEOUT:g} s: {why}",
                 next_step="Read `journalctl -u kubelet -u containerd` on the host.",
                 host=node,
             )

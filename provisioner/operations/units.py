@@ -46,7 +46,7 @@ async def stop_units(transport: Transport, units: Sequence[str]) -> None:
     await _stop(transport, units)
 
 
-async def end_unit(transport: Transport, unit: str) -> None:
+async def kill_unit(transport: Transport, unit: str) -> None:
     """Kill a unit that is safe to stop without a graceful shutdown."""
     await transport.run(["systemctl", "stop", "--no-block", f"{unit}.service"])
     await transport.run(["systemctl", "kill", "--signal=KILL", f"{unit}.service"])
@@ -72,13 +72,13 @@ async def _systemctl(transport: Transport, verb: str, units: Sequence[str]) -> N
     )
     raise ProvisionError(
         f"cannot {verb} {', '.join(named)}",
-        why=_last_words(log.stdout) or result.stderr.strip(),
+        why=_last_log_lines(log.stdout) or result.stderr.strip(),
         next_step=f"Read `journalctl -u {named[0]}` on the host, correct the cause, then run again.",
         host=transport.host,
     )
 
 
-def _last_words(log: str) -> str:
+def _last_log_lines(log: str) -> str:
     """Return the services' last log lines, without systemd's own messages."""
     lines = [line.strip() for line in log.splitlines() if line.strip() and ".service" not in line]
     return " / ".join(lines[-3:])

@@ -69,7 +69,7 @@ def write_progress(pki: Path, progress: Progress) -> None:
     write_stored(pki / FOLDER / "stage.json", CHANGE, asdict(progress))
 
 
-def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, anew: bool = False) -> None:
+def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, new_rotation: bool = False) -> None:
     """
     Atomically create a new generation of CAs, without changing the active ones.
 
@@ -80,7 +80,7 @@ def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, anew: bool = False)
         new_rotation: Start over from a rotation at stage DROP, whose new generation becomes the old one. The accepted
     tokens do not change until this rotation retires them.
     """
-    if (pki / FOLDER).exists() and not anew:
+    if (pki / FOLDER).exists() and not new_rotation:
         return
     shutil.rmtree(pki / f".{FOLDER}.former", ignore_errors=True)
     folder = Path(tempfile.mkdtemp(dir=pki, prefix=f".{FOLDER}."))
@@ -95,7 +95,7 @@ def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, anew: bool = False)
         write_atomically(folder / "new" / service_account_key.PRIVATE_FILE, private, mode=0o600)
         write_atomically(folder / "new" / service_account_key.PUBLIC_FILE, public, mode=0o644)
         write_stored(folder / "stage.json", CHANGE, asdict(Progress(Stage.START, whole=False)))
-        if anew:  # if interrupted here, no rotation exists and the active files are intact
+        if new_rotation:  # if interrupted here, no rotation exists and the active files are intact
             os.rename(pki / FOLDER, pki / f".{FOLDER}.former")
         os.rename(folder, pki / FOLDER)
         shutil.rmtree(pki / f".{FOLDER}.former", ignore_errors=True)
@@ -107,13 +107,13 @@ def begin(spec: ClusterSpec, pki: Path, now: dt.datetime, *, anew: bool = False)
 def settle(pki: Path, stage: Stage) -> None:
     """Update the files in pki/ for the stage. If interrupted, calling it again completes the update."""
     for name in sorted(_names(), key=lambda name: name.endswith((".key",))):
-        content = in_force(pki, name, stage)
+        content = content_at_stage(pki, name, stage)
         if (pki / name).read_bytes() != content:
             write_atomically(pki / name, content, mode=0o600 if name.endswith(".key") else 0o644)
 
 
 def is_settled(pki: Path, stage: Stage) -> bool:
-    return all((pki / name).read_bytes() == in_force(pki, name, stage) for name in _names())
+    return all((pki / name).read_bytes() == content_at_stage(pki, name, stage) for name in _names())
 
 
 def end(pki: Path) -> None:
@@ -126,7 +126,7 @@ def generation(pki: Path, which: str, name: str) -> bytes:
     return (pki / FOLDER / which / name).read_bytes()
 
 
-def in_force(pki: Path, name: str, stage: Stage) -> bytes:
+def content_at_stage(pki: Path, name: str, stage: Stage) -> bytes:
     """Return the content of a file at the given stage."""
     old, new = generation(pki, "old", name), generation(pki, "new", name)
     if name.endswith(".key"):

@@ -24,7 +24,7 @@ _KEY_BYTES = 32
 
 
 @dataclass(frozen=True, slots=True)
-class SealingKey:
+class EncryptionKey:
     name: str
     secret: str = field(repr=False)
     """base64 of 32 bytes."""
@@ -35,7 +35,7 @@ class SealingKey:
         return int(found[1]) if found else 0
 
 
-def parse_keys(content: bytes, path: str) -> tuple[SealingKey, ...]:
+def parse_keys(content: bytes, path: str) -> tuple[EncryptionKey, ...]:
     """
     Return the keys in order; the first encrypts.
 
@@ -49,7 +49,7 @@ def parse_keys(content: bytes, path: str) -> tuple[SealingKey, ...]:
     try:
         [entry] = yaml.safe_load(content)["resources"]
         first, last = entry["providers"]
-        keys = tuple(SealingKey(str(one["name"]), str(one["secret"])) for one in first["secretbox"]["keys"])
+        keys = tuple(EncryptionKey(str(one["name"]), str(one["secret"])) for one in first["secretbox"]["keys"])
         is_managed = entry["resources"] == ["secrets"] and last == {"identity": {}} and bool(keys)
     except (yaml.YAMLError, ValueError, KeyError, TypeError):
         is_managed, keys = False, ()
@@ -67,23 +67,23 @@ def newer_name(names: Sequence[str]) -> str:
     return f"key{max(int(found[1]) for name in names if (found := _NAME.fullmatch(name))) + 1}"
 
 
-def make_key(name: str) -> SealingKey:
-    return SealingKey(name, base64.b64encode(secrets.token_bytes(_KEY_BYTES)).decode())
+def make_key(name: str) -> EncryptionKey:
+    return EncryptionKey(name, base64.b64encode(secrets.token_bytes(_KEY_BYTES)).decode())
 
 
-def first(keys: Sequence[SealingKey], name: str) -> tuple[SealingKey, ...]:
+def first(keys: Sequence[EncryptionKey], name: str) -> tuple[EncryptionKey, ...]:
     """Return the keys with the named one first. Raises KeyError."""
     return (named(keys, name), *(key for key in keys if key.name != name))
 
 
-def named(keys: Sequence[SealingKey], name: str) -> SealingKey:
+def named(keys: Sequence[EncryptionKey], name: str) -> EncryptionKey:
     found = next((key for key in keys if key.name == name), None)
     if found is None:
         raise KeyError(name)
     return found
 
 
-def read_keys(pki: Path) -> tuple[SealingKey, ...]:
+def read_keys(pki: Path) -> tuple[EncryptionKey, ...]:
     """Read the keys. Raises ProvisionError."""
     path = pki / encryption_config.FILE
     try:
@@ -96,7 +96,7 @@ def read_keys(pki: Path) -> tuple[SealingKey, ...]:
         ) from error
 
 
-def keys_in_force(pki: Path) -> tuple[SealingKey, ...]:
+def active_keys(pki: Path) -> tuple[EncryptionKey, ...]:
     """Return the keys, or nothing if the file is missing or managed manually."""
     try:
         return read_keys(pki)
@@ -104,7 +104,7 @@ def keys_in_force(pki: Path) -> tuple[SealingKey, ...]:
         return ()
 
 
-def write_keys(pki: Path, keys: Sequence[SealingKey]) -> None:
+def write_keys(pki: Path, keys: Sequence[EncryptionKey]) -> None:
     """Write the keys atomically."""
     content = encryption_config.render([(key.name, key.secret) for key in keys])
     write_atomically(pki / encryption_config.FILE, content, mode=0o600)
@@ -114,13 +114,13 @@ def retired_names(pki: Path) -> list[str]:
     return [name for name, _ in _read_retired(pki)]
 
 
-def with_retired(pki: Path, keys: Sequence[SealingKey]) -> tuple[SealingKey, ...]:
+def with_retired(pki: Path, keys: Sequence[EncryptionKey]) -> tuple[EncryptionKey, ...]:
     """Return the keys followed by the retired keys."""
     names = {key.name for key in keys}
-    return (*keys, *(SealingKey(name, secret) for name, secret in _read_retired(pki) if name not in names))
+    return (*keys, *(EncryptionKey(name, secret) for name, secret in _read_retired(pki) if name not in names))
 
 
-def retire(pki: Path, keys: Sequence[SealingKey]) -> None:
+def retire(pki: Path, keys: Sequence[EncryptionKey]) -> None:
     """Record keys as retired. Call this before removing them, so that none is lost."""
     known = dict(_read_retired(pki)) | {key.name: key.secret for key in keys}
     content = yaml.safe_dump({"keys": [{"name": name, "secret": secret} for name, secret in known.items()]})

@@ -11,7 +11,7 @@ from provisioner.phases.join_nodes import not_ready
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
-READY_PATIENCE = 60.0  # seconds
+READY_TIMEOUT = 60.0  # seconds
 
 
 async def wait_serving(run: Run, client: ApiClient, host: HostSpec) -> None:
@@ -44,12 +44,12 @@ async def _wait_federation(run: Run, host: HostSpec) -> None:
     zone = run.spec.federation.zone if run.spec.federation else ""
 
     async def pending_reason() -> str:
-        said = await federation_probe.controller_manager_fault(run.transport(host))
-        return said or await federation_probe.name_server_fault(host.address, zone)
+        said = await federation_probe.controller_manager_error(run.transport(host))
+        return said or await federation_probe.name_server_error(host.address, zone)
 
-    if why := await still_pending(pending_reason, READY_PATIENCE):
+    if why := await still_pending(pending_reason, READY_TIMEOUT):
         raise ProvisionError(
-            f"the federation's services on this host are not ready after {READY_PATIENCE:g} s",
+            f"the federation's services on this host are not ready after {READY_TIMEOUT:g} s",
             why=why,
             next_step="Read `journalctl -u federation-controller-manager -u federation-dns` on the host.",
             host=host.name,
@@ -65,9 +65,9 @@ async def _wait_node(run: Run, client: ApiClient, host: HostSpec) -> None:
         except ApiError as error:
             return str(error)
 
-    if why := await still_pending(pending_reason, READY_PATIENCE):
+    if why := await still_pending(pending_reason, READY_TIMEOUT):
         raise ProvisionError(
-            f"node {host.name} is not Ready after {READY_PATIENCE:g} s",
+            f"node {host.name} is not Ready after {READY_TIMEOUT:g} s",
             why=why,
             next_step="Read `journalctl -u kubelet` on the host.",
             host=host.name,

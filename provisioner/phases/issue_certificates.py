@@ -18,7 +18,7 @@ from cluster.process.atomic_file import write_atomically
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.errors import ProvisionError
 from provisioner.phases.revoke_certificates import LIST, ensure_revocations, revocations_pending
-from provisioner.phases.served_certificates import forget_shown, in_use
+from provisioner.phases.served_certificates import forget_served_certificate, in_use
 from provisioner.phases.zone_keys import kept_zone_keys
 from provisioner.snapshots.keys import PUBLIC_FILE, ensure_keys, keys_pending
 
@@ -83,7 +83,7 @@ def issue_certificates(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
         write_atomically(stem.with_name(f"{stem.name}.key"), pair.key_pem, mode=0o600)
         write_atomically(stem.with_name(f"{stem.name}.crt"), pair.certificate_pem, mode=0o644)
         if host:
-            forget_shown(pki, host.name, f"{entry.path}.crt")
+            forget_served_certificate(pki, host.name, f"{entry.path}.crt")
         issued += 1
     return issued
 

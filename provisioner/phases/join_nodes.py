@@ -27,7 +27,7 @@ PROXY_UNIT = "kube-proxy"
 INGRESS_KEEPER = "cluster-ingress"
 INGRESS_FOLDERS = ("/var/lib/hanse/ingress", "/run/hanse-ingress")
 """HAProxy's socket and configurations, which contain the certificates and keys of Ingresses."""
-READY_PATIENCE = 120.0  # seconds from the kubelet's start; it takes a few
+READY_TIMEOUT = 120.0  # seconds from the kubelet's start; it takes a few
 SERVICES = (*NODE_UNITS, *INGRESS_UNITS, BGP_UNIT, NODE_EXPORTER_UNIT)
 """The node services, started where they apply. The log shipper starts after them."""
 
@@ -85,7 +85,7 @@ async def _forget_ingress(transport: Transport) -> None:
     await transport.run(["rm", "-rf", *INGRESS_FOLDERS])
 
 
-async def delete_outlived(client: ApiClient, provider_ids: Mapping[str, str]) -> list[str]:
+async def delete_replaced_nodes(client: ApiClient, provider_ids: Mapping[str, str]) -> list[str]:
     """
     Delete Nodes of cloud machines that were replaced under the same name. The kubelets register again.
 
@@ -114,9 +114,9 @@ async def wait_nodes_ready(client: ApiClient, spec: ClusterSpec) -> None:
             return f"API error: {error}"
         return "; ".join(f"{name}: {reason}" for name, reason in not_ready(spec, nodes["items"]).items())
 
-    if why := await still_pending(pending_reasons, READY_PATIENCE):
+    if why := await still_pending(pending_reasons, READY_TIMEOUT):
         raise ProvisionError(
-            f"not every node is Ready after {READY_PATIENCE:g} s",
+            f"not every node is Ready after {READY_TIMEOUT:g} s",
             why=why,
             next_step="Read `journalctl -u kubelet -u kube-proxy` on these hosts, then run again.",
         )

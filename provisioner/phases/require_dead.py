@@ -14,7 +14,7 @@ from provisioner.run import Run
 from provisioner.transports.login import AuthenticationFailedError, HostKeyError, NoLoginError
 from provisioner.transports.ssh import connect
 
-MOVES_FIRST = (
+DEAD_OPTION_ADVICE = (
     "Without it, Pods are evicted first. If a host is too unhealthy for that, power it off and run this again."
 )
 MADE_ANEW = (
@@ -23,7 +23,9 @@ MADE_ANEW = (
 )
 
 
-async def require_dead(run: Run, hosts: Sequence[HostSpec], *, option: str = "--dead", cure: str = MOVES_FIRST) -> None:
+async def require_dead(
+    run: Run, hosts: Sequence[HostSpec], *, option: str = "--dead", cure: str = DEAD_OPTION_ADVICE
+) -> None:
     """
     Require that none of the hosts responds.
 
@@ -37,7 +39,7 @@ async def require_dead(run: Run, hosts: Sequence[HostSpec], *, option: str = "--
         InventoryError: A host responds in any way, or its kubelet still reports to the API.
         HostUnreachableError: A key or bastion problem prevents contacting a host.
     """
-    said = await answers(run, hosts)
+    said = await login_responses(run, hosts)
     silent = [name for name in said if not said[name]]
     said |= dict.fromkeys(
         await _reporting(run, silent), "it does not respond to SSH, but its kubelet reports to the API"
@@ -50,7 +52,7 @@ async def require_dead(run: Run, hosts: Sequence[HostSpec], *, option: str = "--
         )
 
 
-async def answers(run: Run, hosts: Sequence[HostSpec]) -> dict[str, str]:
+async def login_responses(run: Run, hosts: Sequence[HostSpec]) -> dict[str, str]:
     """
     Try to log in to each host and return its response by name, or "" if there is none. Skips stopped machines.
 
@@ -59,7 +61,7 @@ async def answers(run: Run, hosts: Sequence[HostSpec]) -> dict[str, str]:
     if run.spec.provider.makes_machines:  # the provider knows the machines' state
         states = await asyncio.to_thread(run.provider.observe, hosts)
         hosts = [host for host in hosts if states[host.name] is MachineState.RUNNING]
-    return dict(await for_each(hosts, lambda host: _answer(run, host)))
+    return dict(await for_each(hosts, lambda host: _login_response(run, host)))
 
 
 async def _reporting(run: Run, names: Sequence[str]) -> set[str]:
@@ -74,7 +76,7 @@ async def _reporting(run: Run, names: Sequence[str]) -> set[str]:
             return set()
 
 
-async def _answer(run: Run, host: HostSpec) -> str:
+async def _login_response(run: Run, host: HostSpec) -> str:
     """Try to log in to a host and describe its response, or return "" if there is none."""
     try:
         await (await connect(host, run.access)).close()

@@ -33,7 +33,7 @@ def remember_shown(pki: Path, host: str, told: Mapping[str, str]) -> None:
     _write(folder, found)
 
 
-def forget_shown(pki: Path, host: str, name: str) -> None:
+def forget_served_certificate(pki: Path, host: str, name: str) -> None:
     """Drop one certificate from the record because it will be replaced. `name` is relative to the host's directory."""
     folder = pki / "hosts" / host
     _write(folder, {path: pem for path, pem in _read(folder).items() if path != name})

@@ -40,7 +40,7 @@ async def start_etcd(run: Run) -> None:
             await start_units(transport, UNITS)
         await etcd.wait_healthy(transport)
 
-    await for_each(idle, start, at_once=max(len(idle), 1))
+    await for_each(idle, start, concurrency=max(len(idle), 1))
     _remember_quorum(run)
     for host in members:
         if units_to_restart(host, run.facts_of(host), UNITS):

@@ -15,7 +15,7 @@ from provisioner.plan import units_to_restart, units_to_start, units_to_stop
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
-READY_PATIENCE = 60.0  # seconds; Prometheus loads its stored data first
+READY_TIMEOUT = 60.0  # seconds; Prometheus loads its stored data first
 
 
 def require_prometheus(run: Run, release: str) -> None:
@@ -55,16 +55,16 @@ async def start_monitoring(run: Run) -> None:
             await start_units(transport, (PROMETHEUS_UNIT,))
         else:
             return
-        await _wait_answer(run, host)
+        await _wait_ready(run, host)
 
     await for_each(run.spec.hosts, one)
 
 
-async def _wait_answer(run: Run, host: HostSpec) -> None:
+async def _wait_ready(run: Run, host: HostSpec) -> None:
     tls = operator_tls(run.home.pki)
-    if why := await still_pending(lambda: readiness(host.api_url, tls), READY_PATIENCE):
+    if why := await still_pending(lambda: readiness(host.api_url, tls), READY_TIMEOUT):
         raise ProvisionError(
-            f"Prometheus does not respond after {READY_PATIENCE:g} s",
+            f"Prometheus does not respond after {READY_TIMEOUT:g} s",
             why=why,
             next_step=f"Read `journalctl -u {PROMETHEUS_UNIT}` on the host, then run again.",
             host=host.name,

@@ -8,9 +8,9 @@ import html
 from collections.abc import Sequence
 
 from provisioner.diagnosis.redact import redacted
-from provisioner.report.runs import Recorded, Step
+from provisioner.report.runs import RecordedRun, Step
 
-_LEAST = 0.4  # minimum width of a step, in percent of the timeline
+_MIN_BAR_WIDTH = 0.4  # minimum width of a step, in percent of the timeline
 _HEAD = """<!doctype html>
 <html lang="en"><head><meta charset="utf-8">
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
@@ -35,7 +35,7 @@ td:first-child, td:nth-child(4) {{ white-space: nowrap; }}
 """
 
 
-def render(cluster: str, runs: Sequence[Recorded]) -> str:
+def render(cluster: str, runs: Sequence[RecordedRun]) -> str:
     """Render the page, newest run first."""
     title = f"Runs of {cluster}"
     parts = [_HEAD.format(title=_text(title)), f"<h1>{_text(title)}</h1>\n"]
@@ -45,7 +45,7 @@ def render(cluster: str, runs: Sequence[Recorded]) -> str:
     return "".join([*parts, "</body></html>\n"])
 
 
-def _run(run: Recorded) -> str:
+def _run(run: RecordedRun) -> str:
     seconds = (run.ended - run.began).total_seconds()
     facts = [
         ("Started", f"{run.began:%Y-%m-%d %H:%M:%S} UTC"),
@@ -61,20 +61,20 @@ def _run(run: Recorded) -> str:
     return f'<section id="{_text(run.id)}"><h2>{heading}</h2><dl>{listed}</dl>{rows}{_table(run)}</section>\n'
 
 
-def _row(run: Recorded, host: str) -> str:
+def _row(run: RecordedRun, host: str) -> str:
     bars = "".join(_bar(run, step) for step in run.steps if step.host == host)
     return f'<div class="row"><span>{_text(host or "all")}</span><div class="bars">{bars}</div></div>'
 
 
-def _bar(run: Recorded, step: Step) -> str:
+def _bar(run: RecordedRun, step: Step) -> str:
     duration = (run.ended - run.began).total_seconds() or 1.0
     left = max(0.0, min(100.0, (step.began - run.began).total_seconds() / duration * 100))
-    width = max(_LEAST, min(100.0 - left, _seconds(step) / duration * 100))
+    width = max(_MIN_BAR_WIDTH, min(100.0 - left, _seconds(step) / duration * 100))
     said = f"{step.what}: {_label(step.outcome)}, {_seconds(step):.1f} s"
     return f'<i class="{_class(step.outcome)}" style="left:{left:.2f}%;width:{width:.2f}%" title="{_text(said)}"></i>'
 
 
-def _table(run: Recorded) -> str:
+def _table(run: RecordedRun) -> str:
     if not run.steps:
         return ""
     rows = "".join(

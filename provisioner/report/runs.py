@@ -10,7 +10,7 @@ from provisioner.execution.ledger import Entry
 Outcome = Literal["done", "failed", "held already", "cut off"]
 _ENDS: dict[str, Outcome] = {"done": "done", "failed": "failed", "held-already": "held already"}
 
-_ENDS_TOO: Mapping[str, tuple[str, ...]] = {
+_SUPERSEDES: Mapping[str, tuple[str, ...]] = {
     "etcd restore": ("etcd replace", "etcd repair"),  # a restore gives every member new data
 }
 """Command -> other commands that no longer need resuming once it has finished."""
@@ -30,7 +30,7 @@ class Step:
 
 
 @dataclass(slots=True)
-class Recorded:
+class RecordedRun:
     """One run."""
 
     id: str
@@ -56,13 +56,13 @@ class Recorded:
         return [step for step in self.steps if step.outcome == "done"]
 
 
-def runs_in(entries: Iterable[Entry]) -> list[Recorded]:
+def runs_in(entries: Iterable[Entry]) -> list[RecordedRun]:
     """Return the runs in start order. Entries with an invalid timestamp are skipped."""
-    found: dict[str, Recorded] = {}
+    found: dict[str, RecordedRun] = {}
     for entry, at in _timed(entries):
         run = found.get(entry.run)
         if run is None:
-            run = found[entry.run] = Recorded(entry.run, entry.verb, "", "", at, at)
+            run = found[entry.run] = RecordedRun(entry.run, entry.verb, "", "", at, at)
         run.ended = max(run.ended, at)
         if entry.event == "run-begun":
             run.what, run.operator, run.command = entry.what, entry.why, entry.command
@@ -78,15 +78,15 @@ def runs_in(entries: Iterable[Entry]) -> list[Recorded]:
     return list(found.values())
 
 
-def open_runs(runs: Iterable[Recorded]) -> dict[str, Recorded]:
+def open_runs(runs: Iterable[RecordedRun]) -> dict[str, RecordedRun]:
     """
     Return, per command, the first unfinished run that made changes since its last success, with the latest command
     line.
     """
-    found: dict[str, Recorded] = {}
+    found: dict[str, RecordedRun] = {}
     for run in runs:
         if run.outcome == "done":
-            for verb in (run.verb, *_ENDS_TOO.get(run.verb, ())):
+            for verb in (run.verb, *_SUPERSEDES.get(run.verb, ())):
                 found.pop(verb, None)
         elif run.verb in found:
             found[run.verb].command = run.command or found[run.verb].command
@@ -95,7 +95,7 @@ def open_runs(runs: Iterable[Recorded]) -> dict[str, Recorded]:
     return found
 
 
-def _end(run: Recorded, entry: Entry, at: dt.datetime) -> None:
+def _end(run: RecordedRun, entry: Entry, at: dt.datetime) -> None:
     open_steps = (s for s in reversed(run.steps) if s.action == entry.action and s.outcome == "cut off")
     step = next(open_steps, None)
     if step is None:

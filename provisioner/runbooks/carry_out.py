@@ -18,7 +18,7 @@ from provisioner.errors import InventoryError, ProvisionError
 from provisioner.progress import Progress
 from provisioner.runbooks.page import Block, Purpose, Runbook
 
-ASK_AGAIN = 1.0  # seconds between checks of a gate
+POLL_INTERVAL = 1.0  # seconds between checks of a gate
 _PROGRAMS = ("provision", "federate", "kubectl")
 """Programs that runbooks call and that may not be installed."""
 _CANNOT_RUN = (126, 127)  # bash: not executable, or not found
@@ -27,7 +27,7 @@ _LONGEST_LINE = 1 << 24  # bytes
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class BlockResult:
     """The result of one block."""
 
     exit_code: int
@@ -117,17 +117,17 @@ async def _probe(runbook: Runbook, block: Block, environment: Mapping[str, str])
 
 
 async def _perform(runbook: Runbook, block: Block, environment: Mapping[str, str], progress: Progress) -> None:
-    def tell(line: str) -> None:
+    def on_line(line: str) -> None:
         if said := _SECONDS.sub("", line).strip():
             progress.line(said)
 
-    end = time.monotonic() + block.patience
+    end = time.monotonic() + block.timeout
     # A gate's output matters only if it finally fails.
-    while (result := await _run(block, environment, None if block.purpose is Purpose.GATE else tell)).exit_code:
+    while (result := await _run(block, environment, None if block.purpose is Purpose.GATE else on_line)).exit_code:
         if block.purpose is Purpose.GATE and time.monotonic() < end:
-            await asyncio.sleep(ASK_AGAIN)
+            await asyncio.sleep(POLL_INTERVAL)
             continue
-        kind = f"its gate did not pass within {block.patience} s" if block.patience else "a command failed"
+        kind = f"its gate did not pass within {block.timeout} s" if block.timeout else "a command failed"
         raise ProvisionError(
             f"runbook {runbook.name}: {kind}",
             why=_last_line(result) or f"exit code {result.exit_code}",
@@ -142,7 +142,9 @@ async def _roll_back(block: Block, environment: Mapping[str, str], progress: Pro
             progress.line(f"rolling back failed: {_last_line(result)}")
 
 
-async def _run(block: Block, environment: Mapping[str, str], tell: Callable[[str], None] | None = None) -> Ended:
+async def _run(
+    block: Block, environment: Mapping[str, str], on_line: Callable[[str], None] | None = None
+) -> BlockResult:
     """Run a block, passing each output line to `on_line`."""
     argv: Sequence[str] = ["bash", "-euo", "pipefail", "-c", block.commands]
     process = await asyncio.create_subprocess_exec(
@@ -159,15 +161,15 @@ async def _run(block: Block, environment: Mapping[str, str], tell: Callable[[str
     try:
         async for line in process.stdout:
             output += line
-            if tell is not None:
-                tell(line.decode(errors="replace"))
+            if on_line is not None:
+                on_line(line.decode(errors="replace"))
         await process.wait()
     except asyncio.CancelledError:
         os.killpg(process.pid, signal.SIGTERM)
         await process.wait()
         raise
     assert process.returncode is not None  # noqa: S101 - the process has exited
-    return Ended(process.returncode, output.decode(errors="replace"))
+    return BlockResult(process.returncode, output.decode(errors="replace"))
 
 
 def _title(block: Block) -> str:
@@ -177,6 +179,6 @@ def _title(block: Block) -> str:
     return textwrap.shorten(sentence or first, 100, placeholder=" …")
 
 
-def _last_line(result: Ended) -> str:
+def _last_line(result: BlockResult) -> str:
     lines = [line.strip() for line in result.output.splitlines() if line.strip()]
     return lines[-1][:300] if lines else ""

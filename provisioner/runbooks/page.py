@@ -27,7 +27,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 SECTIONS = ("Meaning", "Impact", "Diagnosis", "Mitigation", "Rehearsed by")
-GATE_PATIENCE = 120  # seconds
+GATE_TIMEOUT = 120  # seconds
 
 
 class Purpose(StrEnum):
@@ -46,7 +46,7 @@ class Block:
     purpose: Purpose
     commands: str
     about: str = ""
-    patience: int = 0
+    timeout: int = 0
     """The timeout of a gate in seconds."""
 
 
@@ -66,7 +66,7 @@ class Runbook:
     text: str
 
 
-class PageFault(ValueError):
+class InvalidRunbookError(ValueError):
     """The page is not a valid runbook. The message explains what is wrong and where."""
 
 
@@ -74,25 +74,25 @@ def read_page(name: str, text: str) -> Runbook:
     """Parse a runbook. Raises InvalidRunbookError."""
     lines = text.splitlines()
     if not lines or not lines[0].startswith("# "):
-        raise PageFault(f"{name}: the first line is not a title (`# What has happened`)")
+        raise InvalidRunbookError(f"{name}: the first line is not a title (`# What has happened`)")
     sections = _sections(name, lines)
     if missing := [section for section in SECTIONS if not sections.get(section, "").strip()]:
-        raise PageFault(f"{name}: there is no text under {', '.join(f'## {section}' for section in missing)}")
+        raise InvalidRunbookError(f"{name}: there is no text under {', '.join(f'## {section}' for section in missing)}")
     if strange := [section for section in sections if section and section not in SECTIONS]:
-        raise PageFault(
+        raise InvalidRunbookError(
             f"{name}: {', '.join(strange)} is not a runbook section; the sections are {', '.join(SECTIONS)}"
         )
     needs = _needs(name, sections[""])
     mitigation = tuple(_blocks(name, sections["Mitigation"]))
     if not any(block.purpose is Purpose.DO for block in mitigation):
-        raise PageFault(f"{name}: its mitigation has no commands; put them in blocks that start with ```sh")
+        raise InvalidRunbookError(f"{name}: its mitigation has no commands; put them in blocks that start with ```sh")
     diagnosis = tuple(_blocks(name, sections["Diagnosis"]))
     used = set(re.findall(r"\$\{?([A-Z][A-Z_]*)\b", "\n".join(one.commands for one in (*diagnosis, *mitigation))))
     if unknown := sorted(used - set(needs) - {"HOME", "PATH", "KUBECONFIG", "HANSE_HOME"}):
-        raise PageFault(f"{name}: commands use ${unknown[0]}, which is not listed under `Needs:`")
+        raise InvalidRunbookError(f"{name}: commands use ${unknown[0]}, which is not listed under `Needs:`")
     rehearsed = tuple(re.findall(r"`(tests/[\w./]+(?:::\w+)?)`", sections["Rehearsed by"]))
     if not rehearsed:
-        raise PageFault(f"{name}: no test is named under ## Rehearsed by")
+        raise InvalidRunbookError(f"{name}: no test is named under ## Rehearsed by")
     return Runbook(name, lines[0][2:].strip(), needs, sections, diagnosis, mitigation, rehearsed, text)
 
 
@@ -109,19 +109,23 @@ def _sections(name: str, lines: list[str]) -> dict[str, str]:
         else:
             found[here].append(line)
     if fenced:
-        raise PageFault(f"{name}: a code block is not closed")
+        raise InvalidRunbookError(f"{name}: a code block is not closed")
     return {heading: "\n".join(body) for heading, body in found.items()}
 
 
 def _needs(name: str, text: str) -> dict[str, str]:
     found = re.search(r"^Needs:(.*)$", text, re.M)
     if not found:
-        raise PageFault(f"{name}: there is no `Needs:` line below the title; list the variables, e.g. `Needs: CLUSTER`")
+        raise InvalidRunbookError(
+            f"{name}: there is no `Needs:` line below the title; list the variables, e.g. `Needs: CLUSTER`"
+        )
     needs = {}
     for part in re.split(r",\s*(?![^(]*\))", found[1].strip()):
         word = re.fullmatch(r"([A-Z][A-Z_]*)(?:\s*\((.*)\))?", part.strip())
         if not word:
-            raise PageFault(f"{name}: {part.strip()!r} is not a valid variable; write `HOST (the dead host's name)`")
+            raise InvalidRunbookError(
+                f"{name}: {part.strip()!r} is not a valid variable; write `HOST (the dead host's name)`"
+            )
         needs[word[1]] = word[2] or ""
     return needs
 
@@ -143,10 +147,10 @@ def _blocks(name: str, text: str) -> Iterator[Block]:
 def _block(name: str, words: list[str], commands: str, about: str) -> Block:
     try:
         purpose = Purpose(words[0]) if words else Purpose.DO
-        patience = int(words[1]) if len(words) > 1 else GATE_PATIENCE
+        timeout = int(words[1]) if len(words) > 1 else GATE_TIMEOUT
     except ValueError:
-        raise PageFault(f"{name}: a block `sh {' '.join(words)}` has an unknown purpose") from None
-    return Block(purpose, commands, about, patience if purpose is Purpose.GATE else 0)
+        raise InvalidRunbookError(f"{name}: a block `sh {' '.join(words)}` has an unknown purpose") from None
+    return Block(purpose, commands, about, timeout if purpose is Purpose.GATE else 0)
 
 
 def _last_paragraph(lines: list[str]) -> str:

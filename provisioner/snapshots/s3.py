@@ -42,7 +42,7 @@ class S3Folder:
     def snapshots(self, cluster: str = "") -> list[Snapshot]:
         """List the snapshots of one or all clusters, oldest first. `path` is only the name. Raises ProvisionError."""
         found = []
-        with self._explained("list"):
+        with self._translate_errors("list"):
             lister = self._client.get_paginator("list_objects_v2")
             pages = lister.paginate(Bucket=self.bucket, Prefix=self.prefix, Delimiter="/")  # skip subdirectories
             for page in pages:
@@ -55,7 +55,7 @@ class S3Folder:
     def put(self, snapshot: Path) -> None:
         """Upload a snapshot atomically; Amazon verifies its SHA-256. Raises ProvisionError."""
         extra = {"ChecksumAlgorithm": "SHA256"} if self._is_amazon else {}
-        with self._explained("put"):
+        with self._translate_errors("put"):
             self._client.upload_file(str(snapshot), self.bucket, self.prefix + snapshot.name, ExtraArgs=extra)
             stored = self._client.head_object(Bucket=self.bucket, Key=self.prefix + snapshot.name)["ContentLength"]
         if stored != snapshot.stat().st_size:
@@ -68,7 +68,7 @@ class S3Folder:
     def fetch(self, name: str, folder: Path) -> Path:
         """Download a snapshot into `folder` atomically. Raises ProvisionError."""
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=folder) as scratch, self._explained("get"):
+        with tempfile.TemporaryDirectory(dir=folder) as scratch, self._translate_errors("get"):
             partial = Path(scratch) / "partial"
             extra = {"ChecksumMode": "ENABLED"} if self._is_amazon else {}
             self._client.download_file(self.bucket, self.prefix + name, str(partial), ExtraArgs=extra)
@@ -77,13 +77,13 @@ class S3Folder:
     def prune(self, cluster: str, keep: int) -> list[str]:
         """Delete the cluster's oldest snapshots beyond `keep` and return their names. Raises ProvisionError."""
         names = [one.name for one in surplus(self.snapshots(cluster), keep)]
-        with self._explained("delete"):
+        with self._translate_errors("delete"):
             for name in names:
                 self._client.delete_object(Bucket=self.bucket, Key=self.prefix + name)
         return names
 
     @contextlib.contextmanager
-    def _explained(self, what: str) -> Iterator[None]:
+    def _translate_errors(self, what: str) -> Iterator[None]:
         from boto3.exceptions import Boto3Error
         from botocore.exceptions import BotoCoreError, ClientError
 

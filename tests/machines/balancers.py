@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 import boto3
 from botocore.exceptions import ClientError
 
+from provisioner.machines.hetzner.cluster_resources import API_PORT
 from provisioner.machines.hetzner.driver import MASTER_LABEL
-from provisioner.machines.hetzner.things import API_PORT
 from tests.hetzner_server import Project
 
 REACH = 2.0  # seconds in which a target takes a connection

@@ -49,7 +49,7 @@ def stages_ahead(found: Progress, until: Stage | None, *, dead: bool = False) ->
     return ORDER[first : last + 1]
 
 
-def begins_anew(found: Progress, stages: tuple[Stage, ...]) -> bool:
+def starts_new_rotation(found: Progress, stages: tuple[Stage, ...]) -> bool:
     """Return whether these stages start a new rotation instead of continuing the current one."""
     return found.stage is Stage.DROP and stages[:1] == (Stage.TRUST,)
 
@@ -128,7 +128,7 @@ def restarts_etcd(now: Stage, stage: Stage) -> bool:
     return now is stage or trusted(now) != trusted(stage)
 
 
-def told(found: Progress, home: ClusterHome) -> str:
+def describe_rotation(found: Progress, home: ClusterHome) -> str:
     """Describe the state of the rotation and the next step."""
     if found.stage is Stage.START:
         return "One generation of CAs is in use; no rotation is in progress."

@@ -21,22 +21,22 @@ from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates, pending_certificates
 from provisioner.run import Run
 
-PATIENCE = 30.0
+CONNECT_TIMEOUT = 30.0
 """Seconds until a host counts as unreachable."""
 
 
-async def ask_hosts(run: Run) -> list[ProvisionError]:
+async def read_host_certificates(run: Run) -> list[ProvisionError]:
     """Read the certificates in use on each host, and return the errors of unreachable hosts. Read-only."""
     failures: list[ProvisionError] = []
     try:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(CONNECT_TIMEOUT):
             await connect_hosts(run, run.spec.hosts, booting=False)
     except ProvisionError as error:
         failures = failures_in(error)
     except TimeoutError:
         silent = [host for host in run.spec.hosts if host.name not in run.transports]
-        failures = [_no_answer(host) for host in silent]
-    await gather_facts(run, _answering(run))
+        failures = [_unreachable_error(host) for host in silent]
+    await gather_facts(run, _reachable_hosts(run))
     return failures
 
 
@@ -47,12 +47,12 @@ async def renew_due(run: Run) -> int:
     The caller holds the cluster lock. If a certificate is due on an unreachable host, raises ProvisionError after
     updating all other hosts.
     """
-    failures = await ask_hosts(run)
+    failures = await read_host_certificates(run)
     raise_if_foreign(failures)
     now = dt.datetime.now(dt.UTC)
     if not pending_certificates(run.spec, run.home.pki, now):
         return 0
-    reachable = _answering(run)
+    reachable = _reachable_hosts(run)
     if not reachable:
         raise_together(failures, len(run.spec.hosts))
     served = run.narrowed(reachable)
@@ -70,14 +70,14 @@ async def renew_due(run: Run) -> int:
     return issued
 
 
-def _answering(run: Run) -> Sequence[HostSpec]:
+def _reachable_hosts(run: Run) -> Sequence[HostSpec]:
     return [host for host in run.spec.hosts if host.name in run.transports]
 
 
-def _no_answer(host: HostSpec) -> ProvisionError:
+def _unreachable_error(host: HostSpec) -> ProvisionError:
     return HostUnreachableError(
         "the host is unreachable",
-        why=f"SSH login at {host.address} timed out after {PATIENCE:g} s",
+        why=f"SSH login at {host.address} timed out after {CONNECT_TIMEOUT:g} s",
         next_step="Restore the host, or remove it with `provision nodes remove`.",
         host=host.name,
     )

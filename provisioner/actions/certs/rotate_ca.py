@@ -16,7 +16,7 @@ from cluster.pki.inspect import inspect_certificate
 from cluster.pki.service_account_key import PUBLIC_FILE, key_ids
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import log_actions
-from provisioner.actions.certs.plan_rotate_ca import begins_anew, plan_rotation
+from provisioner.actions.certs.plan_rotate_ca import plan_rotation, starts_new_rotation
 from provisioner.actions.certs.rotation_gates import running_pods, wait_settled
 from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import are_written, write_files
@@ -45,7 +45,7 @@ from provisioner.phases.issue_certificates import issue_certificates, pending_ce
 from provisioner.phases.start_etcd import restart_member
 from provisioner.run import Run
 
-RESTART_PATIENCE = 30.0
+RESTART_TIMEOUT = 30.0
 """Seconds to wait until every member runs with its new files."""
 
 
@@ -74,8 +74,8 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run):
         await gather_facts(run, run.spec.hosts)
-        anew = not back and begins_anew(found, stages)
-        await asyncio.to_thread(begin, run.spec, run.home.pki, dt.datetime.now(dt.UTC), anew=anew)
+        new_rotation = not back and starts_new_rotation(found, stages)
+        await asyncio.to_thread(begin, run.spec, run.home.pki, dt.datetime.now(dt.UTC), new_rotation=new_rotation)
         work = _Rotating(run, back=back, dead=dead)
         with run.progress.phase("Rotate the CAs"), ledger.running(f"rotate to stage {stages[-1]}" if stages else ""):
             await carry_out(plan, work.steps(stages), ledger, tell=log_actions(run))
@@ -93,15 +93,15 @@ class _Rotating:
         self._back = back
         self._dead = dead
         self._passed: set[Stage] = set()
-        self._looked = False
+        self._tokens_checked = False
 
     def steps(self, stages: tuple[Stage, ...]) -> dict[str, Step]:
         found: dict[str, Step] = {}
         for stage in stages:
             found |= {
-                f"{stage}/tokens": Step(self._look_for_tokens, self._has_looked),
+                f"{stage}/tokens": Step(self._check_tokens, self._has_checked_tokens),
                 f"{stage}/authorities": _step(self._issue, self._is_issued, stage),
-                f"{stage}/files": Step(self._lay_down, self._is_laid_down),
+                f"{stage}/files": Step(self._install_files, self._files_installed),
                 f"{stage}/etcd": Step(self._restart_all, self._all_restarted),
                 f"{stage}/gate": _step(self._gate, self._has_passed, stage),
             }
@@ -109,7 +109,7 @@ class _Rotating:
                 found[f"{stage}/etcd {host.name}"] = _host_step(self._restart, self._is_restarted, host)
         return found
 
-    async def _look_for_tokens(self) -> None:
+    async def _check_tokens(self) -> None:
         """Raise ProvisionError if running Pods have tokens signed with the old key."""
         old = key_ids(generation(self._pki, "old", PUBLIC_FILE))
         running = await running_pods(self._run)
@@ -122,10 +122,10 @@ class _Rotating:
                 why=f"{len(late)} Pods have tokens signed with it, e.g. {running[late[0]]}; everything else is rotated",
                 next_step="Kubelets renew tokens within 50 minutes. Run the same command again after that.",
             )
-        self._looked = True
+        self._tokens_checked = True
 
-    async def _has_looked(self) -> bool:
-        return self._looked
+    async def _has_checked_tokens(self) -> bool:
+        return self._tokens_checked
 
     async def _issue(self, stage: Stage) -> None:
         write_progress(self._pki, Progress(stage, whole=False, back=self._back))
@@ -142,10 +142,10 @@ class _Rotating:
         blind = self._dead and stage in (Stage.START, Stage.TRUST)
         return blind or not pending_certificates(self._run.spec, self._pki, dt.datetime.now(dt.UTC))
 
-    async def _lay_down(self) -> None:
+    async def _install_files(self) -> None:
         await write_files(self._run, self._run.spec.hosts)
 
-    async def _is_laid_down(self) -> bool:
+    async def _files_installed(self) -> bool:
         await gather_facts(self._run, self._run.spec.hosts)
         return are_written(self._run, self._run.spec.hosts)
 
@@ -164,7 +164,7 @@ class _Rotating:
         argv = ["systemctl", "restart", "--no-block", f"{ETCD_UNIT}.service"]
         await for_each(members, lambda host: etcd.must(self._run.transport(host), argv, "restart"))
         with contextlib.suppress(TimeoutError):  # the postcondition reports members that still use old files
-            async with asyncio.timeout(RESTART_PATIENCE):
+            async with asyncio.timeout(RESTART_TIMEOUT):
                 while True:
                     if await self._all_restarted():
                         return

@@ -24,13 +24,13 @@ from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import readiness
-from provisioner.operations.pod_credentials import behind, read_pod_credentials
+from provisioner.operations.pod_credentials import read_pod_credentials, with_outdated_bundle
 from provisioner.phases.ca_generations import Stage, generation, signs_new, trusted
 from provisioner.phases.join_nodes import not_ready
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
-PATIENCE = 150.0
+GATE_TIMEOUT = 150.0
 """Seconds to wait. Pods get a new CA bundle within two kubelet syncs."""
 SETTLE = 11.0
 """Additional seconds until every client has reloaded its files: twice the five-second interval, plus one."""
@@ -39,9 +39,9 @@ ROOT_CA = "kube-root-ca.crt"
 
 async def wait_settled(run: Run, stage: Stage) -> None:
     """Wait for all components to reach the stage. On timeout, raise ProvisionError naming one that has not."""
-    if why := await still_pending(lambda: pending(run, stage), PATIENCE, again=1.0):
+    if why := await still_pending(lambda: pending(run, stage), GATE_TIMEOUT, again=1.0):
         raise ProvisionError(
-            f"not all components reached stage {stage} within {PATIENCE:g} s",
+            f"not all components reached stage {stage} within {GATE_TIMEOUT:g} s",
             why=why,
             next_step=f"Fix the problem and run `{run.home.command('certs rotate-ca')}` again, or use --rollback.",
         )
@@ -98,7 +98,7 @@ async def _api(run: Run) -> str:
     if not run.spec.with_role(Role.NODE):
         return ""
     wanted = (run.home.pki / "ca.crt").read_text()
-    async with _asked(run) as client:
+    async with _fresh_client(run) as client:
         maps = await client.list(resources.CONFIG_MAPS, field_selector=f"metadata.name={ROOT_CA}")
         stale = [one["metadata"]["namespace"] for one in maps["items"] if one["data"].get("ca.crt") != wanted]
         if stale:
@@ -121,7 +121,7 @@ async def _pods(run: Run) -> str:
     running = await running_pods(run)
     found = await for_each(run.spec.with_role(Role.NODE), lambda host: read_pod_credentials(run.transport(host)))
     for host, credentials in found.items():
-        if late := behind(credentials, running, wanted):
+        if late := with_outdated_bundle(credentials, running, wanted):
             return f"{host}: {len(late)} Pods have an outdated CA bundle, e.g. {running[late[0]]}"
     return ""
 
@@ -130,7 +130,7 @@ async def running_pods(run: Run) -> dict[str, str]:
     """Return UID -> namespace/name of every running Pod. Empty for a federation, whose Pods belong to its members."""
     if run.spec.federation:
         return {}
-    async with _asked(run) as client:
+    async with _fresh_client(run) as client:
         pods = await client.list(resources.PODS)
     return {
         pod["metadata"]["uid"]: f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
@@ -140,7 +140,7 @@ async def running_pods(run: Run) -> dict[str, str]:
 
 
 @contextlib.asynccontextmanager
-async def _asked(run: Run) -> AsyncIterator[ApiClient]:
+async def _fresh_client(run: Run) -> AsyncIterator[ApiClient]:
     """Open a new client each time, because the operator's certificate changes between stages."""
     async with asyncio.timeout(10), admin_client(run) as client:
         yield client

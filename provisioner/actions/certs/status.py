@@ -41,12 +41,12 @@ class CertificateStatus:
     """How it is renewed: `host`, `request` (the node submits a CSR) or `operator`. Empty for CAs."""
 
     @property
-    def has_ended(self) -> bool:
+    def has_expired(self) -> bool:
         """Whether the certificate is expired, missing or corrupt."""
         return self.days_left is None or self.days_left < 0
 
     @property
-    def ends_soon(self) -> bool:
+    def expires_soon(self) -> bool:
         return self.days_left is not None and 0 <= self.days_left < SOON
 
 
@@ -98,7 +98,7 @@ def pending_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
     return sum(text.startswith("issue ") for text in pending_certificates(spec, pki, now))
 
 
-def give_up_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
+def discard_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
     """
     Delete the local copy of every leaf certificate so that the next run reissues it, and return their number.
 
@@ -110,7 +110,7 @@ def give_up_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
         for entry in catalogue.AUTHORITIES
         if (pki / f"{entry.path}.crt").exists()
         for one in _authority(entry, pki, now)[:1]
-        if one.has_ended
+        if one.has_expired
     ]
     if ended:
         raise ProvisionError(
@@ -129,7 +129,7 @@ def give_up_leaves(spec: ClusterSpec, pki: Path, now: dt.datetime) -> int:
 
 def advice(found: list[CertificateStatus], home: ClusterHome) -> str:
     """Return advice for certificates that have expired or expire soon, or "" if there are none. Pure."""
-    if not any(one.has_ended or one.ends_soon or one.due for one in found):
+    if not any(one.has_expired or one.expires_soon or one.due for one in found):
         return ""
     authorities = {entry.name for entry in catalogue.AUTHORITIES}
     if any(one.name in authorities and one.due for one in found):
@@ -143,7 +143,7 @@ def lines(found: list[CertificateStatus]) -> list[str]:
     for one in found:
         left = f"{one.days_left:.0f}" if one.days_left is not None else "-"
         remark = one.why or (
-            "expired" if one.has_ended else "expires soon" if one.ends_soon else "due" if one.due else ""
+            "expired" if one.has_expired else "expires soon" if one.expires_soon else "due" if one.due else ""
         )
         rows.append((one.name, one.host or "-", left, remark))
     widths = [max(len(row[column]) for row in rows) for column in range(3)]

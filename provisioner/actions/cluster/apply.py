@@ -41,7 +41,7 @@ from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.gather_facts import gather_facts
 from provisioner.phases.issue_certificates import hosts_with_certificates, issue_certificates, pending_certificates
 from provisioner.phases.join_nodes import (
-    delete_outlived,
+    delete_replaced_nodes,
     label_nodes,
     missing_labels,
     not_ready,
@@ -115,11 +115,11 @@ async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
     machines = await asyncio.to_thread(run.provider.observe, run.spec.hosts)
     running = [host for host in run.spec.hosts if machines[host.name] is MachineState.RUNNING]
     if dry:
-        run.progress.line(_whom(run, running))
+        run.progress.line(_dry_run_notice(run, running))
     with run.progress.phase("Inspect the current state"):
         async with asyncio.TaskGroup() as tasks:
             finding = tasks.create_task(asyncio.to_thread(_find_bundle, run))
-            tasks.create_task(_look_at_hosts(run, running))
+            tasks.create_task(_observe_hosts(run, running))
         bundle = finding.result()
         if bundle is None:  # build only now, so that host errors are reported before a build that takes minutes
             bundle = UNBUILT if dry else await in_background(partial(_build_bundle, run))
@@ -137,12 +137,12 @@ async def observe(run: Run, *, dry: bool = False) -> tuple[Observed, Bundle]:
             ],
             wanted_inputs=wanted_inputs(run, bundle.digest),
             recorded=read_recorded(run.home),
-            api=await _look_at_api(run),
+            api=await _observe_api(run),
         )
     return observed, bundle
 
 
-def _whom(run: Run, running: Sequence[HostSpec]) -> str:
+def _dry_run_notice(run: Run, running: Sequence[HostSpec]) -> str:
     if not running:
         return "dry run: no host exists yet, so none is contacted and nothing is changed"
     listed = ", ".join(f"{host.name} ({host.ssh.user}@{host.reached_at})" for host in running)
@@ -158,7 +158,7 @@ def _build_bundle(run: Run) -> Bundle:
     return bundle_of(run.home, run.progress.line, made_with=run.made_with)
 
 
-async def _look_at_hosts(run: Run, hosts: Sequence[HostSpec]) -> None:
+async def _observe_hosts(run: Run, hosts: Sequence[HostSpec]) -> None:
     """Gather facts. If a host is unreachable, the error also lists the problems of the other hosts."""
     failures: list[ProvisionError] = []
     try:
@@ -173,7 +173,7 @@ async def _look_at_hosts(run: Run, hosts: Sequence[HostSpec]) -> None:
         raise_together([*failures, *unfit_hosts(run.spec, run.facts, run.skipped_checks)], len(hosts))
 
 
-async def _look_at_api(run: Run) -> list[str]:
+async def _observe_api(run: Run) -> list[str]:
     """Return the changes pending in the API. If the API is not up yet, all of them are pending."""
     nothing_yet = [f"create the {run.spec.kind}'s built-in objects"]
     if run.spec.with_role(Role.NODE):
@@ -223,16 +223,16 @@ class _Applying:
             Phase.CHECK_HOSTS: self._check_hosts,
             Phase.PUSH_BUNDLE: self._push_bundle,
             Phase.CONFIGURE_HOSTS: self._configure_hosts,
-            Phase.START_RUNTIME: partial(self._shown, Phase.START_RUNTIME, start_runtime),
-            Phase.START_ETCD: partial(self._shown, Phase.START_ETCD, start_etcd),
-            Phase.START_CONTROL_PLANE: partial(self._shown, Phase.START_CONTROL_PLANE, start_control_plane),
-            Phase.JOIN_NODES: partial(self._shown, Phase.JOIN_NODES, _join_nodes),
-            Phase.START_NAME_SERVERS: partial(self._shown, Phase.START_NAME_SERVERS, start_name_servers),
-            Phase.APPLY_ADDONS: partial(self._shown, Phase.APPLY_ADDONS, _apply_addons),
+            Phase.START_RUNTIME: partial(self._run_phase, Phase.START_RUNTIME, start_runtime),
+            Phase.START_ETCD: partial(self._run_phase, Phase.START_ETCD, start_etcd),
+            Phase.START_CONTROL_PLANE: partial(self._run_phase, Phase.START_CONTROL_PLANE, start_control_plane),
+            Phase.JOIN_NODES: partial(self._run_phase, Phase.JOIN_NODES, _join_nodes),
+            Phase.START_NAME_SERVERS: partial(self._run_phase, Phase.START_NAME_SERVERS, start_name_servers),
+            Phase.APPLY_ADDONS: partial(self._run_phase, Phase.APPLY_ADDONS, _apply_addons),
             Phase.START_MONITORING: self._start_monitoring,
         }
 
-    async def _shown(self, phase: Phase, do: Callable[[Run], Awaitable[None]]) -> None:
+    async def _run_phase(self, phase: Phase, do: Callable[[Run], Awaitable[None]]) -> None:
         with self._run.progress.phase(phase):
             await do(self._run)
 
@@ -242,7 +242,7 @@ class _Applying:
             if needing_release(run.spec, self._observed):
                 tasks.create_task(share_bundle(run, self._bundle))
             if any(machines[host.name] is not MachineState.RUNNING for host in run.spec.hosts):
-                tasks.create_task(self._shown(Phase.CREATE_MACHINES, _create_machines))
+                tasks.create_task(self._run_phase(Phase.CREATE_MACHINES, _create_machines))
 
     async def _issue_certificates(self) -> None:
         run = self._run
@@ -259,7 +259,7 @@ class _Applying:
             await gather_facts(self._run, [h for h in self._run.spec.hosts if h.name not in self._run.facts])
             await _check_hosts(self._run)
 
-    def _found_since(self) -> Observed:
+    def _refreshed_state(self) -> Observed:
         """Return the observed state, updated with the facts of new hosts and the newly issued certificates."""
         run, release = self._run, self._observed.release
         return dataclasses.replace(
@@ -267,18 +267,18 @@ class _Applying:
         )
 
     async def _push_bundle(self) -> None:
-        if lacking := needing_release(self._run.spec, self._found_since()):
+        if lacking := needing_release(self._run.spec, self._refreshed_state()):
             with self._run.progress.phase(Phase.PUSH_BUNDLE):
                 await push_bundle(self._run, self._bundle, lacking)
 
     async def _configure_hosts(self) -> None:
-        if unready := needing_files(self._run.spec, self._found_since()):
+        if unready := needing_files(self._run.spec, self._refreshed_state()):
             with self._run.progress.phase(Phase.CONFIGURE_HOSTS):
                 await configure_hosts(self._run, self._bundle.digest, unready)
 
     async def _start_monitoring(self) -> None:
         if monitoring_differs(self._run):
-            await self._shown(Phase.START_MONITORING, start_monitoring)
+            await self._run_phase(Phase.START_MONITORING, start_monitoring)
 
 
 async def _create_machines(run: Run) -> None:
@@ -307,7 +307,7 @@ async def _apply_addons(run: Run) -> None:
 
 async def _join_nodes(run: Run) -> None:
     async with admin_client(run) as client:
-        await delete_outlived(client, run.provider.provider_ids)
+        await delete_replaced_nodes(client, run.provider.provider_ids)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(start_node_services(run))
             tasks.create_task(_wait_nodes(run, client))

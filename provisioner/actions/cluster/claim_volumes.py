@@ -14,7 +14,7 @@ from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.run import Run
 from provisioner.state_files import read_stored, write_stored
 
-PATIENCE = 10.0  # seconds; the API may be down
+API_TIMEOUT = 10.0  # seconds; the API may be down
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,9 +38,9 @@ def claimed(volumes: list[Object]) -> dict[str, Claimed]:
     return found
 
 
-def doomed(volume: Volume, known: Mapping[str, Claimed]) -> bool:
+def is_deletable(volume: Volume, known: Mapping[str, Claimed]) -> bool:
     """Return whether --delete-volumes may delete the disk: it certainly belongs to this cluster and is not retained."""
-    return not known[volume.id].is_kept if volume.id in known else volume.is_ours
+    return not known[volume.id].is_kept if volume.id in known else volume.is_owned
 
 
 async def find_claimed(run: Run) -> Mapping[str, Claimed] | None:
@@ -53,7 +53,7 @@ async def find_claimed(run: Run) -> Mapping[str, Claimed] | None:
     if not (run.home.path / "admin.conf").exists():
         return {}
     try:
-        async with asyncio.timeout(PATIENCE), admin_client(run) as client:
+        async with asyncio.timeout(API_TIMEOUT), admin_client(run) as client:
             found = claimed((await client.list(resources.named("persistentvolumes"))).get("items") or [])
     except (ApiError, TimeoutError, OSError):
         return read_stored(note, CHANGE, _noted, next_step="Remove the file; all disks are then kept.")
@@ -65,7 +65,9 @@ def _noted(told: Content) -> dict[str, Claimed]:
     return {name: Claimed(**one) for name, one in told["volumes"].items()}
 
 
-async def end_volumes(run: Run, machines: CloudMachines, told: Mapping[str, Claimed] | None, *, delete: bool) -> None:
+async def clean_up_volumes(
+    run: Run, machines: CloudMachines, told: Mapping[str, Claimed] | None, *, delete: bool
+) -> None:
     """
     Delete or list the disks after the machines are deleted, printing the cost of each disk that is kept.
 
@@ -77,7 +79,7 @@ async def end_volumes(run: Run, machines: CloudMachines, told: Mapping[str, Clai
     if delete and told is None and volumes:
         run.progress.line("warning: cannot read the reclaim policies from the API, so no volume is deleted")
     for volume in volumes:
-        if delete and told is not None and doomed(volume, known):
+        if delete and told is not None and is_deletable(volume, known):
             await asyncio.to_thread(machines.delete_volume, volume.id, run.progress.line)
             continue
         claim = known[volume.id].claim if volume.id in known else volume.claim

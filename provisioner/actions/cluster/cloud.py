@@ -4,10 +4,10 @@ import asyncio
 import dataclasses
 
 from inventory.sources.cloud import has_load_balancer, home_zone
-from inventory.sources.placement import placed_at_home, placed_elsewhere
+from inventory.sources.placement import placed_elsewhere, with_preferred_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.machines.cloud.driver import CapacityError
-from provisioner.machines.cloud.machines import CloudMachines, letting_in
+from provisioner.machines.cloud.machines import CloudMachines, admin_access_message
 from provisioner.phase_titles import CREATE_NETWORK
 from provisioner.plan import Change
 from provisioner.progress import Progress
@@ -15,7 +15,7 @@ from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
 
 NETWORK = CREATE_NETWORK
-TRYING_ELSEWHERE = "the cloud has no capacity for some machines; trying another instance type or zone"
+TRYING_FALLBACK = "the cloud has no capacity for some machines; trying another instance type or zone"
 
 
 async def planned_network(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
@@ -26,7 +26,7 @@ async def planned_network(run: Run, record: ClusterRecord) -> tuple[Change, ...]
     left = await asyncio.to_thread(run.provider.missing_network)
     changes = [Change(NETWORK, f"create {thing.name}") for thing in left]
     if record.cloud and not await asyncio.to_thread(run.provider.admits, record.cloud.admin_cidrs):
-        changes.append(Change(NETWORK, letting_in(record.cloud.admin_cidrs)))
+        changes.append(Change(NETWORK, admin_access_message(record.cloud.admin_cidrs)))
     return tuple(changes)
 
 
@@ -39,18 +39,18 @@ async def with_ways_in(home: ClusterHome, cluster: DescribedCluster, progress: P
     """
     Create the cloud endpoints if needed, and return the cluster with their addresses. Other clusters are unchanged.
     """
-    if not _lacks_ways_in(cluster):
+    if not _lacks_endpoints(cluster):
         return cluster
     home.write_record(cluster.record)  # stores the tag by which a later run finds this run's resources
-    record = await record_with_ways_in(home, cluster.record, progress)
+    record = await record_with_endpoints(home, cluster.record, progress)
     home.write_record(record)
     return DescribedCluster(describe_record(home, record), record)
 
 
-async def record_with_ways_in(home: ClusterHome, record: ClusterRecord, progress: Progress) -> ClusterRecord:
+async def record_with_endpoints(home: ClusterHome, record: ClusterRecord, progress: Progress) -> ClusterRecord:
     """Create any missing cloud endpoints of the masters and return the updated record."""
     spec = describe_record(home, record)
-    if record.cloud is None or not _lacks_ways_in(DescribedCluster(spec, record)):
+    if record.cloud is None or not _lacks_endpoints(DescribedCluster(spec, record)):
         return record
     machines = machine_provider(home, record)
     assert isinstance(machines, CloudMachines)  # noqa: S101 - the record has cloud settings
@@ -68,25 +68,27 @@ async def record_with_ways_in(home: ClusterHome, record: ClusterRecord, progress
     return dataclasses.replace(record, cloud=settings)
 
 
-def elsewhere(home: ClusterHome, cluster: DescribedCluster, failure: BaseException) -> DescribedCluster | None:
+def with_fallback_placement(
+    home: ClusterHome, cluster: DescribedCluster, failure: BaseException
+) -> DescribedCluster | None:
     """
     Return the cluster with fallback placements for hosts that lacked capacity, or None for other errors or if none is
     left.
     """
-    if (found := placed_anew(cluster, failure)) is None:
+    if (found := next_placement_record(cluster, failure)) is None:
         return None
     record, is_full = found
     home.write_record(record)
     return None if is_full else DescribedCluster(describe_record(home, record), record)
 
 
-def placed_anew(cluster: DescribedCluster, failure: BaseException) -> tuple[ClusterRecord, bool] | None:
+def next_placement_record(cluster: DescribedCluster, failure: BaseException) -> tuple[ClusterRecord, bool] | None:
     """
     Return the record with fallback placements for hosts that lacked capacity, and whether all were exhausted.
 
     If so, the hosts are reset to their preferred placement. Returns None if the failure has another cause.
     """
-    crowded = _no_room(failure)
+    crowded = _hosts_without_capacity(failure)
     if cluster.record.cloud is None or not crowded:
         return None
     settings = cluster.record.cloud
@@ -94,22 +96,24 @@ def placed_anew(cluster: DescribedCluster, failure: BaseException) -> tuple[Clus
         if host.name in crowded:
             moved = placed_elsewhere(settings, host, home_zone(settings, host.name))
             if moved is None:
-                return dataclasses.replace(cluster.record, cloud=placed_at_home(cluster.record.cloud, crowded)), True
+                return dataclasses.replace(
+                    cluster.record, cloud=with_preferred_placement(cluster.record.cloud, crowded)
+                ), True
             settings = moved
     return dataclasses.replace(cluster.record, cloud=settings), False
 
 
-def _no_room(failure: BaseException) -> set[str]:
+def _hosts_without_capacity(failure: BaseException) -> set[str]:
     """Return the hosts that lacked capacity, or an empty set if there was any other error."""
     if isinstance(failure, CapacityError):
         return {*failure.machines}
     if not isinstance(failure, BaseExceptionGroup):
         return set()
-    found = [_no_room(one) for one in failure.exceptions]
+    found = [_hosts_without_capacity(one) for one in failure.exceptions]
     return set().union(*found) if all(found) else set()
 
 
-def _lacks_ways_in(cluster: DescribedCluster) -> bool:
+def _lacks_endpoints(cluster: DescribedCluster) -> bool:
     settings = cluster.record.cloud
     if settings is None:
         return False

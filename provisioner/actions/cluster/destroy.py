@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from inventory.model import HostSpec, Provider
 from provisioner.actions import user_kubeconfigs
 from provisioner.actions.certs.schedule import unschedule
-from provisioner.actions.cluster.claim_volumes import end_volumes, find_claimed
+from provisioner.actions.cluster.claim_volumes import clean_up_volumes, find_claimed
 from provisioner.actions.describe import describe_record
 from provisioner.actions.pending_change import read_pending
 from provisioner.errors import HostUnreachableError, ProvisionError
@@ -45,7 +45,7 @@ async def destroy_cluster(
         known = await find_claimed(run) if isinstance(run.provider, CloudMachines) else {}
         await run.provider.destroy(run.progress.line)
         if isinstance(run.provider, CloudMachines):
-            await end_volumes(run, run.provider, known, delete=delete_volumes)
+            await clean_up_volumes(run, run.provider, known, delete=delete_volumes)
     user_kubeconfigs.remove_login(run.home, run.progress)
     if run.home.kind == CLUSTER:
         await asyncio.to_thread(unschedule, run.home)

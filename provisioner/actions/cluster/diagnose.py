@@ -28,8 +28,8 @@ from provisioner.facts.host_facts import read_facts, units_of
 from provisioner.phases.connect import connect_hosts
 from provisioner.run import Run
 
-HOST_PATIENCE = 60.0  # seconds
-API_PATIENCE = 15.0
+HOST_TIMEOUT = 60.0  # seconds
+API_TIMEOUT = 15.0
 LOG_LINES = 2000
 _KINDS: tuple[Resource, ...] = (
     resources.NODES,
@@ -77,7 +77,7 @@ async def diagnose(run: Run, target: Path) -> list[str]:
 async def _host(run: Run, host: HostSpec) -> tuple[dict[str, str], str]:
     """Return the host's diagnostic output by file name, and the error if it could not be collected."""
     try:
-        async with asyncio.timeout(HOST_PATIENCE):
+        async with asyncio.timeout(HOST_TIMEOUT):
             await connect_hosts(run, [host], booting=False)
             facts = await read_facts(run.transport(host), host)
             journals = {
@@ -90,7 +90,7 @@ async def _host(run: Run, host: HostSpec) -> tuple[dict[str, str], str]:
     except ProvisionError as error:
         return {}, f"{error.what}: {error.why}"
     except TimeoutError:
-        return {}, f"no response within {HOST_PATIENCE:g} s"
+        return {}, f"no response within {HOST_TIMEOUT:g} s"
     if result.exit_code != 0:
         return {}, result.stderr.strip()[-300:]
     found: dict[str, str] = json.loads(result.stdout)
@@ -105,12 +105,12 @@ async def _api(run: Run) -> tuple[dict[str, str], list[str]]:
     async with admin_client(run) as client:
         for kind in _KINDS:
             try:
-                async with asyncio.timeout(API_PATIENCE):
+                async with asyncio.timeout(API_TIMEOUT):
                     found[f"{kind.plural}.json"] = await _listed(client, kind)
             except ApiError as error:
                 missing.append(f"{kind.plural}: {error}")
             except TimeoutError:
-                missing.append(f"{kind.plural}: no response within {API_PATIENCE:g} s")
+                missing.append(f"{kind.plural}: no response within {API_TIMEOUT:g} s")
     return found, missing
 
 

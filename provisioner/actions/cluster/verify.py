@@ -24,10 +24,10 @@ from provisioner.operations.api_probe import operator_tls
 from provisioner.operations.pod_exec import exec_in_pod
 from provisioner.run import Run
 
-RUN_PATIENCE = 60.0  # seconds for two Pods to run; every node has the image
-ANSWER_PATIENCE = 15.0  # seconds for Service rules and DNS names to reach every node
-REMOVAL_PATIENCE = 30.0  # seconds for the namespace to be deleted; usually takes one or two
-_ASK_AGAIN = 0.3  # seconds
+RUN_TIMEOUT = 60.0  # seconds for two Pods to run; every node has the image
+RESPONSE_TIMEOUT = 15.0  # seconds for Service rules and DNS names to reach every node
+REMOVAL_TIMEOUT = 30.0  # seconds for the namespace to be deleted; usually takes one or two
+_POLL_INTERVAL = 0.3  # seconds
 
 _DEPLOYMENTS = resources.named("deployments.apps")
 _NAMESPACES = resources.named("namespaces")
@@ -101,14 +101,14 @@ class _Checks:
         """Delete the namespace and wait until it is gone."""
         try:
             await self._client.delete(_NAMESPACES, self._namespace)
-            async with asyncio.timeout(REMOVAL_PATIENCE):
+            async with asyncio.timeout(REMOVAL_TIMEOUT):
                 while True:
                     await self._client.get(_NAMESPACES, self._namespace)
-                    await asyncio.sleep(_ASK_AGAIN)
+                    await asyncio.sleep(_POLL_INTERVAL)
         except NotFound:
             return
         except TimeoutError:
-            self.note("clean up", False, f"namespace {self._namespace} still exists after {REMOVAL_PATIENCE:g} s")
+            self.note("clean up", False, f"namespace {self._namespace} still exists after {REMOVAL_TIMEOUT:g} s")
         except ApiError as error:
             self.note("clean up", False, f"namespace {self._namespace} remains: {error}")
 
@@ -126,18 +126,18 @@ class _Checks:
     async def _wait_pods(self) -> list[Object]:
         pods: list[Object] = []
         try:
-            async with asyncio.timeout(RUN_PATIENCE):
+            async with asyncio.timeout(RUN_TIMEOUT):
                 while True:
                     pods = (await self._client.list(resources.PODS, namespace=self._namespace))["items"]
                     ready = [pod for pod in pods if _is_ready(pod)]
                     if len(ready) >= 2:
                         return ready[:2]
-                    await asyncio.sleep(_ASK_AGAIN)
+                    await asyncio.sleep(_POLL_INTERVAL)
         except TimeoutError:
             said = (
                 "; ".join(f"{pod['metadata']['name']} is {_why_not_ready(pod)}" for pod in pods) or "no Pod was created"
             )
-            self.note("two Pods run", False, f"not within {RUN_PATIENCE:g} s: {said}")
+            self.note("two Pods run", False, f"not within {RUN_TIMEOUT:g} s: {said}")
             return []
 
     async def _fetch(self, name: str, pod: str, url: str, expected: str) -> None:
@@ -149,7 +149,7 @@ class _Checks:
         servers = itertools.cycle(self._run.spec.api_urls)
         server = next(servers)
         try:
-            async with asyncio.timeout(ANSWER_PATIENCE):
+            async with asyncio.timeout(RESPONSE_TIMEOUT):
                 while True:
                     try:
                         result = await exec_in_pod(server, self._tls, self._namespace, pod, ["sh", "-c", script])
@@ -162,7 +162,7 @@ class _Checks:
                         if result.exit_code == 0 and expected in result.stdout:
                             self.note(name, True, said[:80])
                             return
-                    await asyncio.sleep(_ASK_AGAIN)
+                    await asyncio.sleep(_POLL_INTERVAL)
         except TimeoutError:
             self.note(name, False, f"`{script.split(' --header')[0]}` in {pod}: {said}")
 

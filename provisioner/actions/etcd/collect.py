@@ -13,7 +13,7 @@ from cluster import settings
 from cluster.snapshots.keep import Snapshot, in_order, snapshots_in, surplus
 from cluster.snapshots.seal import SealError, label_of, opened
 from inventory.model import Role
-from provisioner.actions.etcd.snapshot import prune_here
+from provisioner.actions.etcd.snapshot import prune_local_snapshots
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import for_each
 from provisioner.operations.host_snapshots import HostSnapshots, read_host_snapshots
@@ -61,19 +61,19 @@ async def collect_snapshots(run: Run, *, keep: int, bucket: S3Folder | None = No
                 next_step=f"`provision etcd snapshots {run.spec.name}` lists the local snapshots.",
             )
         fetched, wrong = [], {}
-        for one in lacking(snapshots_in(run.home.snapshots), _all_of(found), keep):
+        for one in missing_snapshots(snapshots_in(run.home.snapshots), _all_of(found), keep):
             try:
                 fetched.append(await fetch_from_host(run, found, one.name))
                 run.progress.line(f"collected and verified {one.name}")
             except ProvisionError as error:
                 wrong[one.name] = f"{error.what}: {error.why}"
                 run.progress.line(f"cannot collect {one.name}: {wrong[one.name]}", error.host)
-        prune_here(run, keep)
+        prune_local_snapshots(run, keep)
         stored = await asyncio.to_thread(_store, run, bucket, keep) if bucket is not None else ()
     return Collected(tuple(fetched), stored, wrong)
 
 
-def lacking(here: Sequence[Snapshot], elsewhere: Iterable[Snapshot], keep: int) -> list[Snapshot]:
+def missing_snapshots(here: Sequence[Snapshot], elsewhere: Iterable[Snapshot], keep: int) -> list[Snapshot]:
     """Return the snapshots that exist only elsewhere and that retention would keep, oldest first. Pure."""
     names = {one.name for one in here}
     others = {one.name: one for one in elsewhere if one.name not in names}
@@ -137,7 +137,7 @@ def _all_of(found: Mapping[str, HostSnapshots]) -> Iterator[Snapshot]:
 
 def _store(run: Run, bucket: S3Folder, keep: int) -> tuple[str, ...]:
     """Upload missing snapshots. Runs in a thread, because the S3 client is blocking."""
-    wanted = lacking(bucket.snapshots(run.spec.name), snapshots_in(run.home.snapshots), keep)
+    wanted = missing_snapshots(bucket.snapshots(run.spec.name), snapshots_in(run.home.snapshots), keep)
     for one in wanted:
         bucket.put(one.path)
         run.progress.line(f"uploaded {one.name} to {bucket}")

@@ -12,13 +12,13 @@ from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, Difference
 
 NOSPACE, CORRUPT = "NOSPACE", "CORRUPT"
-ROOM = 0.9
+MAX_QUOTA_FRACTION = 0.9
 """Maximum fraction of the quota in use for disarming the alarm. Any closer to the quota, it would soon return."""
 _SPARE = 64 << 20  # free disk bytes required in addition to a second copy of the database
 
 
 @dataclass(frozen=True, slots=True)
-class MemberRoom:
+class MemberSpace:
     """The storage status of one member. Sizes are in bytes."""
 
     host: str
@@ -37,10 +37,10 @@ class MemberRoom:
 
     @property
     def full(self) -> bool:
-        return self.answers and self.db_bytes > ROOM * self.quota
+        return self.answers and self.db_bytes > MAX_QUOTA_FRACTION * self.quota
 
 
-def plan_repair(cluster: str, members: Sequence[MemberRoom]) -> ActionPlan:
+def plan_repair(cluster: str, members: Sequence[MemberSpace]) -> ActionPlan:
     """
     Return the repair plan, which is empty if there is nothing to do.
 
@@ -77,12 +77,12 @@ def plan_repair(cluster: str, members: Sequence[MemberRoom]) -> ActionPlan:
     return ActionPlan("etcd repair", cluster, tuple(actions))
 
 
-def short_of_disk(member: MemberRoom) -> bool:
+def short_of_disk(member: MemberSpace) -> bool:
     """Return whether the disk lacks space for the second copy of the database that defragmenting writes."""
     return 0 <= member.disk_free < member.db_bytes + _SPARE
 
 
-def check_room(cluster: str, members: Sequence[MemberRoom]) -> None:
+def require_free_space(cluster: str, members: Sequence[MemberSpace]) -> None:
     """Raise ProvisionError if the databases are still so full after compaction that the alarm would return."""
     told = ", ".join(f"{one.host} {one.db_bytes / 1e6:.1f} of {one.quota / 1e6:.1f} MB" for one in members if one.full)
     if told:
@@ -94,7 +94,7 @@ def check_room(cluster: str, members: Sequence[MemberRoom]) -> None:
         )
 
 
-def _check(cluster: str, members: Sequence[MemberRoom]) -> None:
+def _check(cluster: str, members: Sequence[MemberSpace]) -> None:
     responding = [one for one in members if one.answers]
     if 2 * len(responding) <= len(members):
         unresponsive = ", ".join(one.host for one in members if not one.answers)

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import log_actions
-from provisioner.actions.etcd.plan_repair import NOSPACE, MemberRoom, check_room, plan_repair
+from provisioner.actions.etcd.plan_repair import NOSPACE, MemberSpace, plan_repair, require_free_space
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.carry_out import Step, carry_out
@@ -15,54 +15,54 @@ from provisioner.operations import etcd
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.run import Run
 
-CONNECT_PATIENCE = 8.0  # seconds; the host may be down
+CONNECT_TIMEOUT = 8.0  # seconds; the host may be down
 _LEFT_OVER = "/var/lib/etcd/replaced /var/lib/etcd/restoring /var/lib/etcd/salvage"
-_ROOM = f"""
+_DISK_USAGE_SCRIPT = f"""
 df --output=avail -B1 /var/lib/etcd | tail -n 1
 du -sbc {_LEFT_OVER} 2>/dev/null | tail -n 1 | cut -f 1
 systemctl show etcd --property=ExecStart | sed -n 's/.*--quota-backend-bytes=\\([0-9]*\\).*/\\1/p'
 """
 
 
-async def look(run: Run) -> list[MemberRoom]:
+async def read_member_spaces(run: Run) -> list[MemberSpace]:
     """Read each member's storage status, in inventory order. An unreachable host counts as an unresponsive member."""
-    return list(await asyncio.gather(*(_room(run, host) for host in run.spec.with_role(Role.ETCD))))
+    return list(await asyncio.gather(*(_member_space(run, host) for host in run.spec.with_role(Role.ETCD))))
 
 
 async def plan_etcd_repair(run: Run) -> ActionPlan:
     """Return the repair plan. Raises ProvisionError if a repair cannot fix the problem."""
-    return plan_repair(run.spec.name, await look(run))
+    return plan_repair(run.spec.name, await read_member_spaces(run))
 
 
 async def repair_etcd(run: Run, plan: ActionPlan) -> None:
     """Execute a plan that was made with the same run. The caller holds the cluster lock."""
     reached = [host for host in run.spec.with_role(Role.ETCD) if host.name in run.transports]
-    starving = any(action.id == "etcd/disarm" for action in plan)
-    steps = _Repairing(run, reached, starving=starving).steps()
+    has_nospace_alarm = any(action.id == "etcd/disarm" for action in plan)
+    steps = _Repairing(run, reached, has_nospace_alarm=has_nospace_alarm).steps()
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, reached):
         with run.progress.phase("Repair etcd"), ledger.running("repair etcd"):
             await carry_out(plan, steps, ledger, tell=log_actions(run))
 
 
-async def _room(run: Run, host: HostSpec) -> MemberRoom:
+async def _member_space(run: Run, host: HostSpec) -> MemberSpace:
     try:
-        async with asyncio.timeout(CONNECT_PATIENCE):
+        async with asyncio.timeout(CONNECT_TIMEOUT):
             await connect_hosts(run, [host], booting=False)
     except ForeignHostError:
         raise
     except (ProvisionError, TimeoutError) as error:
         run.progress.line(f"unreachable: {error}", host.name)
-        return MemberRoom(host.name, answers=False)
+        return MemberSpace(host.name, answers=False)
     transport = run.transport(host)
     answers, state, disk = await asyncio.gather(
-        etcd.takes_part(transport), etcd.state(transport), transport.run(["sh", "-c", _ROOM])
+        etcd.is_in_quorum(transport), etcd.state(transport), transport.run(["sh", "-c", _DISK_USAGE_SCRIPT])
     )
     free, left_over, quota = _sizes(disk.stdout)
     quota = quota or run.spec.etcd.quota_bytes
     if state is None:
-        return MemberRoom(host.name, answers=False, disk_free=free, left_over=left_over)
-    return MemberRoom(
+        return MemberSpace(host.name, answers=False, disk_free=free, left_over=left_over)
+    return MemberSpace(
         host.name, answers, state.is_leader, state.alarms, state.db_bytes, state.db_in_use, free, left_over, quota
     )
 
@@ -77,12 +77,12 @@ def _sizes(told: str) -> tuple[int, int, int]:
 class _Repairing:
     """Implements each action and its postcondition."""
 
-    def __init__(self, run: Run, members: Sequence[HostSpec], *, starving: bool) -> None:
+    def __init__(self, run: Run, members: Sequence[HostSpec], *, has_nospace_alarm: bool) -> None:
         self._run = run
         self._members = members
         self._compacted = False
         self._defragmented: set[str] = set()
-        self._starving = starving
+        self._has_nospace_alarm = has_nospace_alarm
 
     def steps(self) -> dict[str, Step]:
         found = {
@@ -98,12 +98,12 @@ class _Repairing:
         await etcd.must(self._run.transport(host), ["rm", "-rf", *_LEFT_OVER.split()], "remove leftover files")
 
     async def _is_clear(self, host: HostSpec) -> bool:
-        return (await _room(self._run, host)).left_over == 0
+        return (await _member_space(self._run, host)).left_over == 0
 
     async def _compact(self) -> None:
         for host in self._members:
             transport = self._run.transport(host)
-            if (state := await etcd.state(transport)) is not None and await etcd.takes_part(transport):
+            if (state := await etcd.state(transport)) is not None and await etcd.is_in_quorum(transport):
                 await etcd.compact(transport, state.revision)
                 self._compacted = True
                 return
@@ -122,8 +122,8 @@ class _Repairing:
         """
         all_members = self._run.spec.with_role(Role.ETCD)
         others = [other for other in self._members if other is not host]
-        answers = await asyncio.gather(*(etcd.takes_part(self._run.transport(other)) for other in others))
-        if not self._starving and len(all_members) > 1 and sum(answers) <= len(all_members) // 2:
+        answers = await asyncio.gather(*(etcd.is_in_quorum(self._run.transport(other)) for other in others))
+        if not self._has_nospace_alarm and len(all_members) > 1 and sum(answers) <= len(all_members) // 2:
             raise ProvisionError(
                 "cannot defragment etcd",
                 host=host.name,
@@ -142,8 +142,8 @@ class _Repairing:
         return host.name in self._defragmented
 
     async def _disarm(self) -> None:
-        spaces = await asyncio.gather(*(_room(self._run, host) for host in self._members))
-        check_room(self._run.spec.name, spaces)
+        spaces = await asyncio.gather(*(_member_space(self._run, host) for host in self._members))
+        require_free_space(self._run.spec.name, spaces)
         transport = next(self._run.transports[one.host] for one in spaces if one.answers)
         await etcd.disarm(transport)
 

@@ -19,7 +19,7 @@ from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operations import etcd, etcd_members
 from provisioner.operations.etcd_members import Quorum
-from provisioner.operations.membership import Member, MembershipStep, StepKind, after, prove
+from provisioner.operations.membership import Member, MembershipStep, StepKind, after, require_safe
 from provisioner.operations.units import start_units, stop_units
 from provisioner.phases.configure_hosts import configure_hosts
 from provisioner.phases.connect import connect_hosts, connect_those_that_answer, locked_hosts
@@ -50,14 +50,14 @@ def plan_replacement(spec: ClusterSpec, members: tuple[Member, ...], name: str) 
     actions: list[Action] = [Action("snapshot", "take a snapshot of etcd")]
     if found is not None and found.voter:
         leaving = MembershipStep(StepKind.REMOVE, name)
-        prove(members, leaving)
+        require_safe(members, leaving)
         members = after(members, leaving)
         change = Difference("etcd member", name, "")
         actions.append(Action(f"{name}/stop", "stop the etcd member", name))
         actions.append(Action(f"etcd/remove {name}", f"remove {name}", "", (), (change,)))
     if found is None or found.voter:
         coming = MembershipStep(StepKind.ADD, name)
-        prove(members, coming)
+        require_safe(members, coming)
         data = Difference("data", _DATA, "")
         actions.append(Action(f"{name}/wipe", "delete the member's data", name, (), (data,)))
         change = Difference("etcd member", "", f"{name} (learner)")
@@ -77,7 +77,7 @@ async def plan_member_replacement(run: Run, name: str) -> tuple[ActionPlan, Quor
     others = [one for one in run.spec.with_role(Role.ETCD) if one is not host]
     await connect_hosts(run, [host], booting=False)
     await connect_those_that_answer(run, others)
-    quorum, _ = await etcd_members.find_quorum(*_askable(run, name))
+    quorum, _ = await etcd_members.find_quorum(*_query_targets(run, name))
     return plan_replacement(run.spec, quorum.members, name), quorum
 
 
@@ -106,7 +106,7 @@ def _member_host(spec: ClusterSpec, name: str) -> HostSpec:
     return host
 
 
-def _askable(run: Run, name: str) -> tuple[list[Transport], list[HostSpec]]:
+def _query_targets(run: Run, name: str) -> tuple[list[Transport], list[HostSpec]]:
     """Return the connections to query, excluding the member being replaced, and all hosts that may be members."""
     hosts = list(run.spec.with_role(Role.ETCD))
     return [run.transports[one.name] for one in hosts if one.name != name and one.name in run.transports], hosts
@@ -121,7 +121,7 @@ class _Replacing:
         self._transport = run.transport(host)
         self._old_id = old_id
         self._snapshot = False
-        self._laid = False
+        self._installed = False
 
     def steps(self) -> dict[str, Step]:
         name = self._host.name
@@ -131,14 +131,14 @@ class _Replacing:
             f"etcd/remove {name}": (self._remove, self._is_removed),
             f"{name}/wipe": (self._wipe, self._is_wiped),
             f"etcd/add {name}": (self._add, self._is_added),
-            f"{name}/files": (self._lay_down, self._is_laid_down),
+            f"{name}/files": (self._install_files, self._files_installed),
             f"{name}/etcd": (self._start, self._runs),
             f"etcd/promote {name}": (self._promote, self._votes),
         }
         return {action: Step(do, done) for action, (do, done) in table.items()}
 
     async def _quorum(self, *, health: bool = False) -> tuple[Quorum, Transport]:
-        return await etcd_members.find_quorum(*_askable(self._run, self._host.name), health=health)
+        return await etcd_members.find_quorum(*_query_targets(self._run, self._host.name), health=health)
 
     async def _take_snapshot(self) -> None:
         """Take a snapshot from another member, because this member's data is suspect."""
@@ -157,7 +157,7 @@ class _Replacing:
 
     async def _remove(self) -> None:
         quorum, transport = await self._quorum(health=True)
-        prove(quorum.members, MembershipStep(StepKind.REMOVE, self._host.name))
+        require_safe(quorum.members, MembershipStep(StepKind.REMOVE, self._host.name))
         await etcd_members.remove(transport, self._old_id, self._host.name)
 
     async def _is_removed(self) -> bool:
@@ -173,21 +173,21 @@ class _Replacing:
 
     async def _add(self) -> None:
         quorum, transport = await self._quorum(health=True)
-        prove(quorum.members, MembershipStep(StepKind.ADD, self._host.name))
+        require_safe(quorum.members, MembershipStep(StepKind.ADD, self._host.name))
         await etcd_members.add_learner(transport, self._host)
 
     async def _is_added(self) -> bool:
         quorum, _ = await self._quorum()
         return self._host.name in quorum.ids
 
-    async def _lay_down(self) -> None:
+    async def _install_files(self) -> None:
         await gather_facts(self._run, [self._host])
         release = self._run.facts_of(self._host).release
         await configure_hosts(self._run, release, [self._host])
-        self._laid = True
+        self._installed = True
 
-    async def _is_laid_down(self) -> bool:
-        return self._laid
+    async def _files_installed(self) -> bool:
+        return self._installed
 
     async def _start(self) -> None:
         await start_units(self._transport, (ETCD_UNIT,))

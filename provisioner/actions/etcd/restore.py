@@ -32,7 +32,7 @@ from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_UNITS
 from provisioner.operations import etcd
-from provisioner.operations.units import end_unit, start_units, stop_units
+from provisioner.operations.units import kill_unit, start_units, stop_units
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.encryption_keys import read_keys, retired_names, with_retired, write_keys
 from provisioner.phases.gather_facts import gather_facts
@@ -146,7 +146,7 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     key = private_key(run.home.pki)
     hosts = [host for host in run.spec.hosts if release or host.has(Role.ETCD) or host.serves_api]
     await connect_hosts(run, hosts, booting=False)
-    restore = await _with_living_floor(run, restore)
+    restore = await _with_live_revision_floor(run, restore)
     write_stored(_note(run), CHANGE, dataclasses.asdict(restore))
     steps = _Restoring(run, snapshot, key, restore).steps() | (Releasing(run, release).steps() if release else {})
     ledger = Ledger(run.home.ledger, plan.verb)
@@ -159,7 +159,7 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     return plan
 
 
-async def _with_living_floor(run: Run, restore: Restore) -> Restore:
+async def _with_live_revision_floor(run: Run, restore: Restore) -> Restore:
     """Raise the revision floor to the revisions reported by members that still respond."""
     states = await for_each(run.spec.with_role(Role.ETCD), lambda host: etcd.state(run.transport(host)))
     known = [state.revision for state in states.values() if state is not None]
@@ -250,7 +250,7 @@ class _Restoring:
         """
         Kill the members: their data is replaced anyway, and a member waiting for removed peers takes 90 s to exit.
         """
-        await for_each(self._members, lambda host: end_unit(self._run.transport(host), "etcd"))
+        await for_each(self._members, lambda host: kill_unit(self._run.transport(host), "etcd"))
 
     async def _members_stopped(self) -> bool:
         return await self._all_restored() or not await self._any_active(self._members, ("etcd",))
@@ -310,7 +310,7 @@ class _Restoring:
             await start_units(transport, ("etcd",))
             await etcd.wait_healthy(transport)
 
-        await for_each(self._members, start, at_once=len(self._members))
+        await for_each(self._members, start, concurrency=len(self._members))
 
     async def _members_healthy(self) -> bool:
         if await self._any_stopped(self._members, ("etcd",)):

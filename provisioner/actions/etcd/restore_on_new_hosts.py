@@ -20,7 +20,7 @@ from cluster.stored_formats import CHANGE, Content
 from inventory.model import Provider, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.apply import apply_cluster
-from provisioner.actions.cluster.cloud import record_with_ways_in
+from provisioner.actions.cluster.cloud import record_with_endpoints
 from provisioner.actions.describe import describe_record, free_subnet
 from provisioner.actions.etcd.restore import begun_restore, check_snapshot, restore_etcd, unfinished_restore
 from provisioner.actions.inventory_file import read_inventory
@@ -29,8 +29,8 @@ from provisioner.execution.fan_out import for_each
 from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.units import restart_units
 from provisioner.phases.connect import connect_hosts
-from provisioner.phases.join_nodes import delete_outlived, wait_nodes_ready
-from provisioner.phases.require_dead import answers
+from provisioner.phases.join_nodes import delete_replaced_nodes, wait_nodes_ready
+from provisioner.phases.require_dead import login_responses
 from provisioner.progress import Progress
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord, record_of
@@ -110,7 +110,7 @@ async def refuse_living(old: Run) -> None:
             )  # fmt: skip
     found: dict[str, str] = {}
     with contextlib.suppress(HostUnreachableError):  # the route to the hosts may be lost too
-        found = await answers(old, old.spec.hosts)
+        found = await login_responses(old, old.spec.hosts)
     if alive := [f"{name}: {said}" for name, said in found.items() if said]:
         raise InventoryError(
             f"not every host of {old.spec.name} is lost", why="; ".join(alive),
@@ -162,7 +162,7 @@ async def with_ways_in(home: ClusterHome, move: Move, progress: Progress) -> Mov
     now = home.read_record()
     if now is None or now.cloud is None:
         return move
-    record = await record_with_ways_in(home, now, progress)
+    record = await record_with_endpoints(home, now, progress)
     home.write_record(record)
     return dataclasses.replace(move, after=dataclasses.replace(record, quorum_formed=move.after.quorum_formed))
 
@@ -189,7 +189,7 @@ async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence
 async def _delete_vanished(run: Run) -> list[str]:
     names = {host.name for host in run.spec.hosts}
     async with admin_client(run) as client:
-        await delete_outlived(client, run.provider.provider_ids)
+        await delete_replaced_nodes(client, run.provider.provider_ids)
         listed = await client.list(resources.NODES)
         gone = [node["metadata"]["name"] for node in listed["items"] if node["metadata"]["name"] not in names]
         for name in gone:
@@ -221,10 +221,10 @@ def _read_note(home: ClusterHome) -> Mapping[str, Any] | None:
     return read_stored(
         _note(home),
         CHANGE,
-        _whole_note,
+        _parse_note,
         next_step="Restore the file, or remove it and start the restore again.",
     )
 
 
-def _whole_note(told: Content) -> Content:
+def _parse_note(told: Content) -> Content:
     return {key: told[key] for key in ("snapshot", "inventory", "before", "after")}

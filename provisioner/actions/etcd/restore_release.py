@@ -60,7 +60,7 @@ class Releasing:
     def steps(self) -> dict[str, Step]:
         return {
             PUSH: Step(self._push, self._is_pushed),
-            FILES: Step(self._lay_down, self._is_laid_down),
+            FILES: Step(self._install_files, self._files_installed),
             SERVICES: Step(self._restart, self._runs),
         }
 
@@ -71,11 +71,11 @@ class Releasing:
         await gather_facts(self._run, self._run.spec.hosts)
         return all(self._bundle.digest in self._run.facts_of(host).releases for host in self._run.spec.hosts)
 
-    async def _lay_down(self) -> None:
+    async def _install_files(self) -> None:
         begin_upgrade(self._run.home, self._bundle)
         await configure_hosts(self._run, self._bundle.digest, self._run.spec.hosts)
 
-    async def _is_laid_down(self) -> bool:
+    async def _files_installed(self) -> bool:
         await gather_facts(self._run, self._run.spec.hosts)
         return all(has_files(self._run, host, self._bundle.digest) for host in self._run.spec.hosts)
 

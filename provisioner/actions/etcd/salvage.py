@@ -17,11 +17,11 @@ from provisioner.errors import InventoryError, ProvisionError
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd
 from provisioner.operations.scratch_etcd import scratch_etcd
-from provisioner.operations.units import end_unit
+from provisioner.operations.units import kill_unit
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.run import Run
 
-CONNECT_PATIENCE = 8.0  # seconds; the host may be down
+CONNECT_TIMEOUT = 8.0  # seconds; the host may be down
 _FOLDER = "/var/lib/etcd/salvage"
 _TAKEN = "/var/lib/hanse/snapshots/salvaged.db"
 _COPY = r"""
@@ -45,11 +45,11 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
         ProvisionError: The data cannot be opened, or the disk has no space for a copy.
     """
     await connect_hosts(run, [host], booting=False)
-    await _refuse_quorum(run, [host, *others])
+    await _require_lost_quorum(run, [host, *others])
     transport = run.transport(host)
     async with locked_hosts(run, [host]):
         with run.progress.phase("Salvage etcd's data"):
-            await end_unit(transport, "etcd")
+            await kill_unit(transport, "etcd")
             try:
                 await etcd.must(transport, ["sh", "-c", _COPY], "copy the member's data")
                 alone = scratch_etcd(
@@ -65,18 +65,18 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
                 await transport.run(["rm", "-rf", _FOLDER, _TAKEN])
 
 
-async def _refuse_quorum(run: Run, hosts: Sequence[HostSpec]) -> None:
+async def _require_lost_quorum(run: Run, hosts: Sequence[HostSpec]) -> None:
     """Raise if the survivor (the first host) has a quorum. Members that restarted without data do not count as one."""
 
     async def in_quorum(host: HostSpec) -> etcd.EtcdState | None:
         try:
-            async with asyncio.timeout(CONNECT_PATIENCE):
+            async with asyncio.timeout(CONNECT_TIMEOUT):
                 await connect_hosts(run, [host], booting=False)
         except ForeignHostError:
             raise
         except (ProvisionError, TimeoutError):
             return None
-        return await etcd.state(run.transport(host)) if await etcd.takes_part(run.transport(host)) else None
+        return await etcd.state(run.transport(host)) if await etcd.is_in_quorum(run.transport(host)) else None
 
     own = await etcd.state(run.transport(hosts[0]))
     found = await asyncio.gather(*(in_quorum(host) for host in hosts))

@@ -33,11 +33,11 @@ async def take_snapshot(run: Run, *, keep: int) -> Snapshot:
         taken = await fetch_snapshot(run, transport, ON_HOST, facts, objects, dt.datetime.now(dt.UTC))
     finally:
         await transport.run(["rm", "-f", ON_HOST])
-    prune_here(run, keep)
+    prune_local_snapshots(run, keep)
     return taken
 
 
-def prune_here(run: Run, keep: int) -> None:
+def prune_local_snapshots(run: Run, keep: int) -> None:
     """Delete local snapshots of the cluster so that `keep` remain."""
     for old in surplus(snapshots_in(run.home.snapshots), keep):
         old.path.unlink()

@@ -62,7 +62,7 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
         steps = taint_steps(client, plan)
         together = Batcher(functools.partial(configure_hosts, run, bundle.digest))
         for host in new:
-            steps |= Joining(run, bundle, host, client, locks, lay=together.take).steps()
+            steps |= Joining(run, bundle, host, client, locks, install=together.take).steps()
         with run.progress.phase("Add nodes"), ledger.running(f"add {', '.join(host.name for host in new)}"):
             await carry_out(plan, steps, ledger, tell=log_actions(run))
     return plan
@@ -78,9 +78,9 @@ class Joining:
         host: HostSpec,
         client: ApiClient,
         locks: contextlib.AsyncExitStack,
-        laying: Run | None = None,
+        install_run: Run | None = None,
         *,
-        lay: Callable[[HostSpec], Awaitable[None]] | None = None,
+        install: Callable[[HostSpec], Awaitable[None]] | None = None,
     ) -> None:
         """
         Args:
@@ -90,9 +90,9 @@ class Joining:
         """
         self._run = run
         self._bundle = bundle
-        self._laying = laying or run
+        self._install_run = install_run or run
         self._host = host
-        self._lay = lay
+        self._install = install
         self._only = run.narrowed([host])
         self._client = client
         self._locks = locks
@@ -105,11 +105,11 @@ class Joining:
 
     def steps(self) -> dict[str, Step]:
         table: dict[str, tuple[Callable[[], Awaitable[None]], Callable[[], Awaitable[bool]]]] = {
-            "machine": (self._make, self._answers),
+            "machine": (self._create_machine, self._is_reachable),
             "fit": (self._check, self._was_checked),
             "certificates": (self._issue, self._has_certificates),
             "release": (self._push, self._has_release),
-            "files": (self._lay_down, self._has_files),
+            "files": (self._install_files, self._has_files),
             "runtime": (lambda: start_runtime(self._only), lambda: self._runs(RUNTIME_UNITS)),
             "services": (lambda: start_node_services(self._only), lambda: self._runs(SERVICES)),
             "ready": (self._wait_ready, self._is_ready),
@@ -129,13 +129,13 @@ class Joining:
 
         return counted
 
-    async def _make(self) -> None:
+    async def _create_machine(self) -> None:
         await self._run.provider.create([self._host], self._run.progress.line)
         await connect_hosts(self._run, [self._host], booting=self._run.spec.provider.makes_machines)
         await self._locks.enter_async_context(locked_hosts(self._run, [self._host]))
         self._locked = True
 
-    async def _answers(self) -> bool:
+    async def _is_reachable(self) -> bool:
         state = await asyncio.to_thread(self._run.provider.observe, [self._host])
         return (
             state[self._host.name] is MachineState.RUNNING and self._locked and self._host.name in self._run.transports
@@ -171,15 +171,15 @@ class Joining:
         await self._facts()
         return self._bundle.digest in self._run.facts_of(self._host).releases
 
-    async def _lay_down(self) -> None:
-        if self._lay:
-            await self._lay(self._host)
+    async def _install_files(self) -> None:
+        if self._install:
+            await self._install(self._host)
         else:
-            await configure_hosts(self._laying, self._bundle.digest, [self._host])
+            await configure_hosts(self._install_run, self._bundle.digest, [self._host])
 
     async def _has_files(self) -> bool:
         await self._facts()
-        wanted = wanted_inputs(self._laying, self._bundle.digest)[self._host.name]
+        wanted = wanted_inputs(self._install_run, self._bundle.digest)[self._host.name]
         now = self._run.facts_of(self._host).laid_down
         return bool(now) and read_recorded(self._run.home).get(self._host.name) == (wanted, now)
 

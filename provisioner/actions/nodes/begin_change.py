@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 from inventory.model import ClusterSpec, HostSpec, Provider
 from provisioner.actions import user_kubeconfigs
-from provisioner.actions.cluster.cloud import placed_anew, record_with_ways_in
+from provisioner.actions.cluster.cloud import next_placement_record, record_with_endpoints
 from provisioner.actions.describe import DescribedCluster, describe_record, hosts_named, machine_provider
 from provisioner.actions.kubeconfig_files import write_kubeconfig
 from provisioner.actions.nodes.change_control_plane import Plan, change_control_plane, forget_hosts, plan_control_plane
@@ -15,10 +15,10 @@ from provisioner.actions.nodes.plan import roles_of
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, check_change
 from provisioner.actions.pending_change import PendingChange, forget_pending, write_pending
 from provisioner.facts.ownership import raise_if_foreign
-from provisioner.operations.node_volumes import data_to_give_up
+from provisioner.operations.node_volumes import claims_to_delete
+from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import try_connect_hosts
 from provisioner.phases.issue_certificates import issue_certificates
-from provisioner.phases.open_door import with_open_door
 from provisioner.phases.require_dead import require_dead
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
@@ -72,12 +72,14 @@ def resumed_change(
     return _change(home, before, verb, gone)
 
 
-def change_elsewhere(home: ClusterHome, pending: PendingChange, failure: BaseException) -> PendingChange | None:
+def change_with_fallback_placement(
+    home: ClusterHome, pending: PendingChange, failure: BaseException
+) -> PendingChange | None:
     """
     Return the pending change with fallback placements for hosts that lacked capacity, or None if there is none to try.
     """
     coming = DescribedCluster(describe_record(home, pending.after), pending.after)
-    if (found := placed_anew(coming, failure)) is None:
+    if (found := next_placement_record(coming, failure)) is None:
         return None
     record, is_full = found
     pending = dataclasses.replace(pending, after=record)
@@ -97,13 +99,13 @@ def _change(home: ClusterHome, before: ClusterSpec, verb: str, pending: PendingC
     )
 
 
-async def carry_out_change(
+async def execute_change(
     run: Run,
     change: ControlPlaneChange,
     pending: PendingChange,
     wanted: Callable[[Plan], bool],
     *,
-    patience: float,
+    drain_timeout: float,
     delete_volumes: bool,
     resumed: bool,
 ) -> Plan | None:
@@ -122,11 +124,11 @@ async def carry_out_change(
     """
     # A host that an earlier run found dead is partly removed, so it does not matter whether it came back.
     known = pending.dead if resumed else ()
-    run = dataclasses.replace(run, spec=with_open_door(run.spec, pending.going))
+    run = dataclasses.replace(run, spec=with_reachable_bastion(run.spec, pending.going))
     await require_dead(run, [host for host in change.going if host.name in change.dead and host.name not in known])
     if not resumed or delete_volumes:  # an earlier run already had consent
         going = [host.name for host in change.going]
-        data = await data_to_give_up(run.home.path / "admin.conf", going, wanted=delete_volumes)
+        data = await claims_to_delete(run.home.path / "admin.conf", going, wanted=delete_volumes)
         change = dataclasses.replace(change, data=data)
     plan = await plan_control_plane(run, change, resumed=resumed)
     if not wanted(plan):
@@ -134,19 +136,19 @@ async def carry_out_change(
     if run.spec.provider is Provider.STATIC:  # a foreign host must not enter the pending change
         raise_if_foreign(await try_connect_hosts(run, change.coming))
     write_pending(run.home, pending)
-    plan, pending, then = await _with_ways_in(run, plan, pending)
-    await change_control_plane(run, then, plan, patience=patience)
+    plan, pending, then = await _with_endpoints(run, plan, pending)
+    await change_control_plane(run, then, plan, drain_timeout=drain_timeout)
     run.home.write_record(pending.after)
     await forget_hosts(run, pending.going)
-    await tell_operator(then)
+    await update_kubeconfigs(then)
     forget_pending(run.home)
     return plan
 
 
-async def _with_ways_in(run: Run, plan: Plan, pending: PendingChange) -> tuple[Plan, PendingChange, Run]:
+async def _with_endpoints(run: Run, plan: Plan, pending: PendingChange) -> tuple[Plan, PendingChange, Run]:
     """Create the cloud endpoints of new masters, and return the updated plan, pending change and target run."""
     before = pending.after
-    after = await record_with_ways_in(run.home, before, run.progress)
+    after = await record_with_endpoints(run.home, before, run.progress)
     change = plan.change
     if after != before:
         pending = dataclasses.replace(pending, after=after)
@@ -159,7 +161,7 @@ async def _with_ways_in(run: Run, plan: Plan, pending: PendingChange) -> tuple[P
     return dataclasses.replace(plan, change=change), pending, then
 
 
-async def tell_operator(run: Run) -> None:
+async def update_kubeconfigs(run: Run) -> None:
     """Update the cluster's kubeconfigs with the current masters, including the user's file if it has this cluster."""
     await write_kubeconfig(run)
     user_kubeconfigs.refresh_login(run.home)

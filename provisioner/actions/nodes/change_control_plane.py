@@ -32,9 +32,9 @@ from provisioner.operations.membership import (
     MembershipStep,
     StepKind,
     after,
-    holds,
+    is_applied,
     plan_membership,
-    prove,
+    require_safe,
 )
 from provisioner.operations.node_taints import taint_steps
 from provisioner.operations.units import start_units, stop_units
@@ -86,12 +86,12 @@ async def plan_control_plane(run: Run, change: ControlPlaneChange, *, resumed: b
             )
     if not (change.new_members or change.old_members):
         return Plan(change, (), plan_change(change, ()), None)
-    quorum, _ = await etcd_members.find_quorum(*_askable(run, change))
+    quorum, _ = await etcd_members.find_quorum(*_query_targets(run, change))
     membership = plan_membership(quorum.members, change.new_members, change.old_members)
     return Plan(change, membership, plan_change(change, membership), quorum)
 
 
-def _askable(run: Run, change: ControlPlaneChange) -> tuple[list[Transport], list[HostSpec]]:
+def _query_targets(run: Run, change: ControlPlaneChange) -> tuple[list[Transport], list[HostSpec]]:
     """Return the connections to query about etcd, remaining hosts first, and all hosts that may be members."""
     all_hosts = {host.name: host for host in (*change.after.hosts, *run.spec.hosts)}
     staying = [host for host in change.staying if host.has(Role.ETCD)]
@@ -100,7 +100,7 @@ def _askable(run: Run, change: ControlPlaneChange) -> tuple[list[Transport], lis
     return asked, [host for host in all_hosts.values() if host.has(Role.ETCD)]
 
 
-async def change_control_plane(run: Run, then: Run, plan: Plan, *, patience: float) -> None:
+async def change_control_plane(run: Run, then: Run, plan: Plan, *, drain_timeout: float) -> None:
     """
     Execute the plan. The caller holds the cluster lock and records the pending change.
 
@@ -122,7 +122,9 @@ async def change_control_plane(run: Run, then: Run, plan: Plan, *, patience: flo
         contextlib.AsyncExitStack() as locks,
     ):
         await held.take(reached)
-        steps = _Changing(run, then, bundle, plan, client, locks, patience).steps() | taint_steps(client, plan.actions)
+        steps = _Changing(run, then, bundle, plan, client, locks, drain_timeout).steps() | taint_steps(
+            client, plan.actions
+        )
         names = ", ".join(host.name for host in (*change.coming, *change.going))
         with run.progress.phase("Change masters"), ledger.running(f"{change.verb} {names}"):
             await carry_out(plan.actions, steps, ledger, tell=log_actions(run))
@@ -160,7 +162,7 @@ class _Changing:
         plan: Plan,
         client: ApiClient,
         locks: contextlib.AsyncExitStack,
-        patience: float,
+        drain_timeout: float,
     ) -> None:
         self._run = run
         self._then = then
@@ -169,7 +171,7 @@ class _Changing:
         self._change = plan.change
         self._client = client
         self._locks = locks
-        self._patience = patience
+        self._drain_timeout = drain_timeout
         self._snapshot = False
         self._revoking = asyncio.Lock()
         self._pki = run.home.pki
@@ -177,10 +179,10 @@ class _Changing:
     def steps(self) -> dict[str, Step]:
         found: dict[str, Step] = {
             "snapshot": Step(self._take_snapshot, self._has_snapshot),
-            "clients": Step(self._tell, self._are_told),
+            "clients": Step(self._reconfigure_hosts, self._hosts_reconfigured),
         }
         for host in self._change.coming:
-            joining = Joining(self._then, self._bundle, host, self._client, self._locks, self._laying(host))
+            joining = Joining(self._then, self._bundle, host, self._client, self._locks, self._install_run(host))
             found |= joining.steps()
             found |= {
                 f"{host.name}/etcd": _step(self._start_member, self._member_runs, host),
@@ -188,7 +190,7 @@ class _Changing:
             }
         names = {host.name for host in self._change.going}
         for host in self._change.going:
-            leaving = Leaving(self._run, host, names, self._client, self._patience).steps()
+            leaving = Leaving(self._run, host, names, self._client, self._drain_timeout).steps()
             found |= leaving
             found |= {
                 f"{host.name}/clean": self._cleaning(host, leaving[f"{host.name}/clean"]),
@@ -196,13 +198,15 @@ class _Changing:
                 f"{host.name}/revoke": _step(self._revoke, self._is_revoked, host),
             }
         for step in self._plan.membership:
-            found[f"etcd/{step.kind} {step.member}"] = _membership_step(self._take, self._is_taken, step)
-            found[f"{step.member}/lead"] = _lead_step(self._lead_elsewhere, self._leads_not, step.member)
+            found[f"etcd/{step.kind} {step.member}"] = _membership_step(
+                self._apply_membership_step, self._is_step_applied, step
+            )
+            found[f"{step.member}/lead"] = _lead_step(self._transfer_leadership, self._is_not_leader, step.member)
         return found
 
     # --- etcd ----------------------------------------------------------------------------------------------
 
-    def _laying(self, host: HostSpec) -> Run:
+    def _install_run(self, host: HostSpec) -> Run:
         """
         Return the run for the host's first files. A joining member must list exactly the members that exist at that
         time.
@@ -224,12 +228,12 @@ class _Changing:
         return dataclasses.replace(self._then, spec=dataclasses.replace(self._change.after, hosts=tuple(hosts)))
 
     async def _quorum(self, *, health: bool = True) -> tuple[Quorum, Transport]:
-        return await etcd_members.find_quorum(*_askable(self._run, self._change), health=health)
+        return await etcd_members.find_quorum(*_query_targets(self._run, self._change), health=health)
 
-    async def _take(self, step: MembershipStep) -> None:
+    async def _apply_membership_step(self, step: MembershipStep) -> None:
         """Apply a membership step. Raises QuorumRefusalError if it is unsafe now."""
         quorum, transport = await self._quorum()
-        prove(quorum.members, step)
+        require_safe(quorum.members, step)
         if step.kind is StepKind.ADD:
             [host] = [host for host in self._change.coming if host.name == step.member]
             await etcd_members.add_learner(transport, host)
@@ -238,11 +242,11 @@ class _Changing:
         else:
             await etcd_members.remove(transport, quorum.ids[step.member], step.member)
 
-    async def _is_taken(self, step: MembershipStep) -> bool:
+    async def _is_step_applied(self, step: MembershipStep) -> bool:
         quorum, _ = await self._quorum(health=False)
-        return holds(quorum.members, step)
+        return is_applied(quorum.members, step)
 
-    async def _lead_elsewhere(self, name: str) -> None:
+    async def _transfer_leadership(self, name: str) -> None:
         quorum, transport = await self._quorum()
         leaving = {host.name for host in self._change.going}
         candidates = [one.name for one in quorum.members if one.voter and one.healthy and one.name != name]
@@ -250,7 +254,7 @@ class _Changing:
             # Prefer a remaining member, so that leadership moves only once.
             await etcd_members.move_leader(transport, quorum, min(candidates, key=lambda one: (one in leaving, one)))
 
-    async def _leads_not(self, name: str) -> bool:
+    async def _is_not_leader(self, name: str) -> bool:
         quorum, _ = await self._quorum(health=False)
         return quorum.leader != name or not any(one.voter and one.name != name for one in quorum.members)
 
@@ -315,7 +319,7 @@ class _Changing:
     def _reached(self) -> list[HostSpec]:
         return [host for host in self._change.after.hosts if host.name in self._run.transports]
 
-    async def _tell(self) -> None:
+    async def _reconfigure_hosts(self) -> None:
         hosts = self._reached()
         await configure_hosts(self._then, self._bundle.digest, hosts)
         only = self._then.narrowed(hosts)
@@ -325,7 +329,7 @@ class _Changing:
         await start_runtime(only)
         await start_node_services(only)
 
-    async def _are_told(self) -> bool:
+    async def _hosts_reconfigured(self) -> bool:
         hosts = self._reached()
         await gather_facts(self._run, hosts)
         wanted, recorded = wanted_inputs(self._then, self._bundle.digest), read_recorded(self._run.home)

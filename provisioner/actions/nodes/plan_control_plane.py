@@ -41,7 +41,7 @@ class ControlPlaneChange:
     @property
     def concerns_masters(self) -> bool:
         """Whether the change affects masters or etcd, so that other hosts must be reconfigured."""
-        return any(_leads(host) for host in (*self.coming, *self.going))
+        return any(_is_master_or_member(host) for host in (*self.coming, *self.going))
 
     @property
     def staying(self) -> tuple[HostSpec, ...]:
@@ -49,7 +49,7 @@ class ControlPlaneChange:
         return tuple(host for host in self.after.hosts if host.name not in names)
 
 
-def _leads(host: HostSpec) -> bool:
+def _is_master_or_member(host: HostSpec) -> bool:
     return host.has(Role.CONTROL_PLANE) or host.has(Role.ETCD)
 
 
@@ -87,12 +87,12 @@ class _Planning:
                 self._serve(host, (f"{host.name}/files", *self._etcd))
         for host in change.going:
             self._stop(host)
-            if _leads(host) and host.name not in change.dead:
+            if _is_master_or_member(host) and host.name not in change.dead:
                 self._revoke(host, (f"{host.name}/stop", *self._etcd))
         for host in change.coming:
             self._join(host)
         if change.concerns_masters:
-            self._tell()
+            self._reconfigure_hosts()
         for host in change.going:
             self._forget(host)
         joined = tuple(f"{host.name}/ready" for host in change.coming if host.has(Role.NODE))
@@ -143,7 +143,7 @@ class _Planning:
                     emptied,
                     Difference("pods", "running", "elsewhere"),
                 )
-        if dead and _leads(host):
+        if dead and _is_master_or_member(host):
             self._revoke(host, (f"{host.name}/cordon",))
 
     def _revoke(self, host: HostSpec, after: Sequence[str]) -> None:
@@ -193,7 +193,7 @@ class _Planning:
         last = self._add(f"{host.name}/services", "start kubelet, kube-proxy and cluster DNS", host.name, before)
         self._add(f"{host.name}/ready", "wait until its Node is Ready", host.name, (last,))
 
-    def _tell(self) -> None:
+    def _reconfigure_hosts(self) -> None:
         change = self._change
         dependencies = [action.id for action in self._actions if action.id.startswith("etcd/")]
         dependencies += [

@@ -22,7 +22,7 @@ from provisioner.state import ClusterRecord
 
 
 async def remove_nodes(
-    run: Run, going: Sequence[HostSpec], record: ClusterRecord, plan: ActionPlan, *, patience: float
+    run: Run, going: Sequence[HostSpec], record: ClusterRecord, plan: ActionPlan, *, drain_timeout: float
 ) -> None:
     """
     Remove the hosts. The caller holds the cluster lock.
@@ -42,7 +42,7 @@ async def remove_nodes(
         steps = taint_steps(client, plan)
         names = {host.name for host in going}
         for host in going:
-            steps |= Leaving(run, host, names, client, patience).steps()
+            steps |= Leaving(run, host, names, client, drain_timeout).steps()
         with run.progress.phase("Remove nodes"), ledger.running(f"remove {', '.join(host.name for host in going)}"):
             await carry_out(plan, steps, ledger, tell=log_actions(run))
     run.home.write_record(record)
@@ -54,13 +54,15 @@ async def remove_nodes(
 class Leaving:
     """The steps that remove one host."""
 
-    def __init__(self, run: Run, host: HostSpec, going: Collection[str], client: ApiClient, patience: float) -> None:
+    def __init__(
+        self, run: Run, host: HostSpec, going: Collection[str], client: ApiClient, drain_timeout: float
+    ) -> None:
         """`going` has the names of all hosts being removed."""
         self._run = run
         self._host = host
         self._going = going
         self._client = client
-        self._patience = patience
+        self._drain_timeout = drain_timeout
         self._cleaned = False
 
     def steps(self) -> dict[str, Step]:
@@ -77,17 +79,17 @@ class Leaving:
     async def _cordon(self) -> None:
         await drain.cordon(self._client, self._host.name)
 
-    async def _data(self) -> Sequence[node_volumes.Kept]:
+    async def _data(self) -> Sequence[node_volumes.DataHolder]:
         return (await node_volumes.find_data(self._client, self._going)).get(self._host.name, ())
 
     async def _give_up_data(self) -> None:
-        await node_volumes.give_up_data(self._client, await self._data())
+        await node_volumes.delete_data(self._client, await self._data())
 
     async def _has_no_data(self) -> bool:
         return not await self._data()
 
     async def _drain(self) -> None:
-        await drain.drain(self._client, self._host.name, self._patience)
+        await drain.drain(self._client, self._host.name, self._drain_timeout)
 
     async def _is_empty(self) -> bool:
         return not await drain.pods_to_evict(self._client, self._host.name)

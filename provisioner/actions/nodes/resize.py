@@ -40,7 +40,7 @@ def with_new_hosts(
     Raises:
         InventoryError, DescriptionError: The options do not match the cluster, or the inventory is invalid.
     """
-    wider = _wider(cluster.record, count or 1 if inventory is None else count, inventory)
+    wider = _enlarged_record(cluster.record, count or 1 if inventory is None else count, inventory)
     new, kept = _new_hosts(home, cluster.spec, wider, {})
     roles: dict[str, Roles]
     if control_plane:
@@ -66,7 +66,7 @@ def with_replaced_hosts(
     Raises:
         InventoryError, DescriptionError: As in `with_new_hosts`, or the number of new hosts differs.
     """
-    wider = _wider(cluster.record, len(old) if inventory is None else None, inventory)
+    wider = _enlarged_record(cluster.record, len(old) if inventory is None else None, inventory)
     leaving = {host.name: tuple(sorted(host.roles)) for host in old}
     new, kept = _new_hosts(home, cluster.spec, wider, leaving)
     if len(new) != len(old):
@@ -80,7 +80,7 @@ def with_replaced_hosts(
     return _final(home, without, {name: had for name, had in kept.items() if name not in leaving}, roles)
 
 
-def _wider(record: ClusterRecord, count: int | None, inventory: Path | None) -> ClusterRecord:
+def _enlarged_record(record: ClusterRecord, count: int | None, inventory: Path | None) -> ClusterRecord:
     if Provider(record.provider).makes_machines:
         if inventory is not None:
             raise InventoryError(

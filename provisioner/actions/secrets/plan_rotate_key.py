@@ -48,17 +48,17 @@ def plan_key_rotation(cluster: str, keys: Sequence[str], target: str, *, behind:
     its last step. Only that step is planned.
     """
     if len(keys) == 1 and behind:
-        return ActionPlan(VERB, cluster, chain(_lay_down("drop", (), keys, keys)))
+        return ActionPlan(VERB, cluster, chain(_rollout_actions("drop", (), keys, keys)))
     added = tuple(keys) if target in keys else (*keys, target)
     used = (target, *(name for name in added if name != target))
-    actions = [] if keys[0] == target else _lay_down("add", keys, added, added)
-    actions += _lay_down("use", added, used, used)
+    actions = [] if keys[0] == target else _rollout_actions("add", keys, added, added)
+    actions += _rollout_actions("use", added, used, used)
     actions.append(Action("rewrite", f"re-encrypt every Secret with {target}"))
-    actions += _lay_down("drop", used, (target,), (target,))
+    actions += _rollout_actions("drop", used, (target,), (target,))
     return ActionPlan(VERB, cluster, chain(actions))
 
 
-def _lay_down(step: str, now: Sequence[str], then: Sequence[str], told: Sequence[str]) -> list[Action]:
+def _rollout_actions(step: str, now: Sequence[str], then: Sequence[str], told: Sequence[str]) -> list[Action]:
     changes = (Difference("keys", ", ".join(now), ", ".join(then)),) if now != then else ()
     return [
         Action(f"{step}/key", f"store the keys {', '.join(told)}; the first one encrypts", changes=changes),

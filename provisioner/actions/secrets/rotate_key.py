@@ -27,7 +27,7 @@ from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls
-from provisioner.operations.sealed_values import SealedValues, read_sealed_values
+from provisioner.operations.secret_key_usage import KeyUsage, scan_secrets
 from provisioner.phases.connect import connect_hosts, locked_hosts
 from provisioner.phases.encryption_keys import (
     first,
@@ -42,11 +42,11 @@ from provisioner.phases.gather_facts import gather_facts
 from provisioner.polling import still_pending
 from provisioner.run import Run
 
-RELOAD_PATIENCE = 60.0
+RELOAD_TIMEOUT = 60.0
 """Seconds for every apiserver to load a new file; they check every five seconds."""
 ROUNDS = 20
 """Maximum number of etcd scans. Each but the last re-encrypts a thousand Secrets."""
-AT_ONCE = 8
+MAX_CONCURRENT_WRITES = 8
 _METRIC = "apiserver_encryption_config_controller_last_config_info"
 _ONE_TRY = aiohttp.ClientTimeout(total=5)
 
@@ -81,11 +81,11 @@ def masters_of(run: Run) -> list[HostSpec]:
     return [host for host in run.spec.hosts if host.serves_api]
 
 
-async def look(run: Run, wanted: str) -> SealedValues:
+async def read_key_usage(run: Run, wanted: str) -> KeyUsage:
     """Read which keys encrypt the Secrets, from the first healthy member. Raises ProvisionError."""
     for host in run.spec.with_role(Role.ETCD):
         if await etcd.is_healthy(run.transport(host)):
-            return await read_sealed_values(run.transport(host), wanted)
+            return await scan_secrets(run.transport(host), wanted)
     raise ProvisionError(
         "cannot read Secrets from etcd",
         why="no member is healthy",
@@ -108,7 +108,7 @@ class _Rotating:
         for step in ("add", "use", "drop"):
             found |= {
                 f"{step}/key": Step(partial(self._write, step), partial(self._is_written, step)),
-                f"{step}/files": Step(self._lay_down, self._is_laid_down),
+                f"{step}/files": Step(self._install_files, self._files_installed),
                 f"{step}/gate": Step(partial(self._gate, step), partial(self._has_passed, step)),
             }
         return found
@@ -131,10 +131,10 @@ class _Rotating:
             return self._target in names
         return names[0] == self._target and (step == "use" or len(names) == 1)
 
-    async def _lay_down(self) -> None:
+    async def _install_files(self) -> None:
         await write_files(self._run, masters_of(self._run))
 
-    async def _is_laid_down(self) -> bool:
+    async def _files_installed(self) -> bool:
         masters = masters_of(self._run)
         await gather_facts(self._run, masters)
         return are_written(self._run, masters)
@@ -151,23 +151,23 @@ class _Rotating:
 
     async def _rewrite(self) -> None:
         """Rewrite every Secret that is encrypted with another key, unchanged. Concurrent updates are preserved."""
-        slots = asyncio.Semaphore(AT_ONCE)
+        slots = asyncio.Semaphore(MAX_CONCURRENT_WRITES)
 
         async def reencrypt(namespace: str, name: str) -> None:
             async with slots:
-                await _write_as_it_is(self._client, namespace, name)
+                await _rewrite_unchanged(self._client, namespace, name)
 
         for _ in range(ROUNDS):
-            left = await look(self._run, self._target)
+            left = await read_key_usage(self._run, self._target)
             if not left.others:
                 return
             await asyncio.gather(*(reencrypt(namespace, name) for namespace, name in left.others))
 
     async def _is_rewritten(self) -> bool:
-        return not (await look(self._run, self._target)).others
+        return not (await read_key_usage(self._run, self._target)).others
 
 
-async def _write_as_it_is(client: ApiClient, namespace: str, name: str) -> None:
+async def _rewrite_unchanged(client: ApiClient, namespace: str, name: str) -> None:
     while True:
         try:
             found = await client.get(resources.SECRETS, name, namespace=namespace)
@@ -194,9 +194,9 @@ async def _wait_read(run: Run, host: HostSpec, wanted: str) -> None:
         return "" if read else "it still uses another version of the file"
 
     async with aiohttp.ClientSession(timeout=_ONE_TRY) as session:
-        if why := await still_pending(pending_reason, RELOAD_PATIENCE, again=0.5):
+        if why := await still_pending(pending_reason, RELOAD_TIMEOUT, again=0.5):
             raise ProvisionError(
-                f"the apiserver has not loaded the encryption configuration after {RELOAD_PATIENCE:g} s",
+                f"the apiserver has not loaded the encryption configuration after {RELOAD_TIMEOUT:g} s",
                 why=why,
                 host=host.name,
                 next_step="Read `journalctl -u kube-apiserver` on the host, correct the cause, then run again.",

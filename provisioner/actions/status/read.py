@@ -27,7 +27,7 @@ from provisioner.releases import read_kept
 from provisioner.run import Run
 from provisioner.transports.ssh import connect
 
-HOST_PATIENCE = 8.0  # seconds until a host counts as unreachable
+HOST_TIMEOUT = 8.0  # seconds until a host counts as unreachable
 
 
 @dataclass(slots=True)
@@ -99,7 +99,7 @@ async def read_status(run: Run) -> ClusterStatus:
     for status, host in zip(hosts, run.spec.hosts, strict=True):
         if host.has(Role.NODE):
             status.node = why.get(host.name) or status.node or "Ready"
-            look_at_node(status, next((node for node in nodes or () if node["metadata"]["name"] == host.name), None))
+            add_node_status(status, next((node for node in nodes or () if node["metadata"]["name"] == host.name), None))
     await asyncio.gather(*(transport.close() for transport in run.transports.values()))
     healthy = all(
         not s.reachable
@@ -130,7 +130,7 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
         status.reachable = f"the machine is {machine.value}"
     else:
         try:
-            async with asyncio.timeout(HOST_PATIENCE):
+            async with asyncio.timeout(HOST_TIMEOUT):
                 run.transports[host.name] = transport = await connect(host, run.access)
                 facts = await read_facts(transport, host)
                 status.release = facts.release
@@ -144,10 +144,10 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
         except ProvisionError as error:
             status.reachable = f"{error.what}: {error.why}"
         except TimeoutError:
-            status.reachable = f"no response within {HOST_PATIENCE:g} s"
+            status.reachable = f"no response within {HOST_TIMEOUT:g} s"
     if host.has(Role.ETCD) and not status.etcd:
         status.etcd = "unhealthy"
-    look_at_certificates(status, run.home.pki / "hosts" / host.name, dt.datetime.now(dt.UTC))
+    add_certificate_status(status, run.home.pki / "hosts" / host.name, dt.datetime.now(dt.UTC))
     return status
 
 
@@ -181,7 +181,7 @@ async def _nodes(run: Run) -> list[Object] | None:
         return None
     try:
         async with (
-            asyncio.timeout(HOST_PATIENCE),
+            asyncio.timeout(HOST_TIMEOUT),
             ApiClient.from_kubeconfig(str(path), user_agent="provision") as client,
         ):
             return list((await client.list(resources.NODES))["items"])
@@ -189,7 +189,7 @@ async def _nodes(run: Run) -> list[Object] | None:
         return None
 
 
-def look_at_node(status: HostStatus, node: Object | None) -> None:
+def add_node_status(status: HostStatus, node: Object | None) -> None:
     """Fill in whether the Node is cordoned and since when it has been NotReady."""
     if node is None:
         return
@@ -199,7 +199,7 @@ def look_at_node(status: HostStatus, node: Object | None) -> None:
             status.since = status.since or str(condition.get("lastTransitionTime") or "")
 
 
-def look_at_certificates(status: HostStatus, folder: Path, now: dt.datetime) -> None:
+def add_certificate_status(status: HostStatus, folder: Path, now: dt.datetime) -> None:
     """Fill in the expiry of the certificates that the host last reported as in use."""
     days = []
     for path in sorted(folder.rglob("*.crt")):

@@ -66,23 +66,23 @@ def _remarks(status: ClusterStatus, host: HostStatus) -> list[str]:
     """Describe the host's problems, when they started, and what to do."""
     since = f" (since {host.since})" if host.since else ""
     if host.reachable:
-        return [f"{host.reachable}{since}. {_way_back(status, host)}", *_certificates(status, host)]
+        return [f"{host.reachable}{since}. {_recovery_advice(status, host)}", *_certificates(status, host)]
     remarks = []
     if host.idle_units:
-        remarks.append(f"not running{since}: {', '.join(host.idle_units)}. {_starting(status)}")
+        remarks.append(f"not running{since}: {', '.join(host.idle_units)}. {_restart_advice(status)}")
     elif host.apiserver not in ("", "ready"):
-        remarks.append(f"apiserver: {host.apiserver}. {_asking(status)}")
+        remarks.append(f"apiserver: {host.apiserver}. {_diagnosis_advice(status)}")
     if host.etcd == "unhealthy" and "etcd" not in host.idle_units:
         remarks.append(f"the etcd member is not healthy. See `{_command(status, 'etcd status')}` for details.")
     remarks += _certificates(status, host)
     if host.node not in ("", "Ready") and not host.idle_units:
-        remarks.append(f"node{since}: {host.node}. {_asking(status)}")
+        remarks.append(f"node{since}: {host.node}. {_diagnosis_advice(status)}")
     if host.takes_no_pods and not status.unfinished:
         remarks.append(f"the Node is cordoned. Run `kubectl uncordon {host.name}` to schedule Pods on it again.")
     return remarks
 
 
-def _way_back(status: ClusterStatus, host: HostStatus) -> str:
+def _recovery_advice(status: ClusterStatus, host: HostStatus) -> str:
     """Return advice for recovering an unreachable host."""
     lost = ""
     if status.kind == CLUSTER:
@@ -92,11 +92,11 @@ def _way_back(status: ClusterStatus, host: HostStatus) -> str:
         boots = f"`{_command(status, 'machines start' if lost else 'start')} {host.name}` boots it"
         return f"{boots}; {lost}" if lost else f"{boots}."
     if host.machine == MachineState.ABSENT:
-        return f"{_starting(status)[:-1]}; {lost}" if lost else _starting(status)
+        return f"{_restart_advice(status)[:-1]}; {lost}" if lost else _restart_advice(status)
     return f"Check its power and network; {lost}" if lost else "Check its power and network."
 
 
-def _starting(status: ClusterStatus) -> str:
+def _restart_advice(status: ClusterStatus) -> str:
     if status.worked_on_by:
         return "Another run is in progress."
     if status.unfinished:
@@ -104,7 +104,7 @@ def _starting(status: ClusterStatus) -> str:
     return f"`{_converging(status)}` starts the stopped services."
 
 
-def _asking(status: ClusterStatus) -> str:
+def _diagnosis_advice(status: ClusterStatus) -> str:
     """Return advice on finding the cause when all services are running."""
     if status.unfinished:
         return "Finish the unfinished operation first."

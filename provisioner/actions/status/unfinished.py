@@ -8,16 +8,16 @@ its command line.
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from provisioner.actions.certs.plan_rotate_ca import told as told_of_rotation
+from provisioner.actions.certs.plan_rotate_ca import describe_rotation as rotation_message
 from provisioner.actions.etcd.restore import Restore, unfinished_restore
 from provisioner.actions.etcd.restore_on_new_hosts import begun_with
 from provisioner.actions.nodes.joining import unfinished_joining
 from provisioner.actions.pending_change import read_pending
-from provisioner.actions.upgrade.state import UpgradeState, told as told_of_upgrade
+from provisioner.actions.upgrade.state import UpgradeState, describe_rotation as upgrade_message
 from provisioner.execution.ledger import read_entries
 from provisioner.phases.ca_generations import Progress, read_progress
-from provisioner.phases.encryption_keys import keys_in_force
-from provisioner.report.runs import Recorded, open_runs, runs_in
+from provisioner.phases.encryption_keys import active_keys
+from provisioner.report.runs import RecordedRun, open_runs, runs_in
 from provisioner.state import ClusterHome
 
 _BY_LEDGER = ("converge", "nodes remove", "os-update", "etcd replace", "etcd repair", "rotate-key")
@@ -48,32 +48,34 @@ def unfinished_work(
     runs = open_runs(runs_in(read_entries(home.ledger)))
     record = home.read_record()
     if record is not None and record.destroying:
-        return [_told(f"{home.kind.capitalize()} {home.name} is being destroyed", home.command("destroy"), None)]
+        return [_unfinished(f"{home.kind.capitalize()} {home.name} is being destroyed", home.command("destroy"), None)]
     if snapshot := begun_with(home):
         run = runs.get("etcd restore") or runs.get("converge")
         command = run.command if run and run.command else f"{home.command('etcd restore-on-new-hosts')} {snapshot}"
-        return [_told("The move to new hosts is unfinished", command, run)]
+        return [_unfinished("The move to new hosts is unfinished", command, run)]
     found = []
     if restore := unfinished_restore(home):
         run = runs.get("etcd restore")
         command = run.command if run and run.command else _restoring(home, restore)
-        found.append(_told("An etcd restore is unfinished", command, run))
+        found.append(_unfinished("An etcd restore is unfinished", command, run))
     pending = read_pending(home)
     if pending:
         changes = [run for verb, run in runs.items() if verb.startswith("nodes ")]
         what = "A change of masters is unfinished"
-        found.append(_told(what, pending.command, changes[-1] if changes else None))
+        found.append(_unfinished(what, pending.command, changes[-1] if changes else None))
     if begun := unfinished_joining(home):
         command, names = begun
-        found.append(_told(f"{', '.join(sorted(names))} did not finish joining", command, runs.get("nodes add")))
+        found.append(_unfinished(f"{', '.join(sorted(names))} did not finish joining", command, runs.get("nodes add")))
     if (rotation := read_progress(home.pki)) != Progress():
         found.append(
-            _own_words(told_of_rotation(rotation, home), home.command("certs rotate-ca"), runs.get("rotate-ca"))
+            _unfinished_with_message(
+                rotation_message(rotation, home), home.command("certs rotate-ca"), runs.get("rotate-ca")
+            )
         )
     if upgrade is not None and not restore:  # a restore may install its own release
         command = f"{home.command('upgrade')}{' --back' if upgrade.back else ''}"
-        found.append(_own_words(told_of_upgrade(upgrade), command, runs.get("upgrade")))
-    if "rotate-key" not in runs and len(keys_in_force(home.pki)) > 1:
+        found.append(_unfinished_with_message(upgrade_message(upgrade), command, runs.get("upgrade")))
+    if "rotate-key" not in runs and len(active_keys(home.pki)) > 1:
         command = home.command("secrets rotate-key")
         found.append(
             Unfinished(f"Several Secret encryption keys are in use: `{command}` removes all but one.", command)
@@ -84,22 +86,22 @@ def unfinished_work(
             continue
         if verb == "converge" and found:
             continue  # resuming the other operation also converges
-        found.append(_told(f"A run to {run.what} did not finish", run.command or _command(home, verb), run))
+        found.append(_unfinished(f"A run to {run.what} did not finish", run.command or _command(home, verb), run))
     return found
 
 
-def _told(what: str, command: str, run: Recorded | None) -> Unfinished:
+def _unfinished(what: str, command: str, run: RecordedRun | None) -> Unfinished:
     since = f", started {_minute(run)}" if run else ""
     return Unfinished(f"{what}{since}: `{command}` resumes it.", command, run.began.isoformat() if run else "")
 
 
-def _own_words(said: str, command: str, run: Recorded | None) -> Unfinished:
+def _unfinished_with_message(said: str, command: str, run: RecordedRun | None) -> Unfinished:
     """Wrap a message that already explains how to resume."""
     since = f" Started {_minute(run)}." if run else ""
     return Unfinished(f"{said}{since}", command, run.began.isoformat() if run else "")
 
 
-def _minute(run: Recorded) -> str:
+def _minute(run: RecordedRun) -> str:
     return f"{run.began:%Y-%m-%d %H:%M} UTC"
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from provisioner.errors import InventoryError
 from provisioner.machines.aws.given_network import read_given
-from provisioner.machines.aws.session import Session, explained
+from provisioner.machines.aws.session import Session, translate_errors
 from provisioner.machines.cloud.options import Choices, CloudOptions
 
 DEBIAN = {"aws": "136693071363"}
@@ -13,7 +13,7 @@ DEBIAN = {"aws": "136693071363"}
 
 _IMAGE = "debian-12-{architecture}-*"
 _ARCHITECTURES = {"x86_64": "amd64", "arm64": "arm64"}
-MOST_ZONES = 3
+MAX_ZONES = 3
 DEFAULT_TYPES = ("t3.medium", "t3a.medium")
 
 
@@ -33,7 +33,7 @@ def choose(options: CloudOptions) -> Choices:
 
 def zones_with(session: Session, instance_type: str) -> tuple[str, ...]:
     """Return the first three zones, by name, that offer the type. Raises InventoryError if there is none."""
-    with explained("list availability zones"):
+    with translate_errors("list availability zones"):
         wanted = [{"Name": "instance-type", "Values": [instance_type]}]
         pages = session.ec2.get_paginator("describe_instance_type_offerings")
         offers = pages.paginate(LocationType="availability-zone", Filters=wanted)
@@ -47,14 +47,14 @@ def zones_with(session: Session, instance_type: str) -> tuple[str, ...]:
             why="the type is offered only in other regions, or does not exist",
             next_step="Specify another --instance-type or --region.",
         )
-    return tuple(sorted(offered & open_)[:MOST_ZONES])
+    return tuple(sorted(offered & open_)[:MAX_ZONES])
 
 
 def newest_debian(session: Session, instance_type: str) -> str:
     """
     Return the newest Debian image's ID. It is recorded, so later runs do not replace hosts. Raises InventoryError.
     """
-    with explained("list images"):
+    with translate_errors("list images"):
         known = session.ec2.describe_instance_types(InstanceTypes=[instance_type])["InstanceTypes"]
         supported: Sequence[str] = known[0]["ProcessorInfo"]["SupportedArchitectures"] if known else ()
         architecture = next((_ARCHITECTURES[one] for one in supported if one in _ARCHITECTURES), "amd64")

@@ -5,20 +5,20 @@ from pathlib import Path
 from typing import Any
 
 from inventory.sources.cloud import MADE, CloudSettings
-from provisioner.machines.aws import left_behind, nat
-from provisioner.machines.aws.doors import doors, set_right
+from provisioner.machines.aws import leftover_resources, nat
+from provisioner.machines.aws.admin_access import admin_access_diffs, apply_access_diff
 from provisioner.machines.aws.identity import Identities, observe_given, observe_identity
-from provisioner.machines.aws.left_behind import is_gone
+from provisioner.machines.aws.leftover_resources import is_gone
 from provisioner.machines.aws.names import make_name, observe_name, remove_name
 from provisioner.machines.aws.observe import CLUSTER_TAG, THING_TAG, main_table, observe, own_name
 from provisioner.machines.aws.quotas import find_shortages
-from provisioner.machines.aws.session import Session, code_of, explained
+from provisioner.machines.aws.session import Session, code_of, translate_errors
 from provisioner.machines.aws.things import KINDS
 from provisioner.machines.cloud.costs import monthly_cost
-from provisioner.machines.cloud.driver import Found, Leftover, Thing, Volume
+from provisioner.machines.cloud.driver import CloudResource, ExistingResource, Leftover, Volume
 
-There = Mapping[str, Found]
-Call = Callable[[Thing, There, str], Found]
+Existing = Mapping[str, ExistingResource]
+Call = Callable[[CloudResource, Existing, str], ExistingResource]
 
 ETCD_DEVICE = "/dev/sdf"
 _RESOURCES = {
@@ -45,17 +45,19 @@ class AwsDriver:
         self._cluster, self._cluster_id, self._key = cluster, settings.cluster_id, key
         self._control_role, self._identities = settings.control_role, Identities(session, settings.cluster_id)
         self._dns_name, self._network = settings.dns_name, settings.network
-        self._given: dict[str, Found] = {}
+        self._given: dict[str, ExistingResource] = {}
         if given := settings.given:
-            self._given["vpc"] = Found(given.vpc, is_given=True)
-            self._given |= {f"subnet/{zone}": Found(id_, is_given=True) for zone, id_ in given.subnets.items()}
+            self._given["vpc"] = ExistingResource(given.vpc, is_given=True)
+            self._given |= {
+                f"subnet/{zone}": ExistingResource(id_, is_given=True) for zone, id_ in given.subnets.items()
+            }
 
-    def observe(self) -> dict[str, Found]:
+    def observe(self) -> dict[str, ExistingResource]:
         found = observe(self._session, self._cluster_id) | self._given
         if self._dns_name:
-            with explained("list DNS records"):
+            with translate_errors("list DNS records"):
                 found |= observe_name(self._session, self._dns_name, found)
-        with explained("list IAM roles"):
+        with translate_errors("list IAM roles"):
             if self._control_role == MADE:
                 found |= observe_identity(self._session, self._cluster_id)
             if self._control_role:
@@ -63,7 +65,7 @@ class AwsDriver:
                 found |= observe_given(self._session, machines)
         return found
 
-    def make(self, thing: Thing, existing: There, token: str) -> Found:
+    def make(self, thing: CloudResource, existing: Existing, token: str) -> ExistingResource:
         calls: dict[str, Call] = {
             "vpc": self._vpc,
             "gateway": self._gateway,
@@ -85,15 +87,15 @@ class AwsDriver:
             "role-policy": lambda _, __, ___: self._identities.policy(),
             "profile": lambda thing, _, __: self._identities.profile(self._tags(thing)),
             "role-in-profile": lambda _, __, ___: self._identities.join(),
-            "role-of": lambda thing, existing, _: self._identities.give(thing, existing),
+            "role-of": lambda thing, existing, _: self._identities.attach(thing, existing),
         }
-        with explained(f"create {thing.name}"):
+        with translate_errors(f"create {thing.name}"):
             if thing.kind in nat.KINDS:
                 tags = self._tagged(thing) if thing.kind in nat.RESOURCES else []
                 return nat.make_nat(self._session, thing, existing, token, tags)
             return calls[thing.kind](thing, existing, token)
 
-    def _tags(self, thing: Thing) -> list[dict[str, str]]:
+    def _tags(self, thing: CloudResource) -> list[dict[str, str]]:
         tags = {
             "Name": f"{self._cluster} {thing.name}",
             CLUSTER_TAG: self._cluster_id,
@@ -103,43 +105,43 @@ class AwsDriver:
             tags[f"kubernetes.io/cluster/{self._cluster}"] = "owned"
         return [{"Key": key, "Value": value} for key, value in tags.items()]
 
-    def _tagged(self, thing: Thing, *more: str) -> list[dict[str, Any]]:
+    def _tagged(self, thing: CloudResource, *more: str) -> list[dict[str, Any]]:
         kinds = (_RESOURCES[thing.kind], *more)
         return [{"ResourceType": kind, "Tags": self._tags(thing)} for kind in kinds]
 
     # --- creation ---
 
-    def _vpc(self, thing: Thing, _there: There, _token: str) -> Found:
+    def _vpc(self, thing: CloudResource, _there: Existing, _token: str) -> ExistingResource:
         made = self._ec2.create_vpc(CidrBlock=thing.settings["network"], TagSpecifications=self._tagged(thing))
-        return Found(made["Vpc"]["VpcId"])
+        return ExistingResource(made["Vpc"]["VpcId"])
 
-    def _gateway(self, thing: Thing, _there: There, _token: str) -> Found:
+    def _gateway(self, thing: CloudResource, _there: Existing, _token: str) -> ExistingResource:
         made = self._ec2.create_internet_gateway(TagSpecifications=self._tagged(thing))
-        return Found(made["InternetGateway"]["InternetGatewayId"])
+        return ExistingResource(made["InternetGateway"]["InternetGatewayId"])
 
-    def _attach_gateway(self, _thing: Thing, existing: There, _token: str) -> Found:
+    def _attach_gateway(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         self._ec2.attach_internet_gateway(InternetGatewayId=existing["gateway"].id, VpcId=existing["vpc"].id)
-        return Found(existing["vpc"].id)
+        return ExistingResource(existing["vpc"].id)
 
-    def _open_way_out(self, _thing: Thing, existing: There, _token: str) -> Found:
+    def _open_way_out(self, _thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         table = main_table(self._session, existing["vpc"].id)["RouteTableId"]
         through = {"GatewayId": existing["gateway"].id}
         if "nat" in existing:
             nat.wait_available(self._session, existing["nat"].id)
             through = {"NatGatewayId": existing["nat"].id}
         self._ec2.create_route(RouteTableId=table, DestinationCidrBlock="0.0.0.0/0", **through)
-        return Found(table)
+        return ExistingResource(table)
 
-    def _subnet(self, thing: Thing, existing: There, _token: str) -> Found:
+    def _subnet(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         made = self._ec2.create_subnet(
             VpcId=existing["vpc"].id,
             AvailabilityZone=thing.settings["zone"],
             CidrBlock=thing.settings["network"],
             TagSpecifications=self._tagged(thing),
         )
-        return Found(made["Subnet"]["SubnetId"])
+        return ExistingResource(made["Subnet"]["SubnetId"])
 
-    def _group(self, thing: Thing, existing: There, _token: str) -> Found:
+    def _group(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         which = thing.name.partition("/")[2]
         made = self._ec2.create_security_group(
             GroupName=f"hanse-{self._cluster}-{which}",
@@ -147,9 +149,9 @@ class AwsDriver:
             VpcId=existing["vpc"].id,
             TagSpecifications=self._tagged(thing),
         )
-        return Found(made["GroupId"])
+        return ExistingResource(made["GroupId"])
 
-    def _rules(self, thing: Thing, existing: There, _token: str) -> Found:
+    def _rules(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         group = existing[f"group/{thing.name.partition('/')[2]}"].id
         permissions = []
         for rule in thing.settings["rules"]:
@@ -162,19 +164,19 @@ class AwsDriver:
                 one["UserIdGroupPairs"] = [{"GroupId": existing[f"group/{name}"].id} for name in rule["from_groups"]]
             permissions.append(one)
         self._ec2.authorize_security_group_ingress(GroupId=group, IpPermissions=permissions)
-        return Found(group)
+        return ExistingResource(group)
 
-    def _key_pair(self, thing: Thing, _there: There, _token: str) -> Found:
+    def _key_pair(self, thing: CloudResource, _there: Existing, _token: str) -> ExistingResource:
         name = f"hanse-{self._cluster}-{self._cluster_id[:8]}"
         public = self._key.with_suffix(".pub").read_bytes()
         self._ec2.import_key_pair(KeyName=name, PublicKeyMaterial=public, TagSpecifications=self._tagged(thing))
-        return Found(name)
+        return ExistingResource(name)
 
-    def _address(self, thing: Thing, _there: There, _token: str) -> Found:
+    def _address(self, thing: CloudResource, _there: Existing, _token: str) -> ExistingResource:
         made = self._ec2.allocate_address(Domain="vpc", TagSpecifications=self._tagged(thing))
-        return Found(made["AllocationId"], address=made["PublicIp"])
+        return ExistingResource(made["AllocationId"], address=made["PublicIp"])
 
-    def _load_balancer(self, thing: Thing, existing: There, _token: str) -> Found:
+    def _load_balancer(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         made = self._elb.create_load_balancer(
             Name=own_name(self._cluster_id),
             Type="network",
@@ -183,9 +185,9 @@ class AwsDriver:
             SecurityGroups=[existing["group/entry"].id],
             Tags=self._tags(thing),
         )["LoadBalancers"][0]
-        return Found(made["LoadBalancerArn"], address=made["DNSName"])
+        return ExistingResource(made["LoadBalancerArn"], address=made["DNSName"])
 
-    def _targets(self, thing: Thing, existing: There, _token: str) -> Found:
+    def _targets(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         """Create a target group of IP addresses, which are known before the instances exist."""
         made = self._elb.create_target_group(
             Name=own_name(self._cluster_id),
@@ -198,14 +200,14 @@ class AwsDriver:
             HealthCheckIntervalSeconds=10,
             Tags=self._tags(thing),
         )
-        return Found(made["TargetGroups"][0]["TargetGroupArn"])
+        return ExistingResource(made["TargetGroups"][0]["TargetGroupArn"])
 
-    def _register(self, thing: Thing, existing: There, _token: str) -> Found:
+    def _register(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         target = {"Id": thing.name.partition("/")[2], "Port": thing.settings["port"]}
         self._elb.register_targets(TargetGroupArn=existing["targets"].id, Targets=[target])
         return existing["targets"]
 
-    def _listener(self, thing: Thing, existing: There, _token: str) -> Found:
+    def _listener(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         made = self._elb.create_listener(
             LoadBalancerArn=existing["load-balancer"].id,
             Protocol="TCP",
@@ -213,9 +215,9 @@ class AwsDriver:
             DefaultActions=[{"Type": "forward", "TargetGroupArn": existing["targets"].id}],
             Tags=self._tags(thing),
         )
-        return Found(made["Listeners"][0]["ListenerArn"])
+        return ExistingResource(made["Listeners"][0]["ListenerArn"])
 
-    def _machine(self, thing: Thing, existing: There, token: str) -> Found:
+    def _machine(self, thing: CloudResource, existing: Existing, token: str) -> ExistingResource:
         wanted = thing.settings
         interface = {
             "DeviceIndex": 0,
@@ -240,7 +242,7 @@ class AwsDriver:
             BlockDeviceMappings=self._disks(wanted["image"], wanted["gib"], wanted["etcd_gib"]),
             TagSpecifications=self._tagged(thing, "volume"),
         )["Instances"][0]
-        return Found(made["InstanceId"], "pending")
+        return ExistingResource(made["InstanceId"], "pending")
 
     def _disks(self, image: str, gib: int, etcd_gib: int) -> list[dict[str, Any]]:
         """
@@ -255,29 +257,32 @@ class AwsDriver:
             for device, size in sizes.items()
         ]
 
-    def _associate(self, thing: Thing, existing: There, _token: str) -> Found:
+    def _associate(self, thing: CloudResource, existing: Existing, _token: str) -> ExistingResource:
         host = thing.name.partition("/")[2]
         address = existing[f"address/{host}"]
         made = self._ec2.associate_address(AllocationId=address.id, InstanceId=existing[f"machine/{host}"].id)
-        return Found(made["AssociationId"], address=address.address)
+        return ExistingResource(made["AssociationId"], address=address.address)
 
     def start(self, machine: str) -> None:
-        with explained(f"start {machine}"):
+        with translate_errors(f"start {machine}"):
             self._ec2.start_instances(InstanceIds=[machine])
 
-    def admits(self, networks: Collection[str], existing: There) -> bool:
-        return not any(one.missing or one.strange for one in doors(self._session, existing, networks, self._network))
+    def admits(self, networks: Collection[str], existing: Existing) -> bool:
+        return not any(
+            one.missing or one.unexpected
+            for one in admin_access_diffs(self._session, existing, networks, self._network)
+        )
 
-    def admit(self, networks: Collection[str], existing: There) -> None:
-        for diff in doors(self._session, existing, networks, self._network):
-            set_right(self._session, diff)
+    def admit(self, networks: Collection[str], existing: Existing) -> None:
+        for diff in admin_access_diffs(self._session, existing, networks, self._network):
+            apply_access_diff(self._session, diff)
 
-    def monthly_cost(self, things: Sequence[Thing]) -> str:
+    def monthly_cost(self, things: Sequence[CloudResource]) -> str:
         return monthly_cost(things)
 
     # --- deletion ---
 
-    def remove(self, name: str, there: There) -> None:
+    def remove(self, name: str, there: Existing) -> None:
         ec2, elb, kind, found = self._ec2, self._elb, name.partition("/")[0], there[name]
         calls: dict[str, Callable[[], object]] = {
             "vpc": lambda: ec2.delete_vpc(VpcId=found.id),
@@ -301,7 +306,7 @@ class AwsDriver:
             "role-of": lambda: None,  # deleted with the instance
             "name": lambda: remove_name(self._session, self._dns_name, there),
         }
-        with explained(f"remove {name}"):
+        with translate_errors(f"remove {name}"):
             try:
                 calls.get(kind, lambda: self._identities.remove(kind))()
             except Exception as error:
@@ -321,30 +326,30 @@ class AwsDriver:
         if known:
             self._ec2.revoke_security_group_ingress(GroupId=group, IpPermissions=known)
 
-    def shortages(self, things: Sequence[Thing]) -> Sequence[str]:
+    def shortages(self, things: Sequence[CloudResource]) -> Sequence[str]:
         return find_shortages(self._session, things)
 
     # --- resources created by controllers in the cluster ---
 
-    def leftovers(self, existing: There) -> Sequence[Leftover]:
+    def leftovers(self, existing: Existing) -> Sequence[Leftover]:
         # Disks of recently terminated instances may still be attached.
-        every = left_behind.own_disks(self._session, self._cluster_id, ("available", "in-use"))
+        every = leftover_resources.own_disks(self._session, self._cluster_id, ("available", "in-use"))
         disks = [Leftover("volume", one.id) for one in every]
         if "vpc" not in existing:
             return disks
         vpc = existing["vpc"]
         # A shared network may contain another cluster with the same name.
         name = "" if vpc.is_given else self._cluster
-        return [*disks, *left_behind.leftovers(self._session, vpc.id, name, self._cluster_id)]
+        return [*disks, *leftover_resources.leftovers(self._session, vpc.id, name, self._cluster_id)]
 
     def former_disks(self) -> Sequence[Volume]:
-        return left_behind.own_disks(self._session, self._cluster_id, ("available",))
+        return leftover_resources.own_disks(self._session, self._cluster_id, ("available",))
 
     def remove_leftover(self, one: Leftover) -> None:
-        left_behind.remove_leftover(self._session, one)
+        leftover_resources.remove_leftover(self._session, one)
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
-        return left_behind.volumes(self._session, self._cluster, self._cluster_id, known)
+        return leftover_resources.volumes(self._session, self._cluster, self._cluster_id, known)
 
     def delete_volume(self, volume: str) -> None:
-        left_behind.delete_volume(self._session, volume)
+        leftover_resources.delete_volume(self._session, volume)

@@ -3,17 +3,17 @@
 import ipaddress
 from collections.abc import Collection, Mapping, Sequence
 
-from inventory.sources.cloud import FIRST_HOST, GivenNetwork
+from inventory.sources.cloud import FIRST_HOST, ExistingNetwork
 from provisioner.errors import InventoryError
-from provisioner.machines.aws.session import Session, explained
+from provisioner.machines.aws.session import Session, translate_errors
 
-ROOM = 32
+REQUIRED_FREE_ADDRESSES = 32
 """Consecutive free addresses that a cluster needs, so that it can grow."""
 
 
-def read_given(session: Session, subnets: Sequence[str]) -> GivenNetwork:
+def read_given(session: Session, subnets: Sequence[str]) -> ExistingNetwork:
     """Read the given subnets. Raises InventoryError, CloudError."""
-    with explained("describe the subnets"):
+    with translate_errors("describe the subnets"):
         known = session.ec2.describe_subnets(SubnetIds=list(subnets))["Subnets"]
         vpcs = sorted({one["VpcId"] for one in known})
         zones = [one["AvailabilityZone"] for one in known]
@@ -33,16 +33,16 @@ def read_given(session: Session, subnets: Sequence[str]) -> GivenNetwork:
             for one in interface["PrivateIpAddresses"]
         }
     networks = {one["AvailabilityZone"]: one["CidrBlock"] for one in known}
-    return GivenNetwork(
+    return ExistingNetwork(
         vpc=vpcs[0],
         network=network,
         subnets={one["AvailabilityZone"]: one["SubnetId"] for one in known},
         networks=networks,
-        first_host=free_begin(networks, taken),
+        first_host=first_free_offset(networks, taken),
     )
 
 
-def free_begin(networks: Mapping[str, str], taken: Collection[str]) -> int:
+def first_free_offset(networks: Mapping[str, str], taken: Collection[str]) -> int:
     """
     Return the first host number from which enough consecutive addresses are free in every subnet. Pure.
 
@@ -56,11 +56,11 @@ def free_begin(networks: Mapping[str, str], taken: Collection[str]) -> int:
         if address in part
     }
     last = min(part.num_addresses for part in parts) - 2
-    for begin in range(FIRST_HOST, last - ROOM + 1):
-        if used.isdisjoint(range(begin, begin + ROOM)):
+    for begin in range(FIRST_HOST, last - REQUIRED_FREE_ADDRESSES + 1):
+        if used.isdisjoint(range(begin, begin + REQUIRED_FREE_ADDRESSES)):
             return begin
     raise InventoryError(
         "these subnets do not have enough free addresses",
-        why=f"a cluster needs {ROOM} consecutive free addresses at the same offset in each subnet",
+        why=f"a cluster needs {REQUIRED_FREE_ADDRESSES} consecutive free addresses at the same offset in each subnet",
         next_step="Specify other subnets.",
     )

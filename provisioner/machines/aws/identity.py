@@ -12,9 +12,9 @@ from typing import Any
 
 from provisioner.machines.aws.observe import CLUSTER_TAG, own_name
 from provisioner.machines.aws.session import Session, code_of
-from provisioner.machines.cloud.driver import GOING, Found, Thing
+from provisioner.machines.cloud.driver import TERMINATING_STATES, CloudResource, ExistingResource
 
-PATIENCE = 120.0  # seconds until a new instance profile can be attached
+PROPAGATION_TIMEOUT = 120.0  # seconds until a new instance profile can be attached
 _NOT_YET = ("InvalidParameterValue", "IncorrectState", "IncorrectInstanceState")
 _TRUST = {
     "Version": "2012-10-17",
@@ -34,32 +34,32 @@ class Identities:
             own_name(cluster_id),
         )
 
-    def role(self, tags: list[dict[str, str]]) -> Found:
+    def role(self, tags: list[dict[str, str]]) -> ExistingResource:
         self._iam.create_role(RoleName=self._name, AssumeRolePolicyDocument=json.dumps(_TRUST), Tags=tags)
-        return Found(self._name)
+        return ExistingResource(self._name)
 
-    def policy(self) -> Found:
+    def policy(self) -> ExistingResource:
         document = control_policy(self._cluster_id)
         self._iam.put_role_policy(RoleName=self._name, PolicyName=_POLICY, PolicyDocument=json.dumps(document))
-        return Found(self._name)
+        return ExistingResource(self._name)
 
-    def profile(self, tags: list[dict[str, str]]) -> Found:
+    def profile(self, tags: list[dict[str, str]]) -> ExistingResource:
         self._iam.create_instance_profile(InstanceProfileName=self._name, Tags=tags)
-        return Found(self._name)
+        return ExistingResource(self._name)
 
-    def join(self) -> Found:
+    def join(self) -> ExistingResource:
         self._iam.add_role_to_instance_profile(InstanceProfileName=self._name, RoleName=self._name)
-        return Found(self._name)
+        return ExistingResource(self._name)
 
-    def give(self, thing: Thing, there: Mapping[str, Found]) -> Found:
+    def attach(self, thing: CloudResource, there: Mapping[str, ExistingResource]) -> ExistingResource:
         """Attach the profile to a master, retrying until the instance runs and IAM has propagated the profile."""
         machine = there[f"machine/{thing.name.partition('/')[2]}"].id
         profile = {"Name": thing.settings["profile"] or self._name}
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + PROPAGATION_TIMEOUT
         while True:
             try:
                 self._ec2.associate_iam_instance_profile(IamInstanceProfile=profile, InstanceId=machine)
-                return Found(machine)
+                return ExistingResource(machine)
             except Exception as error:
                 if code_of(error) not in _NOT_YET or time.monotonic() > deadline:
                     raise
@@ -84,32 +84,34 @@ def control_policy(cluster_id: str) -> dict[str, Any]:
     return policy
 
 
-def observe_identity(session: Session, cluster_id: str) -> dict[str, Found]:
+def observe_identity(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Look up the role and profile by name, because IAM has no filters."""
     name, found = own_name(cluster_id), {}
-    if _there(lambda: session.iam.get_role(RoleName=name)):
-        found["role"] = Found(name)
+    if _get_or_none(lambda: session.iam.get_role(RoleName=name)):
+        found["role"] = ExistingResource(name)
         if session.iam.list_role_policies(RoleName=name)["PolicyNames"]:
-            found["role-policy"] = Found(name)
-    if profile := _there(lambda: session.iam.get_instance_profile(InstanceProfileName=name)):
-        found["profile"] = Found(name)
+            found["role-policy"] = ExistingResource(name)
+    if profile := _get_or_none(lambda: session.iam.get_instance_profile(InstanceProfileName=name)):
+        found["profile"] = ExistingResource(name)
         if profile["InstanceProfile"]["Roles"]:
-            found["role-in-profile"] = Found(name)
+            found["role-in-profile"] = ExistingResource(name)
     return found
 
 
-def observe_given(session: Session, machines: Mapping[str, Found]) -> dict[str, Found]:
+def observe_given(session: Session, machines: Mapping[str, ExistingResource]) -> dict[str, ExistingResource]:
     """Return the profile associations of `machines`, which maps resource names to existing instances."""
-    names = {found.id: name.partition("/")[2] for name, found in machines.items() if found.state not in GOING}
+    names = {
+        found.id: name.partition("/")[2] for name, found in machines.items() if found.state not in TERMINATING_STATES
+    }
     if not names:
         return {}
     asked = [{"Name": "instance-id", "Values": sorted(names)}]
     pages = session.ec2.get_paginator("describe_iam_instance_profile_associations").paginate(Filters=asked)
     given = [one["InstanceId"] for page in pages for one in page["IamInstanceProfileAssociations"]]
-    return {f"role-of/{names[one]}": Found(one) for one in given if one in names}
+    return {f"role-of/{names[one]}": ExistingResource(one) for one in given if one in names}
 
 
-def _there(call: Any) -> Any:
+def _get_or_none(call: Any) -> Any:
     try:
         return call()
     except Exception as error:

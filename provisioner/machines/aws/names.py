@@ -4,34 +4,34 @@ from collections.abc import Mapping
 from typing import Any
 
 from provisioner.machines.aws.session import Session
-from provisioner.machines.cloud.driver import CloudError, Found
+from provisioner.machines.cloud.driver import CloudError, ExistingResource
 
-_SECONDS = 60  # TTL of the record
+_TTL = 60  # TTL of the record
 
 
-def observe_name(session: Session, name: str, existing: Mapping[str, Found]) -> dict[str, Found]:
+def observe_name(session: Session, name: str, existing: Mapping[str, ExistingResource]) -> dict[str, ExistingResource]:
     """Return the record if it points to this cluster's load balancer. Any other record is not managed by Hanse."""
     if "load-balancer" not in existing:
         return {}
     zone = _zone_of(session, name)
     if _record(session, zone, name) == _wanted(name, existing):
-        return {"name": Found(zone)}
+        return {"name": ExistingResource(zone)}
     return {}
 
 
-def make_name(session: Session, name: str, existing: Mapping[str, Found]) -> Found:
+def make_name(session: Session, name: str, existing: Mapping[str, ExistingResource]) -> ExistingResource:
     zone = _zone_of(session, name)
     _change(session, zone, "CREATE", _wanted(name, existing))
-    return Found(zone)
+    return ExistingResource(zone)
 
 
-def remove_name(session: Session, name: str, existing: Mapping[str, Found]) -> None:
+def remove_name(session: Session, name: str, existing: Mapping[str, ExistingResource]) -> None:
     _change(session, existing["name"].id, "DELETE", _wanted(name, existing))
 
 
-def _wanted(name: str, existing: Mapping[str, Found]) -> dict[str, Any]:
+def _wanted(name: str, existing: Mapping[str, ExistingResource]) -> dict[str, Any]:
     target = {"Value": existing["load-balancer"].address}
-    return {"Name": f"{name}.", "Type": "CNAME", "TTL": _SECONDS, "ResourceRecords": [target]}
+    return {"Name": f"{name}.", "Type": "CNAME", "TTL": _TTL, "ResourceRecords": [target]}
 
 
 def _change(session: Session, zone: str, action: str, record: Mapping[str, Any]) -> None:

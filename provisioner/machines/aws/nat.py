@@ -9,62 +9,64 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from provisioner.machines.aws.session import Session
-from provisioner.machines.cloud.driver import CloudError, Found, Thing
+from provisioner.machines.cloud.driver import CloudError, CloudResource, ExistingResource
 
 KINDS = ("nat-subnet", "nat-table", "nat-table-way", "nat-table-of", "nat-address", "nat")
 RESOURCES = {"nat-subnet": "subnet", "nat-table": "route-table", "nat-address": "elastic-ip", "nat": "natgateway"}
 """The AWS resource type of each kind, for tagging."""
-PATIENCE = 600.0  # seconds for a gateway to be created or deleted
+GATEWAY_TIMEOUT = 600.0  # seconds for a gateway to be created or deleted
 _ANYWHERE = "0.0.0.0/0"
 Tags = list[dict[str, Any]]
 
 
-def nat_things(zone: str, network: str) -> list[Thing]:
+def nat_things(zone: str, network: str) -> list[CloudResource]:
     """Return the NAT resources. `network` is a CIDR that no other subnet uses."""
-    return [Thing(kind, {"zone": zone, "network": network} if kind == "nat-subnet" else {}) for kind in KINDS]
+    return [CloudResource(kind, {"zone": zone, "network": network} if kind == "nat-subnet" else {}) for kind in KINDS]
 
 
-def observe_nat(session: Session, filters: list[dict[str, Any]]) -> dict[str, Found]:
+def observe_nat(session: Session, filters: list[dict[str, Any]]) -> dict[str, ExistingResource]:
     """Return the NAT route table and gateway. The subnet and address are observed with the other resources."""
-    found: dict[str, Found] = {}
+    found: dict[str, ExistingResource] = {}
     for table in session.ec2.describe_route_tables(Filters=filters)["RouteTables"]:
-        found["nat-table"] = Found(table["RouteTableId"])
+        found["nat-table"] = ExistingResource(table["RouteTableId"])
         if any(route.get("DestinationCidrBlock") == _ANYWHERE for route in table["Routes"]):
-            found["nat-table-way"] = Found(table["RouteTableId"])
+            found["nat-table-way"] = ExistingResource(table["RouteTableId"])
         for one in table.get("Associations", ()):
-            found["nat-table-of"] = Found(one["RouteTableAssociationId"])
+            found["nat-table-of"] = ExistingResource(one["RouteTableAssociationId"])
     for nat in session.ec2.describe_nat_gateways(Filter=filters)["NatGateways"]:
         if nat["State"] in ("pending", "available"):
-            found["nat"] = Found(nat["NatGatewayId"])
+            found["nat"] = ExistingResource(nat["NatGatewayId"])
     return found
 
 
-def make_nat(session: Session, thing: Thing, existing: Mapping[str, Found], token: str, tags: Tags) -> Found:
+def make_nat(
+    session: Session, thing: CloudResource, existing: Mapping[str, ExistingResource], token: str, tags: Tags
+) -> ExistingResource:
     ec2 = session.ec2
     if thing.kind == "nat-subnet":
         placed = {"AvailabilityZone": thing.settings["zone"], "CidrBlock": thing.settings["network"]}
         made = ec2.create_subnet(VpcId=existing["vpc"].id, TagSpecifications=tags, **placed)
-        return Found(made["Subnet"]["SubnetId"])
+        return ExistingResource(made["Subnet"]["SubnetId"])
     if thing.kind == "nat-table":
-        return Found(
+        return ExistingResource(
             ec2.create_route_table(VpcId=existing["vpc"].id, TagSpecifications=tags)["RouteTable"]["RouteTableId"]
         )
     if thing.kind == "nat-table-way":
         table = existing["nat-table"].id
         ec2.create_route(RouteTableId=table, DestinationCidrBlock=_ANYWHERE, GatewayId=existing["gateway"].id)
-        return Found(table)
+        return ExistingResource(table)
     if thing.kind == "nat-table-of":
         made = ec2.associate_route_table(RouteTableId=existing["nat-table"].id, SubnetId=existing["nat-subnet"].id)
-        return Found(made["AssociationId"])
+        return ExistingResource(made["AssociationId"])
     if thing.kind == "nat-address":
-        return Found(ec2.allocate_address(Domain="vpc", TagSpecifications=tags)["AllocationId"])
+        return ExistingResource(ec2.allocate_address(Domain="vpc", TagSpecifications=tags)["AllocationId"])
     made = ec2.create_nat_gateway(
         ClientToken=token,
         SubnetId=existing["nat-subnet"].id,
         AllocationId=existing["nat-address"].id,
         TagSpecifications=tags,
     )
-    return Found(made["NatGateway"]["NatGatewayId"])
+    return ExistingResource(made["NatGateway"]["NatGatewayId"])
 
 
 def wait_available(session: Session, nat: str) -> None:
@@ -88,7 +90,7 @@ def remove_nat(session: Session, kind: str, id_: str) -> None:
 
 
 def _wait(session: Session, nat: str, wanted: str) -> None:
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + GATEWAY_TIMEOUT
     while True:
         known = session.ec2.describe_nat_gateways(NatGatewayIds=[nat])["NatGateways"]
         state = known[0]["State"] if known else "deleted"

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from provisioner.machines.aws.nat import observe_nat
-from provisioner.machines.aws.session import Session, code_of, explained
-from provisioner.machines.cloud.driver import GOING, Found
+from provisioner.machines.aws.session import Session, code_of, translate_errors
+from provisioner.machines.cloud.driver import TERMINATING_STATES, ExistingResource
 
 CLUSTER_TAG, THING_TAG = "hanse/cluster-id", "hanse/thing"
 _TAGGED = {
@@ -19,15 +19,15 @@ _TAGGED = {
 _STATES = {"shutting-down": "leaving", "terminated": "gone", "stopping": "stopped"}
 
 
-def observe(session: Session, cluster_id: str) -> dict[str, Found]:
+def observe(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Return the existing resources by name. Raises CloudError."""
-    with explained("list the cluster's resources"):
-        found: dict[str, Found] = {}
+    with translate_errors("list the cluster's resources"):
+        found: dict[str, ExistingResource] = {}
         for call, (where, key) in _TAGGED.items():
             for one in _all(session, call, where, cluster_id):
-                found[_name(one)] = Found(one[key])
-                found |= _stands_on(one)
-        found |= _way_out(session, found)
+                found[_name(one)] = ExistingResource(one[key])
+                found |= _attachments(one)
+        found |= _default_route(session, found)
         if "nat-subnet" in found:
             found |= observe_nat(session, _filters(cluster_id))
         found |= _addresses(session, cluster_id)
@@ -56,22 +56,22 @@ def _name(one: Mapping[str, Any]) -> str:
     return next((str(tag["Value"]) for tag in one.get("Tags", ()) if tag["Key"] == THING_TAG), "")
 
 
-def _stands_on(one: Mapping[str, Any]) -> dict[str, Found]:
+def _attachments(one: Mapping[str, Any]) -> dict[str, ExistingResource]:
     """Return the untagged attachments and rules that belong to a tagged resource."""
     if one.get("Attachments"):
-        return {"gateway-attached": Found(one["Attachments"][0]["VpcId"])}
+        return {"gateway-attached": ExistingResource(one["Attachments"][0]["VpcId"])}
     if one.get("GroupId") and one.get("IpPermissions"):
-        return {f"rules/{_name(one).partition('/')[2]}": Found(one["GroupId"])}
+        return {f"rules/{_name(one).partition('/')[2]}": ExistingResource(one["GroupId"])}
     return {}
 
 
-def _way_out(session: Session, found: Mapping[str, Found]) -> dict[str, Found]:
+def _default_route(session: Session, found: Mapping[str, ExistingResource]) -> dict[str, ExistingResource]:
     """Return the default route of the VPC's main route table, if it exists."""
     if "vpc" not in found:
         return {}
     table = main_table(session, found["vpc"].id)
     ways = [route for route in table.get("Routes", ()) if route.get("DestinationCidrBlock") == "0.0.0.0/0"]
-    return {"way-out": Found(table["RouteTableId"])} if ways else {}
+    return {"way-out": ExistingResource(table["RouteTableId"])} if ways else {}
 
 
 def main_table(session: Session, vpc: str) -> Mapping[str, Any]:
@@ -81,22 +81,24 @@ def main_table(session: Session, vpc: str) -> Mapping[str, Any]:
     return tables[0] if tables else {}
 
 
-def _addresses(session: Session, cluster_id: str) -> dict[str, Found]:
+def _addresses(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     found = {}
     for one in session.ec2.describe_addresses(Filters=_filters(cluster_id))["Addresses"]:
-        found[_name(one)] = Found(one["AllocationId"], address=one["PublicIp"])
+        found[_name(one)] = ExistingResource(one["AllocationId"], address=one["PublicIp"])
         if one.get("AssociationId") and one.get("InstanceId"):
-            found[f"address-of/{_name(one).partition('/')[2]}"] = Found(one["AssociationId"], address=one["PublicIp"])
+            found[f"address-of/{_name(one).partition('/')[2]}"] = ExistingResource(
+                one["AssociationId"], address=one["PublicIp"]
+            )
     return found
 
 
-def _machines(session: Session, cluster_id: str) -> dict[str, Found]:
+def _machines(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Return one instance per name: the live one if there is one, otherwise the newest."""
     pages = session.ec2.get_paginator("describe_instances").paginate(Filters=_filters(cluster_id))
     every = [one for page in pages for reservation in page["Reservations"] for one in reservation["Instances"]]
-    every.sort(key=lambda one: (_state(one) != "gone", _state(one) not in GOING, one["LaunchTime"]))
+    every.sort(key=lambda one: (_state(one) != "gone", _state(one) not in TERMINATING_STATES, one["LaunchTime"]))
     return {
-        _name(one): Found(
+        _name(one): ExistingResource(
             one["InstanceId"],
             _state(one),
             one.get("PublicIpAddress") or "",
@@ -112,21 +114,21 @@ def _state(instance: Mapping[str, Any]) -> str:
     return _STATES.get(said, said)
 
 
-def _load_balancer(session: Session, cluster_id: str) -> dict[str, Found]:
+def _load_balancer(session: Session, cluster_id: str) -> dict[str, ExistingResource]:
     """Look up the load balancer and target group by name, because these calls have no filters."""
     name, found = own_name(cluster_id), {}
     if balancer := _named(session.elb.describe_load_balancers, "LoadBalancers", "LoadBalancerNotFound", name):
-        found["load-balancer"] = Found(balancer["LoadBalancerArn"], address=balancer["DNSName"])
+        found["load-balancer"] = ExistingResource(balancer["LoadBalancerArn"], address=balancer["DNSName"])
         listeners = session.elb.describe_listeners(LoadBalancerArn=balancer["LoadBalancerArn"])["Listeners"]
         if listeners:
-            found["listener"] = Found(listeners[0]["ListenerArn"])
+            found["listener"] = ExistingResource(listeners[0]["ListenerArn"])
     if targets := _named(session.elb.describe_target_groups, "TargetGroups", "TargetGroupNotFound", name):
-        found["targets"] = Found(targets["TargetGroupArn"])
+        found["targets"] = ExistingResource(targets["TargetGroupArn"])
         health = session.elb.describe_target_health(TargetGroupArn=targets["TargetGroupArn"])
         for one in health["TargetHealthDescriptions"]:
             if one["TargetHealth"]["State"] != "draining":
-                found[f"registered/{one['Target']['Id']}"] = Found(targets["TargetGroupArn"])
-                found["registered"] = Found(targets["TargetGroupArn"])
+                found[f"registered/{one['Target']['Id']}"] = ExistingResource(targets["TargetGroupArn"])
+                found["registered"] = ExistingResource(targets["TargetGroupArn"])
     return found
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from provisioner.machines.aws.session import Session, explained
-from provisioner.machines.cloud.driver import Thing
+from provisioner.machines.aws.session import Session, translate_errors
+from provisioner.machines.cloud.driver import CloudResource
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ def shortages(needed: Mapping[Quota, int], used: Mapping[Quota, int], allowed: M
     ]
 
 
-def find_shortages(session: Session, things: Sequence[Thing]) -> list[str]:
+def find_shortages(session: Session, things: Sequence[CloudResource]) -> list[str]:
     """Check the quotas for creating the given resources. Raises CloudError."""
     types = [thing.settings["type"] for thing in things if thing.kind == "machine" and not thing.settings["spot"]]
     kinds = [thing.kind for thing in things]
@@ -40,7 +40,7 @@ def find_shortages(session: Session, things: Sequence[Thing]) -> list[str]:
     allowed = {quota: limit for quota, need in needed.items() if need and (limit := _limit(session, quota)) is not None}
     if not allowed:
         return []
-    with explained("read quota usage"):
+    with translate_errors("read quota usage"):
         if types:
             told = session.ec2.describe_instance_types(InstanceTypes=sorted(set(types)))["InstanceTypes"]
             size = {one["InstanceType"]: one["VCpuInfo"]["DefaultVCpus"] for one in told}

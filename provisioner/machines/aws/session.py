@@ -65,7 +65,7 @@ class Session:
         try:
             session = boto3.Session(region_name=region or None, profile_name=profile or None)
         except BotoCoreError as error:
-            raise _no_account(error) from error
+            raise _no_credentials(error) from error
         if not session.region_name:
             raise InventoryError(
                 "no AWS region specified",
@@ -91,21 +91,21 @@ def code_of(error: Exception) -> str:
 
 
 @contextlib.contextmanager
-def explained(what: str) -> Iterator[None]:
+def translate_errors(what: str) -> Iterator[None]:
     """Convert AWS errors into the matching CloudError, keeping the AWS message."""
     from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
 
     try:
         yield
     except NoCredentialsError as error:
-        raise _no_account(error) from error
+        raise _no_credentials(error) from error
     except (BotoCoreError, ClientError) as error:
         code = code_of(error)
-        next_step = _cure(code, getattr(error, "operation_name", ""))
-        raise _meaning(code)(f"cannot {what} on AWS", why=str(error), next_step=next_step) from error
+        next_step = _suggested_fix(code, getattr(error, "operation_name", ""))
+        raise _error_class(code)(f"cannot {what} on AWS", why=str(error), next_step=next_step) from error
 
 
-def _meaning(code: str) -> type[CloudError]:
+def _error_class(code: str) -> type[CloudError]:
     if code in _IN_USE:
         return InUseError
     if code in _CAPACITY:
@@ -117,7 +117,7 @@ def _meaning(code: str) -> type[CloudError]:
     return NotYetError if code in (*_LATE, *_BUSY) else CloudError
 
 
-def _cure(code: str, call: str) -> str:
+def _suggested_fix(code: str, call: str) -> str:
     """Return the suggested fix for an error code from the API operation `call`."""
     if code in _CAPACITY:
         return (
@@ -139,7 +139,7 @@ def _cure(code: str, call: str) -> str:
     return "Correct the cause, then run the same command to resume."
 
 
-def _no_account(error: Exception) -> InventoryError:
+def _no_credentials(error: Exception) -> InventoryError:
     return InventoryError(
         "no usable AWS credentials",
         why=str(error),

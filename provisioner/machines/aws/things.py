@@ -27,9 +27,9 @@ from inventory.sources.cloud import (
     nat_network,
     zone_networks,
 )
-from inventory.sources.placement import place_of
+from inventory.sources.placement import placement_of
 from provisioner.machines.aws import nat
-from provisioner.machines.cloud.driver import Thing
+from provisioner.machines.cloud.driver import CloudResource
 from provisioner.machines.cloud.first_boot import user_data
 
 KINDS = (
@@ -45,46 +45,54 @@ _FRAGMENTS = {"protocol": "icmp", "ports": (3, 4), "from_networks": (ANYWHERE,)}
 """ICMP "fragmentation needed". Without it, large packets are dropped silently."""
 
 
-def network_things(spec: ClusterSpec, settings: CloudSettings) -> list[Thing]:
+def network_things(spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
     """Return the resources that must exist before any instance."""
     things = [
         *(() if settings.given else _own_network(settings)),
-        *(Thing(f"group/{name}", {"cluster": spec.name}) for name in ("members", "control", "workers", "entry")),
-        *(Thing(f"rules/{name}", {"rules": rules}) for name, rules in _rules(spec, settings).items()),
-        Thing("key"),
+        *(
+            CloudResource(f"group/{name}", {"cluster": spec.name})
+            for name in ("members", "control", "workers", "entry")
+        ),
+        *(CloudResource(f"rules/{name}", {"rules": rules}) for name, rules in _rules(spec, settings).items()),
+        CloudResource("key"),
     ]
     if settings.control_role == MADE:
-        things += [Thing("role"), Thing("role-policy"), Thing("profile"), Thing("role-in-profile")]
+        things += [
+            CloudResource("role"),
+            CloudResource("role-policy"),
+            CloudResource("profile"),
+            CloudResource("role-in-profile"),
+        ]
     masters = spec.masters
     if settings.is_public:
-        things += [Thing(f"address/{host.name}") for host in masters]
+        things += [CloudResource(f"address/{host.name}") for host in masters]
     if has_load_balancer(spec.provider, settings, len(masters)):
         things += [
-            Thing("load-balancer", {"public": settings.is_public, "zones": settings.zones}),
-            Thing("targets", {"port": API_PORT}),
-            Thing("listener", {"port": API_PORT}),
-            *(Thing(f"registered/{host.address}", {"port": API_PORT}) for host in masters),
+            CloudResource("load-balancer", {"public": settings.is_public, "zones": settings.zones}),
+            CloudResource("targets", {"port": API_PORT}),
+            CloudResource("listener", {"port": API_PORT}),
+            *(CloudResource(f"registered/{host.address}", {"port": API_PORT}) for host in masters),
         ]
     if settings.dns_name:
-        things.append(Thing("name", {"name": settings.dns_name}))
+        things.append(CloudResource("name", {"name": settings.dns_name}))
     return things
 
 
-def _own_network(settings: CloudSettings) -> list[Thing]:
+def _own_network(settings: CloudSettings) -> list[CloudResource]:
     parts = zone_networks(settings)
     things = [
-        Thing("vpc", {"network": settings.network}),
-        *(Thing(f"subnet/{zone}", {"zone": zone, "network": part}) for zone, part in parts.items()),
+        CloudResource("vpc", {"network": settings.network}),
+        *(CloudResource(f"subnet/{zone}", {"zone": zone, "network": part}) for zone, part in parts.items()),
     ]
     if settings.way_out == WayOut.NONE:
         return things
-    things += [Thing("gateway"), Thing("gateway-attached"), Thing("way-out")]
+    things += [CloudResource("gateway"), CloudResource("gateway-attached"), CloudResource("way-out")]
     if settings.way_out == WayOut.NAT:
         things += nat.nat_things(settings.zones[0], nat_network(settings))
     return things
 
 
-def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> list[Thing]:
+def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
     """
     Return the resources of one host: its instance, and its static public address if it has one.
 
@@ -99,7 +107,7 @@ def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> li
         "address": host.address,
         "groups": ("members", "control" if is_control(host) else "workers"),
         "type": host.labels[TYPE_LABEL],
-        "spot": place_of(settings, host).is_spot,
+        "spot": placement_of(settings, host).is_spot,
         "image": settings.image,
         "gib": ROOT_GIB,
         # Needed to reach image registries; security groups block inbound traffic. Private subnets use another route.
@@ -107,12 +115,12 @@ def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> li
         "etcd_gib": etcd_gib,
         "user_data": user_data(host.name, identity, _etcd_disk() if etcd_gib else ""),
     }
-    things = [Thing(f"machine/{host.name}", made)]
+    things = [CloudResource(f"machine/{host.name}", made)]
     if settings.is_public and host.serves_api:
-        things.append(Thing(f"address-of/{host.name}"))
+        things.append(CloudResource(f"address-of/{host.name}"))
     if settings.control_role and host.has(Role.CONTROL_PLANE):
         profile = "" if settings.control_role == MADE else settings.control_role
-        things.append(Thing(f"role-of/{host.name}", {"profile": profile}))
+        things.append(CloudResource(f"role-of/{host.name}", {"profile": profile}))
     return things
 
 

@@ -2,12 +2,12 @@
 
 from collections.abc import Mapping, Sequence
 
-from provisioner.machines.cloud.driver import GOING, Found, Thing
+from provisioner.machines.cloud.driver import TERMINATING_STATES, CloudResource, ExistingResource
 
 
-def missing(wanted: Sequence[Thing], existing: Mapping[str, Found]) -> list[Thing]:
+def missing(wanted: Sequence[CloudResource], existing: Mapping[str, ExistingResource]) -> list[CloudResource]:
     """Return the missing resources in the order of `wanted`. A terminating machine counts as missing."""
-    return [thing for thing in wanted if thing.name not in existing or existing[thing.name].state in GOING]
+    return [thing for thing in wanted if thing.name not in existing or existing[thing.name].state in TERMINATING_STATES]
 
 
 def removal_order(names: Sequence[str], kinds: Sequence[str]) -> list[list[str]]:

@@ -6,7 +6,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from provisioner.machines.cloud.driver import Thing
+from provisioner.machines.cloud.driver import CloudResource
 
 
 @cache
@@ -21,7 +21,7 @@ def volume_cost(gib: int) -> str:
     return f"{gib * prices['disk_a_gib_month']:.2f} {prices['currency']} per month"
 
 
-def monthly_cost(things: Sequence[Thing]) -> str:
+def monthly_cost(things: Sequence[CloudResource]) -> str:
     """Describe the total monthly cost and what it excludes, or return "" if nothing has a cost."""
     prices = _prices()
     hours, unknown = prices["hours_a_month"], set()

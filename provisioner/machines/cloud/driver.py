@@ -39,12 +39,12 @@ class CapacityError(CloudError):
     """Names of the hosts for which there is no capacity."""
 
 
-GOING = ("leaving", "gone")
+TERMINATING_STATES = ("leaving", "gone")
 """Terminal machine states. Clouds keep listing such machines for a while."""
 
 
 @dataclass(frozen=True, slots=True)
-class Thing:
+class CloudResource:
     """A desired cloud resource, created with one call."""
 
     name: str
@@ -57,7 +57,7 @@ class Thing:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class ExistingResource:
     """An existing cloud resource."""
 
     id: str
@@ -90,7 +90,7 @@ class Volume:
     gib: int
     claim: str = ""
     """`namespace/name` of the claim, if the cloud has it."""
-    is_ours: bool = False
+    is_owned: bool = False
     """Whether it has this cluster's ID tag. A matching cluster name alone does not prove ownership."""
     cost: str = ""
     """The monthly cost, if known."""
@@ -99,31 +99,31 @@ class Volume:
 class CloudDriver(Protocol):
     """A cloud's API. All methods block and are called in threads."""
 
-    def observe(self) -> dict[str, Found]:
+    def observe(self) -> dict[str, ExistingResource]:
         """Return the resources with this cluster's tag, by name. Raises CloudError."""
 
-    def make(self, thing: Thing, existing: Mapping[str, Found], token: str) -> Found:
+    def make(self, thing: CloudResource, existing: Mapping[str, ExistingResource], token: str) -> ExistingResource:
         """Create a resource. Idempotent for the same token, if the cloud supports tokens. Raises CloudError."""
 
-    def admits(self, networks: Collection[str], existing: Mapping[str, Found]) -> bool:
+    def admits(self, networks: Collection[str], existing: Mapping[str, ExistingResource]) -> bool:
         """Return whether exactly these networks may reach SSH and the API. True if no firewall exists yet."""
 
-    def admit(self, networks: Collection[str], existing: Mapping[str, Found]) -> None:
+    def admit(self, networks: Collection[str], existing: Mapping[str, ExistingResource]) -> None:
         """Allow exactly these networks to reach SSH and the API. Raises CloudError."""
 
-    def remove(self, name: str, there: Mapping[str, Found]) -> None:
+    def remove(self, name: str, there: Mapping[str, ExistingResource]) -> None:
         """Delete a resource if it exists. Raises InUseError, CloudError."""
 
     def start(self, machine: str) -> None:
         """Start a stopped machine by ID. Raises CloudError."""
 
-    def monthly_cost(self, things: Sequence[Thing]) -> str:
+    def monthly_cost(self, things: Sequence[CloudResource]) -> str:
         """Describe the total monthly cost and what it excludes, or return "" if there is none. Raises CloudError."""
 
-    def shortages(self, things: Sequence[Thing]) -> Sequence[str]:
+    def shortages(self, things: Sequence[CloudResource]) -> Sequence[str]:
         """Return a message for each account quota that creating these resources would exceed. Raises CloudError."""
 
-    def leftovers(self, existing: Mapping[str, Found]) -> Sequence[Leftover]:
+    def leftovers(self, existing: Mapping[str, ExistingResource]) -> Sequence[Leftover]:
         """Return the leftover resources except volumes, in deletion order. Raises CloudError."""
 
     def former_disks(self) -> Sequence[Volume]:

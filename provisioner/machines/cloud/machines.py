@@ -19,16 +19,16 @@ from provisioner.journal import Journal, Made
 from provisioner.machines.base import MachineState, Report
 from provisioner.machines.cloud.changes import missing, removal_order
 from provisioner.machines.cloud.driver import (
-    GOING,
+    TERMINATING_STATES,
     CapacityError,
     CloudDriver,
     CloudError,
+    CloudResource,
     DeniedError,
-    Found,
+    ExistingResource,
     InUseError,
     NotYetError,
     SpentTokenError,
-    Thing,
     Volume,
 )
 from provisioner.machines.programs import require_ssh
@@ -39,15 +39,15 @@ from provisioner.transports.host_keys import with_pin, without_pin
 MACHINE = "machine"
 """The resource kind of a host."""
 
-START_PATIENCE = 600.0  # seconds for a new machine to run
-LEAVE_PATIENCE = 3900.0  # seconds for dependent resources to be released; load balancer interfaces take an hour
-UNSEEN_PATIENCE = 60.0  # seconds for a resource requested by a killed run to become visible
-_LOOK_AGAIN = 2.0  # seconds
+START_TIMEOUT = 600.0  # seconds for a new machine to run
+DELETE_TIMEOUT = 3900.0  # seconds for dependent resources to be released; load balancer interfaces take an hour
+VISIBILITY_TIMEOUT = 60.0  # seconds for a resource requested by a killed run to become visible
+_POLL_INTERVAL = 2.0  # seconds
 
 _STATES = {"running": MachineState.RUNNING, "pending": MachineState.RUNNING, "stopped": MachineState.STOPPED}
 
 
-def letting_in(networks: Collection[str]) -> str:
+def admin_access_message(networks: Collection[str]) -> str:
     return f"allow access only from {', '.join(sorted(networks)) or 'inside the cluster network'}"
 
 
@@ -58,12 +58,12 @@ class CloudMachines:
         self,
         home: ClusterHome,
         driver: CloudDriver,
-        network: Sequence[Thing],
-        machine: Callable[[HostSpec, str], Sequence[Thing]],
+        network: Sequence[CloudResource],
+        machine: Callable[[HostSpec, str], Sequence[CloudResource]],
         *,
         reach: Callable[[str], None] = lambda _: None,
-        unseen_patience: float = UNSEEN_PATIENCE,
-        look_again: float = _LOOK_AGAIN,
+        unseen_patience: float = VISIBILITY_TIMEOUT,
+        look_again: float = _POLL_INTERVAL,
     ) -> None:
         """
         Args:
@@ -78,24 +78,24 @@ class CloudMachines:
         self._home, self._driver, self._network, self._machine = home, driver, network, machine
         self._journal = Journal(home.journal)
         self._ids: dict[str, str] = {}
-        self._reach, self._unseen_patience, self._look_again = reach, unseen_patience, look_again
+        self._reach, self._unseen_patience, self._poll_interval = reach, unseen_patience, look_again
 
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
         existing = self.observe_all()
         return {host.name: self._state(existing.get(f"{MACHINE}/{host.name}")) for host in hosts}
 
-    def observe_all(self) -> Mapping[str, Found]:
+    def observe_all(self) -> Mapping[str, ExistingResource]:
         """Return the cluster's existing resources by name."""
         existing = self._driver.observe()
         self._remember(existing)
         return existing
 
-    def _remember(self, existing: Mapping[str, Found]) -> None:
+    def _remember(self, existing: Mapping[str, ExistingResource]) -> None:
         for name, found in existing.items():
             if name.startswith(f"{MACHINE}/") and found.provider_id:
                 self._ids[name.partition("/")[2]] = found.provider_id
 
-    def _state(self, found: Found | None) -> MachineState:
+    def _state(self, found: ExistingResource | None) -> MachineState:
         return _STATES.get(found.state, MachineState.ABSENT) if found else MachineState.ABSENT
 
     @property
@@ -106,7 +106,7 @@ class CloudMachines:
     def provider_ids(self) -> Mapping[str, str]:
         return self._ids
 
-    def wanted(self, hosts: Sequence[HostSpec]) -> list[Thing]:
+    def wanted(self, hosts: Sequence[HostSpec]) -> list[CloudResource]:
         """Return all resources that these hosts need, without calling the cloud."""
         return [*self._network, *(thing for host in hosts for thing in self._machine(host, ""))]
 
@@ -114,11 +114,11 @@ class CloudMachines:
         """Return the driver's cost estimate. Raises CloudError."""
         return self._driver.monthly_cost(self.wanted(hosts))
 
-    def missing_network(self) -> list[Thing]:
+    def missing_network(self) -> list[CloudResource]:
         """Return the resources that `make_network` would create. Changes nothing."""
         return missing(self._network, self._driver.observe())
 
-    async def make_network(self, hosts: Sequence[HostSpec], report: Report) -> Mapping[str, Found]:
+    async def make_network(self, hosts: Sequence[HostSpec], report: Report) -> Mapping[str, ExistingResource]:
         """
         Create the network, and the attachments of hosts that already run.
 
@@ -139,7 +139,7 @@ class CloudMachines:
         """Allow exactly these networks to reach SSH and the API. Raises CloudError."""
         existing = self._driver.observe()
         if not self._driver.admits(networks, existing):
-            report(letting_in(networks))
+            report(admin_access_message(networks))
             self._reach("admit")
             self._driver.admit(networks, existing)
             self._reach("admitted")
@@ -160,7 +160,7 @@ class CloudMachines:
         write_atomically(self._home.known_hosts, pinned.encode(), mode=0o600)
         return path.read_text()
 
-    async def _make(self, wanted: Sequence[Thing], report: Report) -> Mapping[str, Found]:
+    async def _make(self, wanted: Sequence[CloudResource], report: Report) -> Mapping[str, ExistingResource]:
         """
         Create missing resources kind by kind in dependency order, and those of one kind concurrently.
 
@@ -168,7 +168,7 @@ class CloudMachines:
         """
         ensure_operator_key(self._home.ssh_key)
         # Creating a machine can be repeated, because its token makes the call idempotent.
-        existing = await self._seen_at_last({thing.name for thing in wanted if thing.kind != MACHINE})
+        existing = await self._observe_until_visible({thing.name for thing in wanted if thing.kind != MACHINE})
         for kind in self._driver.kinds:
             todo = [thing for thing in missing(wanted, existing) if thing.kind == kind]
             if todo and kind == MACHINE:  # a terminating machine still holds its address
@@ -178,7 +178,7 @@ class CloudMachines:
             if not todo:
                 continue
             known = self._entries().keys()
-            tokens = {thing.name: self._note(thing, existing) for thing in todo}
+            tokens = {thing.name: self._journal_token(thing, existing) for thing in todo}
             made = await asyncio.gather(
                 *(asyncio.to_thread(self._make_one, thing, existing, tokens[thing.name], report) for thing in todo),
                 return_exceptions=True,
@@ -189,10 +189,12 @@ class CloudMachines:
             self._raise_failures(todo, made)
             if any(isinstance(one, SpentTokenError) for one in made):
                 return await self._make(wanted, report)
-            existing |= {thing.name: one for thing, one in zip(todo, made, strict=True) if isinstance(one, Found)}
+            existing |= {
+                thing.name: one for thing, one in zip(todo, made, strict=True) if isinstance(one, ExistingResource)
+            }
         return existing
 
-    def _raise_failures(self, todo: Sequence[Thing], made: Sequence[Found | BaseException]) -> None:
+    def _raise_failures(self, todo: Sequence[CloudResource], made: Sequence[ExistingResource | BaseException]) -> None:
         """
         Raise the first failure. A capacity error lists all affected hosts, and their tokens are discarded.
 
@@ -221,7 +223,7 @@ class CloudMachines:
                 next_step="Request higher quotas in Service Quotas, or delete unneeded resources, then run again.",
             )
 
-    def _note(self, thing: Thing, existing: Mapping[str, Found]) -> str:
+    def _journal_token(self, thing: CloudResource, existing: Mapping[str, ExistingResource]) -> str:
         """
         Journal a resource and return its token: that of an interrupted call, or a new one if that resource was deleted.
 
@@ -236,7 +238,9 @@ class CloudMachines:
         self._journal.will_make("cloud", thing.name, token)
         return token
 
-    def _make_one(self, thing: Thing, existing: Mapping[str, Found], token: str, report: Report) -> Found:
+    def _make_one(
+        self, thing: CloudResource, existing: Mapping[str, ExistingResource], token: str, report: Report
+    ) -> ExistingResource:
         report(f"create {thing.name}")
         deadline = time.monotonic() + self._unseen_patience
         while True:
@@ -246,12 +250,12 @@ class CloudMachines:
             except (NotYetError, InUseError):  # a dependency is not visible yet, or the address is not free yet
                 if time.monotonic() > deadline:
                     raise
-                time.sleep(self._look_again)
+                time.sleep(self._poll_interval)
             else:
                 self._reach(f"made {thing.name}")
                 return made
 
-    async def _seen_at_last(self, names: Set[str]) -> dict[str, Found]:
+    async def _observe_until_visible(self, names: Set[str]) -> dict[str, ExistingResource]:
         """Return the existing resources, waiting for any of `names` that a killed run requested to become visible."""
         deadline = time.monotonic() + self._unseen_patience
         asked = self._entries().keys() & names
@@ -259,11 +263,11 @@ class CloudMachines:
             existing = await asyncio.to_thread(self._driver.observe)
             if not asked - existing.keys() or time.monotonic() > deadline:
                 return existing
-            await asyncio.sleep(self._look_again)
+            await asyncio.sleep(self._poll_interval)
 
     async def _wait_running(self, hosts: Sequence[str]) -> None:
         """Start stopped machines and wait until all are running."""
-        deadline = time.monotonic() + START_PATIENCE
+        deadline = time.monotonic() + START_TIMEOUT
         started: set[str] = set()
         while True:
             existing = await asyncio.to_thread(self._driver.observe)
@@ -272,21 +276,25 @@ class CloudMachines:
             for machine in idle:
                 await asyncio.to_thread(self._driver.start, machine)
             started |= idle
-            slow = [name for name in hosts if existing.get(f"{MACHINE}/{name}", Found("", "absent")).state != "running"]
+            slow = [
+                name
+                for name in hosts
+                if existing.get(f"{MACHINE}/{name}", ExistingResource("", "absent")).state != "running"
+            ]
             if not slow:
                 self._remember(existing)
                 return
             if time.monotonic() > deadline:
                 raise ProvisionError(
                     f"{', '.join(slow)} did not start",
-                    why=f"the cloud did not report them as running within {START_PATIENCE:g} s",
+                    why=f"the cloud did not report them as running within {START_TIMEOUT:g} s",
                     next_step=f"Check them in the cloud console, then run `{self._home.converging}` again.",
                 )
-            await asyncio.sleep(self._look_again)
+            await asyncio.sleep(self._poll_interval)
 
     async def remove(self, hosts: Sequence[HostSpec], report: Report) -> None:
         owned = {one for host in hosts for one in (host.name, host.address)}
-        await self._take_away([name for name in self._entries() if name.partition("/")[2] in owned], report)
+        await self._delete_resources([name for name in self._entries() if name.partition("/")[2] in owned], report)
         for disk in await asyncio.to_thread(self._driver.former_disks):
             report(f"keeping disk {disk.id} of a former etcd member until the cluster is destroyed ({disk.cost})")
         for host in hosts:
@@ -300,17 +308,17 @@ class CloudMachines:
         (self._home.machines / host.name / "ssh_host_ed25519_key").unlink(missing_ok=True)
 
     async def destroy(self, report: Report) -> None:
-        existing = await self._only_ours()
+        existing = await self._require_only_journaled()
         entries, kinds = list(self._entries()), list(self._driver.kinds)
         standing = [name for name in entries if kinds.index(name.partition("/")[0]) >= kinds.index(MACHINE)]
-        await self._take_away(standing, report)
+        await self._delete_resources(standing, report)
         for one in await asyncio.to_thread(self._driver.leftovers, existing):
             await asyncio.to_thread(
-                self._when_free, f"{one.kind} {one.id}", partial(self._driver.remove_leftover, one), report
+                self._remove_when_unused, f"{one.kind} {one.id}", partial(self._driver.remove_leftover, one), report
             )
-        await self._take_away([name for name in entries if name not in standing], report)
+        await self._delete_resources([name for name in entries if name not in standing], report)
 
-    async def _only_ours(self) -> dict[str, Found]:
+    async def _require_only_journaled(self) -> dict[str, ExistingResource]:
         """
         Return the existing resources. Raises CloudError if a tagged resource is not journaled.
 
@@ -318,7 +326,7 @@ class CloudMachines:
         """
         deadline = time.monotonic() + self._unseen_patience
         while True:
-            existing = await self._seen_at_last(self._lasting(self._entries()))
+            existing = await self._observe_until_visible(self._without_attachments(self._entries()))
             known = self._entries().keys()
             owned = {
                 existing[name].id for name in known & existing.keys()
@@ -326,7 +334,7 @@ class CloudMachines:
             living = {
                 name
                 for name, found in existing.items()
-                if found.state not in GOING and found.id not in owned and not found.is_given
+                if found.state not in TERMINATING_STATES and found.id not in owned and not found.is_given
             }
             unknown = sorted(living - known)
             if not unknown:
@@ -338,7 +346,7 @@ class CloudMachines:
                     why=f"{listed}: tagged as this cluster's, but not recorded as created from this machine",
                     next_step="If they are no longer needed, delete them in the cloud console, then run again.",
                 )
-            await asyncio.sleep(self._look_again)
+            await asyncio.sleep(self._poll_interval)
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
         """Return the volumes of this cluster's claims. Raises CloudError."""
@@ -346,10 +354,10 @@ class CloudMachines:
 
     def delete_volume(self, volume: str, report: Report) -> None:
         """Delete a volume once it is detached. Raises CloudError."""
-        self._when_free(volume, partial(self._driver.delete_volume, volume), report)
+        self._remove_when_unused(volume, partial(self._driver.delete_volume, volume), report)
 
-    async def _take_away(self, names: Sequence[str], report: Report) -> None:
-        existing = await self._seen_at_last(self._lasting(names))
+    async def _delete_resources(self, names: Sequence[str], report: Report) -> None:
+        existing = await self._observe_until_visible(self._without_attachments(names))
         for group in removal_order(names, self._driver.kinds):
             await asyncio.gather(*(asyncio.to_thread(self._remove_one, name, existing, report) for name in group))
             if group[0].partition("/")[0] == MACHINE:  # their attachments are deleted with them
@@ -357,20 +365,20 @@ class CloudMachines:
             for name in group:
                 self._journal.has_removed("cloud", name)
 
-    def _lasting(self, names: Iterable[str]) -> set[str]:
+    def _without_attachments(self, names: Iterable[str]) -> set[str]:
         """Return the names without machine attachments, which are deleted with their machines."""
         kinds = list(self._driver.kinds)
         last = kinds.index(MACHINE)
         return {name for name in names if kinds.index(name.partition("/")[0]) <= last}
 
-    def _remove_one(self, name: str, existing: Mapping[str, Found], report: Report) -> None:
-        if name in existing and existing[name].state not in GOING:
-            self._when_free(name, lambda: self._driver.remove(name, existing), report)
+    def _remove_one(self, name: str, existing: Mapping[str, ExistingResource], report: Report) -> None:
+        if name in existing and existing[name].state not in TERMINATING_STATES:
+            self._remove_when_unused(name, lambda: self._driver.remove(name, existing), report)
 
-    def _when_free(self, name: str, remove: Callable[[], None], report: Report) -> None:
+    def _remove_when_unused(self, name: str, remove: Callable[[], None], report: Report) -> None:
         """Delete a resource, retrying while other resources depend on it."""
         report(f"remove {name}")
-        deadline, waits = time.monotonic() + LEAVE_PATIENCE, False
+        deadline, waits = time.monotonic() + DELETE_TIMEOUT, False
         while True:
             self._reach(f"remove {name}")
             try:
@@ -381,18 +389,20 @@ class CloudMachines:
                 if not waits:
                     report(f"waiting to remove {name}: {error.why}")
                 waits = True
-                time.sleep(self._look_again)
+                time.sleep(self._poll_interval)
             else:
                 self._reach(f"removed {name}")
                 return
 
-    async def _wait_machines(self, names: Sequence[str], is_acceptable: Callable[[str], bool]) -> dict[str, Found]:
+    async def _wait_machines(
+        self, names: Sequence[str], is_acceptable: Callable[[str], bool]
+    ) -> dict[str, ExistingResource]:
         """
         Wait until every listed machine has an acceptable state, and return the existing resources.
 
         A machine holds its address and groups until it is terminated. Raises CloudError on timeout.
         """
-        deadline = time.monotonic() + LEAVE_PATIENCE
+        deadline = time.monotonic() + DELETE_TIMEOUT
         while True:
             existing = await asyncio.to_thread(self._driver.observe)
             slow = [name for name in names if name in existing and not is_acceptable(existing[name].state)]
@@ -401,10 +411,10 @@ class CloudMachines:
             if time.monotonic() > deadline:
                 raise CloudError(
                     f"{', '.join(slow)} did not terminate",
-                    why=f"the cloud did not report them as terminated within {LEAVE_PATIENCE:g} s",
+                    why=f"the cloud did not report them as terminated within {DELETE_TIMEOUT:g} s",
                     next_step="Check them in the cloud console, then run again.",
                 )
-            await asyncio.sleep(self._look_again)
+            await asyncio.sleep(self._poll_interval)
 
     def _entries(self) -> dict[str, Made]:
         return {made.name: made for made in self._journal.entries() if made.kind == "cloud"}

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from inventory.sources.cloud import GivenNetwork
+from inventory.sources.cloud import ExistingNetwork
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -42,4 +42,4 @@ class Choices:
     image: str
     user: str
     """The SSH user."""
-    given: GivenNetwork | None = None
+    given: ExistingNetwork | None = None

@@ -5,11 +5,11 @@ from typing import Any
 
 from provisioner.errors import InventoryError
 from provisioner.machines.cloud.options import Choices, CloudOptions
-from provisioner.machines.hetzner.session import explained, open_client
+from provisioner.machines.hetzner.session import open_client, translate_errors
 
 REGION = "eu-central"
 IMAGE = "debian-12"
-MOST_ZONES = 3
+MAX_ZONES = 3
 CORES, GIB = 2, 4
 """The minimum size of a master."""
 
@@ -17,7 +17,7 @@ CORES, GIB = 2, 4
 def choose(options: CloudOptions) -> Choices:
     """Fill in the options that were not given. Raises InventoryError, CloudError."""
     client, region = open_client(), options.region or REGION
-    with explained("list server types, locations and images"):
+    with translate_errors("list server types, locations and images"):
         types, locations = client.server_types.get_all(), client.locations.get_all()
         image = client.images.get_by_name_and_architecture(options.image or IMAGE, "x86")
     region_zones = sorted(one.name for one in locations if one.network_zone == region)
@@ -42,7 +42,7 @@ def choose(options: CloudOptions) -> Choices:
             next_step="Specify another --instance-type or other --zones.",
         )
     return Choices(
-        region=region, zones=tuple(offered[:MOST_ZONES]), instance_types=names, image=str(image.id), user="root"
+        region=region, zones=tuple(offered[:MAX_ZONES]), instance_types=names, image=str(image.id), user="root"
     )
 
 

@@ -9,12 +9,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from provisioner.machines.cloud.driver import CloudError, Found, Leftover, Thing, Volume
+from provisioner.machines.cloud.driver import CloudError, CloudResource, ExistingResource, Leftover, Volume
 from provisioner.machines.hetzner.choose import monthly_price
-from provisioner.machines.hetzner.session import code_of, explained, open_client
-from provisioner.machines.hetzner.things import ADMIN_PORTS, KINDS
+from provisioner.machines.hetzner.cluster_resources import ADMIN_PORTS, KINDS
+from provisioner.machines.hetzner.session import code_of, open_client, translate_errors
 
-There = Mapping[str, Found]
+Existing = Mapping[str, ExistingResource]
 CLUSTER_LABEL, THING_LABEL, MASTER_LABEL = "hanse/cluster-id", "hanse/thing", "hanse/serves-api"
 BALANCER = "lb11"
 _ADMIN = tuple(map(str, ADMIN_PORTS))
@@ -50,17 +50,17 @@ class HetznerDriver:
 
     # --- observation ---
 
-    def observe(self) -> dict[str, Found]:
-        found: dict[str, Found] = {}
-        with explained("list the cluster's resources"):
+    def observe(self) -> dict[str, ExistingResource]:
+        found: dict[str, ExistingResource] = {}
+        with translate_errors("list the cluster's resources"):
             for kind, client in _CLIENTS.items():
                 for one in getattr(self._client, client).get_all(label_selector=f"{CLUSTER_LABEL}={self._cluster_id}"):
-                    found[_thing(one)] = _found(kind, one)
+                    found[_resource_name(one)] = _found(kind, one)
                     if kind == "machine" and one.private_net:
-                        found[f"attached/{one.name}"] = Found(str(one.id))
+                        found[f"attached/{one.name}"] = ExistingResource(str(one.id))
         return found
 
-    def _labels(self, thing: Thing) -> dict[str, str]:
+    def _labels(self, thing: CloudResource) -> dict[str, str]:
         """
         Return a resource's labels. Values cannot contain slashes, so they become underscores, which names never
         contain.
@@ -69,10 +69,10 @@ class HetznerDriver:
 
     # --- creation ---
 
-    def make(self, thing: Thing, existing: There, token: str) -> Found:
+    def make(self, thing: CloudResource, existing: Existing, token: str) -> ExistingResource:
         if thing.kind == "attached":
             return self._attach(thing, existing)
-        calls: dict[str, Callable[[Thing, There, str], Any]] = {
+        calls: dict[str, Callable[[CloudResource, Existing, str], Any]] = {
             "key": self._ssh_key,
             "network": self._network,
             "firewall": self._firewall,
@@ -81,7 +81,7 @@ class HetznerDriver:
             "machine": self._machine,
         }
         name = thing.name.partition("/")[2] if thing.kind == "machine" else self._name(thing)
-        with explained(f"create {thing.name}"):
+        with translate_errors(f"create {thing.name}"):
             try:
                 return _found(thing.kind, calls[thing.kind](thing, existing, name))
             except Exception as error:
@@ -92,14 +92,14 @@ class HetznerDriver:
                     raise
                 return _found(thing.kind, made)
 
-    def _name(self, thing: Thing) -> str:
+    def _name(self, thing: CloudResource) -> str:
         return f"hanse-{self._cluster}-{thing.name.replace('/', '-')}"
 
-    def _ssh_key(self, thing: Thing, _there: There, name: str) -> Any:
+    def _ssh_key(self, thing: CloudResource, _there: Existing, name: str) -> Any:
         public = self._key.with_suffix(".pub").read_text().strip()
         return self._client.ssh_keys.create(name=name, public_key=public, labels=self._labels(thing))
 
-    def _network(self, thing: Thing, _there: There, name: str) -> Any:
+    def _network(self, thing: CloudResource, _there: Existing, name: str) -> Any:
         from hcloud.networks import NetworkSubnet
 
         region = thing.settings["region"]
@@ -108,7 +108,7 @@ class HetznerDriver:
             name=name, ip_range=thing.settings["network"], subnets=parts, labels=self._labels(thing)
         )
 
-    def _firewall(self, thing: Thing, _there: There, name: str) -> Any:
+    def _firewall(self, thing: CloudResource, _there: Existing, name: str) -> Any:
         from hcloud.firewalls import FirewallRule
 
         sources = list(thing.settings["sources"])
@@ -122,7 +122,7 @@ class HetznerDriver:
         # A firewall without rules blocks all inbound traffic; having no firewall allows all of it.
         return self._client.firewalls.create(name=name, rules=rules, labels=self._labels(thing)).firewall
 
-    def _address(self, thing: Thing, _there: There, name: str) -> Any:
+    def _address(self, thing: CloudResource, _there: Existing, name: str) -> Any:
         from hcloud.locations import Location
 
         place = Location(name=thing.settings["zone"])
@@ -130,7 +130,7 @@ class HetznerDriver:
             type="ipv4", name=name, location=place, auto_delete=False, labels=self._labels(thing)
         ).primary_ip
 
-    def _load_balancer(self, thing: Thing, existing: There, name: str) -> Any:
+    def _load_balancer(self, thing: CloudResource, existing: Existing, name: str) -> Any:
         from hcloud.load_balancer_types import LoadBalancerType
         from hcloud.load_balancers import (
             LoadBalancerAlgorithm,
@@ -171,7 +171,7 @@ class HetznerDriver:
         made.action.wait_until_finished()
         return self._client.load_balancers.get_by_id(made.load_balancer.id)  # reload to get the assigned addresses
 
-    def _machine(self, thing: Thing, existing: There, name: str) -> Any:
+    def _machine(self, thing: CloudResource, existing: Existing, name: str) -> Any:
         from hcloud.firewalls import Firewall
         from hcloud.images import Image
         from hcloud.locations import Location
@@ -198,30 +198,30 @@ class HetznerDriver:
         made.action.wait_until_finished()
         return self._client.servers.get_by_id(made.server.id)
 
-    def _attach(self, thing: Thing, existing: There) -> Found:
+    def _attach(self, thing: CloudResource, existing: Existing) -> ExistingResource:
         from hcloud.networks import Network
         from hcloud.servers import Server
 
         server = existing[f"machine/{thing.name.partition('/')[2]}"].id
-        with explained(f"create {thing.name}"):
+        with translate_errors(f"create {thing.name}"):
             self._client.servers.attach_to_network(
                 Server(id=int(server)), Network(id=int(existing["network"].id)), ip=thing.settings["address"]
             ).wait_until_finished()
-        return Found(server)
+        return ExistingResource(server)
 
     def start(self, machine: str) -> None:
         from hcloud.servers import Server
 
-        with explained(f"start server {machine}"):
+        with translate_errors(f"start server {machine}"):
             self._client.servers.power_on(Server(id=int(machine)))
 
-    def admits(self, networks: Collection[str], existing: There) -> bool:
+    def admits(self, networks: Collection[str], existing: Existing) -> bool:
         if (firewall := self._bound_firewall(existing)) is None:
             return True
         found = {rule.port: {*rule.source_ips} for rule in firewall.rules if rule.port in _ADMIN}
         return found == ({port: {*networks} for port in _ADMIN} if networks else {})
 
-    def admit(self, networks: Collection[str], existing: There) -> None:
+    def admit(self, networks: Collection[str], existing: Existing) -> None:
         from hcloud.firewalls import FirewallRule
 
         if (firewall := self._bound_firewall(existing)) is None:
@@ -230,38 +230,38 @@ class HetznerDriver:
             FirewallRule(direction="in", protocol="tcp", port=port, source_ips=sorted(networks))
             for port in (_ADMIN if networks else ())
         ]
-        with explained("update firewall rules"):
+        with translate_errors("update firewall rules"):
             others = [rule for rule in firewall.rules if rule.port not in _ADMIN]
             for action in firewall.set_rules([*owned, *others]):
                 action.wait_until_finished()
 
-    def _bound_firewall(self, existing: There) -> Any:
+    def _bound_firewall(self, existing: Existing) -> Any:
         """Return the firewall, or None if it does not exist yet."""
         if "firewall" not in existing:
             return None
-        with explained("read firewall rules"):
+        with translate_errors("read firewall rules"):
             return self._client.firewalls.get_by_id(int(existing["firewall"].id))
 
     # --- deletion ---
 
-    def remove(self, name: str, there: There) -> None:
+    def remove(self, name: str, there: Existing) -> None:
         kind = name.partition("/")[0]
         if kind != "attached":  # deleted with the server
             self._delete(_CLIENTS[kind], there[name].id, name)
 
     def _delete(self, client: str, id_: str, name: str) -> None:
-        with explained(f"remove {name}"):
+        with translate_errors(f"remove {name}"):
             try:
                 getattr(self._client, client).get_by_id(int(id_)).delete()
             except Exception as error:
                 if code_of(error) != "not_found":
                     raise
 
-    def leftovers(self, existing: There) -> Sequence[Leftover]:
+    def leftovers(self, existing: Existing) -> Sequence[Leftover]:
         """Return the Service load balancers that Hetzner's cloud controller attached to the cluster's network."""
         if "network" not in existing:
             return ()
-        with explained("list load balancers"):
+        with translate_errors("list load balancers"):
             balancers = self._client.load_balancers.get_all(label_selector=_OF_SERVICE)
         owned = existing["network"].id
         return [
@@ -277,7 +277,7 @@ class HetznerDriver:
         self._delete(_CLIENTS[one.kind], one.id, f"{one.kind} {one.id}")
 
     def volumes(self, known: Collection[str]) -> Sequence[Volume]:
-        with explained("list volumes"):
+        with translate_errors("list volumes"):
             every = self._client.volumes.get_all()
         return [Volume(str(one.id), one.size) for one in every if str(one.id) in known]
 
@@ -286,13 +286,13 @@ class HetznerDriver:
 
     # --- costs and limits ---
 
-    def shortages(self, things: Sequence[Thing]) -> Sequence[str]:
+    def shortages(self, things: Sequence[CloudResource]) -> Sequence[str]:
         """Return nothing: Hetzner does not expose account limits, and only rejects requests that exceed them."""
         return ()
 
-    def monthly_cost(self, things: Sequence[Thing]) -> str:
+    def monthly_cost(self, things: Sequence[CloudResource]) -> str:
         kinds = [thing.settings["type"] for thing in things if thing.kind == "machine"]
-        with explained("read prices"):
+        with translate_errors("read prices"):
             prices = {one.name: monthly_price(one) for one in self._client.server_types.get_all()}
         if unknown := sorted({*kinds} - prices.keys()):
             raise CloudError(
@@ -308,17 +308,17 @@ class HetznerDriver:
         )
 
 
-def _thing(one: Any) -> str:
+def _resource_name(one: Any) -> str:
     return str((one.labels or {}).get(THING_LABEL, "")).replace("_", "/")
 
 
-def _found(kind: str, one: Any) -> Found:
+def _found(kind: str, one: Any) -> ExistingResource:
     if kind == "machine":
         address = one.public_net.ipv4.ip if one.public_net and one.public_net.ipv4 else ""
-        return Found(str(one.id), _STATES.get(one.status, "pending"), address, f"hcloud://{one.id}")
+        return ExistingResource(str(one.id), _STATES.get(one.status, "pending"), address, f"hcloud://{one.id}")
     if kind == "address":
-        return Found(str(one.id), address=one.ip)
+        return ExistingResource(str(one.id), address=one.ip)
     if kind == "load-balancer":
         inside = one.private_net[0].ip if one.private_net else ""
-        return Found(str(one.id), address=one.public_net.ipv4.ip if one.public_net.enabled else inside)
-    return Found(str(one.id))
+        return ExistingResource(str(one.id), address=one.public_net.ipv4.ip if one.public_net.enabled else inside)
+    return ExistingResource(str(one.id))

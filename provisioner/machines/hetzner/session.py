@@ -12,7 +12,7 @@ from provisioner.machines.cloud.driver import CapacityError, CloudError, InUseEr
 TOKEN, ENDPOINT = "HCLOUD_TOKEN", "HCLOUD_ENDPOINT"
 _IN_USE = ("resource_in_use", "locked", "conflict", "must_be_unassigned")
 _CAPACITY = ("resource_unavailable", "placement_error")
-_LOGIN = ("unauthorized", "forbidden", "token_readonly")
+_AUTH_ERRORS = ("unauthorized", "forbidden", "token_readonly")
 
 
 def open_client() -> Any:
@@ -42,7 +42,7 @@ def code_of(error: Exception) -> str:
 
 
 @contextlib.contextmanager
-def explained(what: str) -> Iterator[None]:
+def translate_errors(what: str) -> Iterator[None]:
     """Convert Hetzner errors into the matching CloudError, keeping the Hetzner message."""
     import requests
     from hcloud import HCloudException
@@ -52,15 +52,15 @@ def explained(what: str) -> Iterator[None]:
     except (HCloudException, requests.RequestException) as error:
         code = code_of(error)
         kind = InUseError if code in _IN_USE else CapacityError if code in _CAPACITY else CloudError
-        raise kind(f"cannot {what} on Hetzner", why=str(error), next_step=_cure(code)) from error
+        raise kind(f"cannot {what} on Hetzner", why=str(error), next_step=_suggested_fix(code)) from error
 
 
-def _cure(code: str) -> str:
+def _suggested_fix(code: str) -> str:
     if code in _CAPACITY:
         return "Run again later, or create a cluster with other --zones or more types (--instance-type)."
     if code == "resource_limit_exceeded":
         return "Request a higher limit from Hetzner, or delete unneeded resources, then run again."
-    if code in _LOGIN:
+    if code in _AUTH_ERRORS:
         return f"Set {TOKEN} to a read and write token, then run again."
     if code == "uniqueness_error":
         return "Choose another name for the cluster: names are unique in a project."

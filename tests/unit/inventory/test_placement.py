@@ -4,7 +4,7 @@ import dataclasses
 
 from inventory.model import ClusterSpec
 from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, cloud_cluster
-from inventory.sources.placement import place_of, placed_elsewhere, placed_evenly
+from inventory.sources.placement import placed_elsewhere, placed_evenly, placement_of
 from inventory.topology import with_changes
 
 SETTINGS = CloudSettings(
@@ -20,7 +20,7 @@ def tried(name: str) -> list[str]:
         spec: ClusterSpec = cloud_cluster("prod", 2, settings, "/key")
         [host] = [host for host in spec.hosts if host.name == name]
         home = home or host.labels[ZONE_LABEL]
-        place = place_of(settings, host)
+        place = placement_of(settings, host)
         assert (place.zone, place.type) == (host.labels[ZONE_LABEL], host.labels[TYPE_LABEL])
         found.append(f"{place.zone} {place.type}{' spot' if place.is_spot else ''}")
         settings = placed_elsewhere(settings, host, home)

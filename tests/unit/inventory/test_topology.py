@@ -23,7 +23,7 @@ def test_roles_follow_the_number_of_machines(machines: int, masters: int, member
 @pytest.mark.parametrize("masters", [None, 1, 2, 3, 4, 5])
 def test_the_quorum_is_odd_whatever_is_asked(machines: int, masters: int | None) -> None:
     if masters is not None and masters > machines:
-        assert topology.override_faults(machines, masters, None)
+        assert topology.validate_counts(machines, masters, None)
         return
 
     members = sum(Role.ETCD in has for has in topology.default_roles(machines, masters))

@@ -6,7 +6,7 @@ import pathlib
 import pytest
 
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.certs.status import advice, give_up_leaves, lines, pending_leaves, read_certificates
+from provisioner.actions.certs.status import advice, discard_leaves, lines, pending_leaves, read_certificates
 from provisioner.errors import ProvisionError
 from provisioner.phases import ca_generations as rotation
 from provisioner.phases.issue_certificates import issue_certificates
@@ -48,7 +48,7 @@ def test_rotation_issues_leaves_anew_and_leaves_cas_alone(tmp_path: pathlib.Path
     issue_certificates(SPEC, tmp_path, MADE)
     cas = {path: path.read_bytes() for path in tmp_path.rglob("*ca.*")}
     before = {path: path.read_bytes() for path in tmp_path.rglob("*.crt") if path not in cas}
-    count = give_up_leaves(SPEC, tmp_path, MADE)
+    count = discard_leaves(SPEC, tmp_path, MADE)
     assert count == len(before)
     issue_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=1))
     assert all(path.read_bytes() == content for path, content in cas.items())
@@ -60,7 +60,7 @@ def test_what_ends_soon_is_told_with_what_to_do(tmp_path: pathlib.Path) -> None:
     assert advice(read_certificates(SPEC, tmp_path, MADE), ClusterHome(tmp_path, "dev")) == ""
     assert pending_leaves(SPEC, tmp_path, MADE) == 0
     soon = read_certificates(SPEC, tmp_path, MADE + dt.timedelta(days=80))
-    assert all(one.ends_soon for one in soon if one.host)
+    assert all(one.expires_soon for one in soon if one.host)
     assert "ends soon" in "\n".join(lines(soon))
     assert "certs rotate --due dev" in advice(soon, ClusterHome(tmp_path, "dev"))
     assert pending_leaves(SPEC, tmp_path, MADE + dt.timedelta(days=80)) == sum(bool(one.host) for one in soon) + 1
@@ -85,5 +85,5 @@ def test_nothing_is_given_up_that_could_not_be_issued_anew(tmp_path: pathlib.Pat
     issue_certificates(SPEC, tmp_path, MADE)
     before = sorted(tmp_path.rglob("*.crt"))
     with pytest.raises(ProvisionError, match=r"etcd-ca, front-proxy-ca has expired.*rotate-ca dev"):
-        give_up_leaves(SPEC, tmp_path, MADE + dt.timedelta(days=4000))
+        discard_leaves(SPEC, tmp_path, MADE + dt.timedelta(days=4000))
     assert sorted(tmp_path.rglob("*.crt")) == before

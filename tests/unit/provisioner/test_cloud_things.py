@@ -4,7 +4,7 @@ from inventory.sources.cloud import CloudSettings, cloud_cluster
 from provisioner.machines.aws.things import KINDS, machine_things, network_things
 from provisioner.machines.cloud.changes import missing, removal_order
 from provisioner.machines.cloud.costs import monthly_cost
-from provisioner.machines.cloud.driver import Found, Thing
+from provisioner.machines.cloud.driver import CloudResource, ExistingResource
 
 SETTINGS = CloudSettings(
     cluster_id="0",
@@ -37,9 +37,9 @@ def test_etcd_is_closed_to_workers_and_node_ports_to_the_world() -> None:
 
 
 def test_machines_that_are_on_their_way_out_are_made_anew() -> None:
-    wanted = [Thing("machine/a"), Thing("machine/b"), Thing("machine/c")]
+    wanted = [CloudResource("machine/a"), CloudResource("machine/b"), CloudResource("machine/c")]
 
-    there = {"machine/a": Found("1"), "machine/b": Found("2", "leaving")}
+    there = {"machine/a": ExistingResource("1"), "machine/b": ExistingResource("2", "leaving")}
 
     assert [thing.name for thing in missing(wanted, there)] == ["machine/b", "machine/c"]
 
@@ -57,8 +57,8 @@ def test_nothing_goes_before_what_stands_on_it() -> None:
 
 def test_the_price_names_what_it_leaves_out() -> None:
     machines = [thing for host in SPEC.hosts for thing in machine_things(host, SETTINGS, "")]
-    strange = [Thing("machine/x", {"type": "x9.huge", "gib": 20})]
+    strange = [CloudResource("machine/x", {"type": "x9.huge", "gib": 20})]
 
     assert monthly_cost([*NETWORK, *machines]).startswith("about 205 USD a month (machines 152,")
     assert "price of x9.huge is not known" in monthly_cost(strange)
-    assert monthly_cost([Thing("vpc")]) == ""
+    assert monthly_cost([CloudResource("vpc")]) == ""

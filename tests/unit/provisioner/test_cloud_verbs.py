@@ -11,8 +11,8 @@ from cluster.machinery.status_errors import ServiceUnavailable
 from inventory.model import ClusterSpec, Provider
 from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, cloud_cluster
 from provisioner.actions.cluster import claim_volumes
-from provisioner.actions.cluster.claim_volumes import Claimed, claimed, doomed
-from provisioner.actions.cluster.cloud import _no_room, placed_anew
+from provisioner.actions.cluster.claim_volumes import Claimed, claimed, is_deletable
+from provisioner.actions.cluster.cloud import _hosts_without_capacity, next_placement_record
 from provisioner.actions.describe import ClusterOptions, DescribedCluster
 from provisioner.actions.describe_cloud import cloud_record
 from provisioner.cli import lifecycle
@@ -23,7 +23,7 @@ from provisioner.machines.aws.quotas import ADDRESSES, CPUS, VPCS, shortages
 from provisioner.machines.cloud.driver import CapacityError, CloudError, Volume
 from provisioner.machines.cloud.options import CloudOptions
 from provisioner.machines.existing import ExistingMachines
-from provisioner.phases.open_door import with_open_door
+from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.progress import JsonProgress, Progress
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord
@@ -47,10 +47,10 @@ def doors(spec: ClusterSpec) -> set[str]:
 def test_workers_are_reached_through_a_master_that_answers_and_stays() -> None:
     dead = {"prod-2"}
 
-    assert with_open_door(SPEC, answers=lambda _: True) is SPEC
-    found = with_open_door(SPEC, ["prod-1"], answers=lambda host: host.name not in dead)
+    assert with_reachable_bastion(SPEC, answers=lambda _: True) is SPEC
+    found = with_reachable_bastion(SPEC, ["prod-1"], answers=lambda host: host.name not in dead)
     assert doors(found) == {"admin@192.0.2.3:22"}
-    assert with_open_door(SPEC, answers=lambda _: False) is SPEC
+    assert with_reachable_bastion(SPEC, answers=lambda _: False) is SPEC
 
 
 def test_disks_are_deleted_when_they_are_this_clusters_beyond_doubt() -> None:
@@ -63,10 +63,10 @@ def test_disks_are_deleted_when_they_are_this_clusters_beyond_doubt() -> None:
     known = claimed(volumes)
 
     assert known == {"vol-1": Claimed("default/data", False), "vol-2": Claimed("", True)}
-    assert doomed(Volume("vol-1", 1), known)
-    assert not doomed(Volume("vol-2", 1, is_ours=True), known)
-    assert doomed(Volume("vol-3", 1, is_ours=True), known)
-    assert not doomed(Volume("vol-4", 1), known)
+    assert is_deletable(Volume("vol-1", 1), known)
+    assert not is_deletable(Volume("vol-2", 1, is_owned=True), known)
+    assert is_deletable(Volume("vol-3", 1, is_owned=True), known)
+    assert not is_deletable(Volume("vol-4", 1), known)
 
 
 async def test_what_the_cluster_said_of_its_disks_outlives_its_api(
@@ -109,9 +109,9 @@ def test_a_cluster_of_which_nothing_was_made_may_be_described_anew(
 
     monkeypatch.setattr(lifecycle, "describe_options", lambda *_: DescribedCluster(SPEC, record))
     monkeypatch.setattr(lifecycle, "with_ways_in", refuse)
-    monkeypatch.setattr(lifecycle, "_heed_description", lambda *_: None)
+    monkeypatch.setattr(lifecycle, "_check_inventory", lambda *_: None)
     with pytest.raises(CloudError):
-        lifecycle.carry_out(home, ClusterOptions(), JsonProgress(), HowToReach())
+        lifecycle.reconcile(home, ClusterOptions(), JsonProgress(), HowToReach())
     assert home.path.exists() == bool(made)
 
 
@@ -142,8 +142,8 @@ def test_no_room_is_seen_among_several_failures_unless_something_else_is_wrong()
     crowded = CapacityError("x", why="", next_step="")
     crowded.machines = ("prod-4",)
 
-    assert _no_room(ExceptionGroup("", [ExceptionGroup("", [crowded])])) == {"prod-4"}
-    assert _no_room(ExceptionGroup("", [crowded, ValueError()])) == set()
+    assert _hosts_without_capacity(ExceptionGroup("", [ExceptionGroup("", [crowded])])) == {"prod-4"}
+    assert _hosts_without_capacity(ExceptionGroup("", [crowded, ValueError()])) == set()
 
 
 def test_hosts_without_room_are_tried_everywhere_and_then_at_home_another_day() -> None:
@@ -155,13 +155,13 @@ def test_hosts_without_room_are_tried_everywhere_and_then_at_home_another_day() 
         spec = cloud_cluster("prod", 5, record.cloud, "/key")
         [host] = [host for host in spec.hosts if host.name == "prod-4"]
         tried.append((host.labels[ZONE_LABEL], host.labels[TYPE_LABEL]))
-        record, is_full = placed_anew(DescribedCluster(spec, record), crowded)
+        record, is_full = next_placement_record(DescribedCluster(spec, record), crowded)
         if is_full:
             break
 
     assert tried == [(zone, kind) for zone in ("r-a", "r-b", "r-c") for kind in ("t3.medium", "t3.large")]
     assert record.cloud == settings
-    assert placed_anew(DescribedCluster(spec, record), ValueError()) is None
+    assert next_placement_record(DescribedCluster(spec, record), ValueError()) is None
 
 
 @pytest.mark.parametrize(("told", "deleted"), [({}, ["vol-1"]), (None, [])], ids=["the API answered", "it was dead"])
@@ -173,7 +173,7 @@ async def test_no_disk_goes_while_nobody_knows_which_are_to_stay(
             self.gone: list[str] = []
 
         def volumes(self, _: object) -> list[Volume]:
-            return [Volume("vol-1", 1, is_ours=True)]
+            return [Volume("vol-1", 1, is_owned=True)]
 
         def delete_volume(self, name: str, _: object) -> None:
             self.gone.append(name)
@@ -182,6 +182,6 @@ async def test_no_disk_goes_while_nobody_knows_which_are_to_stay(
     access = SshAccess(known_hosts=home.known_hosts, accept_new_host_keys=False)
     run = Run(spec=SPEC, home=home, provider=ExistingMachines(), access=access, progress=JsonProgress())
 
-    await claim_volumes.end_volumes(run, machines, told, delete=True)
+    await claim_volumes.clean_up_volumes(run, machines, told, delete=True)
 
     assert machines.gone == deleted

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 import pytest
 
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.etcd.plan_repair import MemberRoom, check_room, plan_repair
+from provisioner.actions.etcd.plan_repair import MemberSpace, plan_repair, require_free_space
 from provisioner.actions.etcd.replace import plan_replacement
 from provisioner.actions.etcd.status import MemberStatus, as_json, lines
 from provisioner.errors import ProvisionError
@@ -17,16 +17,16 @@ from tests.fakes.fake_transport import FakeTransport
 
 MB = 1 << 20
 WELL = tuple(
-    MemberRoom(f"h{n}", answers=True, leads=n == 1, db_bytes=15 * MB, db_in_use=MB, disk_free=900 * MB, quota=100 * MB)
+    MemberSpace(f"h{n}", answers=True, leads=n == 1, db_bytes=15 * MB, db_in_use=MB, disk_free=900 * MB, quota=100 * MB)
     for n in (1, 2, 3)
 )
 
 
-def changed(**of: Mapping[str, object]) -> list[MemberRoom]:
+def changed(**of: Mapping[str, object]) -> list[MemberSpace]:
     return [dataclasses.replace(one, **of.get(one.host, {})) for one in WELL]  # type: ignore[arg-type]
 
 
-def ids(*rooms: MemberRoom) -> list[str]:
+def ids(*rooms: MemberSpace) -> list[str]:
     return [action.id for action in plan_repair("dev", rooms)]
 
 
@@ -70,9 +70,9 @@ def test_data_that_differs_is_no_question_of_space() -> None:
 
 
 def test_the_alarm_stays_where_what_is_in_use_fills_the_quota() -> None:
-    check_room("dev", WELL)
+    require_free_space("dev", WELL)
     with pytest.raises(ProvisionError, match=r"h2 99\.6 of 104\.9 MB.*quota_bytes"):
-        check_room("dev", changed(h2={"db_bytes": 95 * MB}))
+        require_free_space("dev", changed(h2={"db_bytes": 95 * MB}))
 
 
 async def test_an_alarm_is_its_own_members() -> None:

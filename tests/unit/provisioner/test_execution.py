@@ -10,10 +10,10 @@ import sys
 import pytest
 
 from provisioner.errors import ConnectionLostError, ProvisionError
-from provisioner.execution.actions import Action, ActionPlan, Difference, PlanFault, chain
+from provisioner.execution.actions import Action, ActionPlan, Difference, InvalidPlanError, chain
 from provisioner.execution.carry_out import Step, carry_out
 from provisioner.execution.failpoints import VARIABLE
-from provisioner.execution.fan_out import LOSSES, SeveralHostsError, despite_losses
+from provisioner.execution.fan_out import MAX_CONNECTION_LOSSES, SeveralHostsError, despite_losses
 from provisioner.execution.ledger import Ledger, read_entries
 
 
@@ -78,7 +78,7 @@ def test_a_plan_says_what_changes_and_has_a_digest_of_its_own() -> None:
     ],
 )
 def test_plans_that_cannot_be_carried_out_are_refused(actions: tuple[Action, ...]) -> None:
-    with pytest.raises(PlanFault):
+    with pytest.raises(InvalidPlanError):
         ActionPlan("grow", "dev", actions)
 
 
@@ -210,4 +210,4 @@ async def test_connections_that_are_lost_again_and_again_end_it() -> None:
     with pytest.raises(ConnectionLostError):
         await despite_losses(do, done)
 
-    assert tries == LOSSES + 1
+    assert tries == MAX_CONNECTION_LOSSES + 1

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 import pytest
 
 from cluster.snapshots.keep import Snapshot, file_name
-from provisioner.actions.etcd.collect import lacking
+from provisioner.actions.etcd.collect import missing_snapshots
 from provisioner.actions.etcd.list_snapshots import merged
 from provisioner.errors import ProvisionError
 from provisioner.operations.host_snapshots import HostSnapshots, freshness, parse_host_snapshots
@@ -70,9 +70,9 @@ def test_hosts_that_shall_take_none_are_not_blamed() -> None:
 
 def test_what_is_here_or_would_go_is_not_fetched() -> None:
     here, hosts = [taken(60, "/here"), taken(5, "/here")], [taken(60), taken(30), taken(5), taken(1)]
-    assert lacking(here, hosts, 48) == [taken(30), taken(1)]
-    assert lacking(here, hosts, 1) == [taken(1)]
-    assert lacking([*here, taken(1, "/here")], hosts, 1) == []
+    assert missing_snapshots(here, hosts, 48) == [taken(30), taken(1)]
+    assert missing_snapshots(here, hosts, 1) == [taken(1)]
+    assert missing_snapshots([*here, taken(1, "/here")], hosts, 1) == []
 
 
 def test_a_snapshot_is_listed_once_with_all_its_places() -> None:

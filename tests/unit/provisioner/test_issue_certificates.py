@@ -13,7 +13,7 @@ from cluster.pki.issue import issue_key_pair
 from cluster.store import encryption_config
 from inventory.model import ClusterSpec, ControlPlaneSettings, FederationSettings
 from inventory.sources.nspawn import local_cluster, local_federation
-from provisioner.actions.status.read import HostStatus, look_at_certificates
+from provisioner.actions.status.read import HostStatus, add_certificate_status
 from provisioner.phases.issue_certificates import (
     host_files,
     hosts_with_certificates,
@@ -168,7 +168,7 @@ def test_status_names_what_was_not_renewed(spec: ClusterSpec, tmp_path: pathlib.
     remember_shown(tmp_path, "dev-2", renewed_on("dev-2", tmp_path, NOW + dt.timedelta(days=57)))
     status = HostStatus("dev-2", "10.89.0.12", ["node"], "running")
 
-    look_at_certificates(status, tmp_path / "hosts" / "dev-2", NOW + dt.timedelta(days=80))
+    add_certificate_status(status, tmp_path / "hosts" / "dev-2", NOW + dt.timedelta(days=80))
 
     assert status.certificates_days_left == 10
     assert "certificate kube-proxy was not renewed, 10 days are left" in status.not_renewed

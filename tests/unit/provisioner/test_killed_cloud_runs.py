@@ -9,7 +9,7 @@ from typing import Any
 from inventory.sources.cloud import MADE, CloudSettings, cloud_cluster
 from inventory.topology import with_changes
 from provisioner.machines.aws.things import KINDS, machine_things, network_things
-from provisioner.machines.cloud.driver import Found, Thing
+from provisioner.machines.cloud.driver import CloudResource, ExistingResource
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.state import ClusterHome
 from tests.killed_runs import Reach, kill_everywhere
@@ -27,31 +27,31 @@ class MemoryCloud:
     kinds = KINDS
 
     def __init__(self) -> None:
-        self.things: list[tuple[str, Found]] = []
-        self._tokens: dict[str, Found] = {}
+        self.things: list[tuple[str, ExistingResource]] = []
+        self._tokens: dict[str, ExistingResource] = {}
         self._ids = itertools.count(1)
 
-    def observe(self) -> dict[str, Found]:
+    def observe(self) -> dict[str, ExistingResource]:
         return dict(self.things)
 
-    def make(self, thing: Thing, there: Mapping[str, Found], token: str) -> Found:
+    def make(self, thing: CloudResource, there: Mapping[str, ExistingResource], token: str) -> ExistingResource:
         if thing.kind == "machine" and token in self._tokens:
             return self._tokens[token]
-        made = Found(str(next(self._ids)))
+        made = ExistingResource(str(next(self._ids)))
         if thing.kind == "role-of":  # it is the machine that has it
             made = there[f"machine/{thing.name.partition('/')[2]}"]
         self._tokens[token] = made
         self.things.append((thing.name, made))
         return made
 
-    def remove(self, name: str, there: Mapping[str, Found]) -> None:
+    def remove(self, name: str, there: Mapping[str, ExistingResource]) -> None:
         if name.startswith("role-of/"):
             return
         kind, _, host = name.partition("/")
         ending = {name} | ({f"{one}/{host}" for one in OF_MACHINES} if kind == "machine" else set())
         self.things = [(known, found) for known, found in self.things if known not in ending]
 
-    def leftovers(self, there: Mapping[str, Found]) -> tuple[()]:
+    def leftovers(self, there: Mapping[str, ExistingResource]) -> tuple[()]:
         return ()
 
     def former_disks(self) -> tuple[()]:

@@ -75,14 +75,14 @@ async def test_the_kubeconfig_names_a_living_master_and_keeps_to_it(
         kubeconfig.merge_into_file(users, kubeconfig.read(run.home.kubeconfig))
 
     async with master(run, "m1", "127.7.7.2"):
-        await kubeconfig_files.ensure_answering(run)
+        await kubeconfig_files.ensure_reachable_server(run)
         assert server_in(run.home.kubeconfig) == "https://127.7.7.2:6443"
         assert server_in(users) == "https://127.7.7.2:6443"
         async with master(run, "m0", "127.7.7.1"):
-            await kubeconfig_files.ensure_answering(run)
+            await kubeconfig_files.ensure_reachable_server(run)
             assert server_in(run.home.kubeconfig) == "https://127.7.7.2:6443", "it answers, so nothing changes"
 
-    await kubeconfig_files.ensure_answering(run)
+    await kubeconfig_files.ensure_reachable_server(run)
     assert server_in(run.home.kubeconfig) == "https://127.7.7.2:6443", "nobody answers, so nothing is known better"
 
 
@@ -98,7 +98,7 @@ async def test_a_master_that_is_down_keeps_nobody_from_looking_into_pods(
         return CommandResult(0, "hello", "")
 
     monkeypatch.setattr(verify, "exec_in_pod", run_there)
-    monkeypatch.setattr(verify, "_ASK_AGAIN", 0.0)
+    monkeypatch.setattr(verify, "_POLL_INTERVAL", 0.0)
     async with ApiClient(ClientConfig(servers=run.spec.api_servers)) as client:
         checks = verify._Checks(run, client, "default", lambda _: None)
         await checks._shell("Service", "web", "curl", "hello")

@@ -12,9 +12,9 @@ from provisioner.operations.membership import (
     QuorumRefusalError,
     StepKind,
     after,
-    holds,
+    is_applied,
     plan_membership,
-    prove,
+    require_safe,
 )
 
 
@@ -97,8 +97,8 @@ def test_a_step_that_is_taken_needs_no_proof() -> None:
     members = (Member("a", healthy=False), Member("b", healthy=False), Member("c"))
 
     for step in (MembershipStep(StepKind.ADD, "c"), MembershipStep(StepKind.REMOVE, "gone")):
-        assert holds(members, step)
-        prove(members, step)
+        assert is_applied(members, step)
+        require_safe(members, step)
 
 
 THREE = (Member("a"), Member("b"), Member("c"))

@@ -7,7 +7,7 @@ from inventory.sources.nspawn import local_cluster
 from provisioner.errors import ProvisionError
 from provisioner.operations import etcd
 from provisioner.operations.pod_exec import exit_code_of
-from provisioner.operations.units import end_unit, start_units, stop_units
+from provisioner.operations.units import kill_unit, start_units, stop_units
 from provisioner.phases.apply_addons import addons, contains
 from provisioner.phases.join_nodes import not_ready
 from provisioner.transports.base import CommandResult
@@ -115,5 +115,5 @@ async def test_a_member_of_etcd_that_waits_for_silent_peers_is_killed(takes_long
 
 async def test_a_unit_that_is_ended_is_not_started_again_meanwhile() -> None:
     transport = FakeTransport()
-    await end_unit(transport, "etcd")
+    await kill_unit(transport, "etcd")
     assert [command[1] for command in transport.commands] == ["stop", "kill", "stop", "reset-failed"]

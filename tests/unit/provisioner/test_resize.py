@@ -15,7 +15,7 @@ from provisioner.actions.describe import (
 )
 from provisioner.actions.nodes.begin_change import first_change, resumed_change
 from provisioner.actions.nodes.resize import with_new_hosts, with_replaced_hosts
-from provisioner.actions.pending_change import begun, forget_pending, read_pending, write_pending
+from provisioner.actions.pending_change import forget_pending, pending_change_of, read_pending, write_pending
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.state import ClusterHome, ClusterRecord
 
@@ -113,12 +113,12 @@ def test_a_change_is_gone_on_with_by_its_own_command_alone(tmp_path: pathlib.Pat
     )
     write_pending(home, pending)
 
-    assert begun(home, command) == pending == read_pending(home)
+    assert pending_change_of(home, command) == pending == read_pending(home)
     resumed = resumed_change(home, cluster_of(home).spec, "nodes replace", pending, dead=True)
     assert (resumed.coming, resumed.going) == (change.coming, change.going)
     assert (change.dead, resumed.dead) == (frozenset(), frozenset({"c-1"}))
     with pytest.raises(ProvisionError, match="Run `provision nodes replace c c-1` again first"):
-        begun(home, ["provision", "nodes", "add", "c"])
+        pending_change_of(home, ["provision", "nodes", "add", "c"])
     with pytest.raises(ProvisionError, match="masters of cluster c are being changed"):
         describe_options(home, ClusterOptions())
     forget_pending(home)

@@ -16,7 +16,7 @@ from cluster.pki.service_account_key import key_ids
 from cluster.pki.service_account_keys import load_verification_keys
 from inventory.sources.nspawn import local_cluster
 from provisioner.errors import ProvisionError
-from provisioner.operations.pod_credentials import PodCredentials, behind, signed_by
+from provisioner.operations.pod_credentials import PodCredentials, signed_by, with_outdated_bundle
 from provisioner.phases import ca_generations as rotation
 from provisioner.phases.ca_generations import Progress, Stage
 from provisioner.phases.issue_certificates import issue_certificates, leaf_files, pending_certificates
@@ -121,7 +121,7 @@ def test_nothing_of_a_generation_is_readable_by_others(pki: pathlib.Path) -> Non
 
 def test_pods_that_are_behind_are_those_that_run() -> None:
     found = [PodCredentials("a", "old", "k1"), PodCredentials("b", "new", "k2"), PodCredentials("gone", "old", "k1")]
-    assert behind(found, {"a", "b"}, "new") == ["a"]
+    assert with_outdated_bundle(found, {"a", "b"}, "new") == ["a"]
     assert signed_by(found, {"a", "b"}, ["k1"]) == ["a"]
 
 
@@ -136,7 +136,7 @@ def test_another_rotation_goes_on_from_what_the_last_one_left(pki: pathlib.Path)
     rotation.settle(pki, Stage.DROP)
     in_force = {name: (pki / name).read_bytes() for name in ("ca.crt", "ca.key", "sa.key", "sa.pub")}
 
-    rotation.begin(SPEC, pki, NOW, anew=True)
+    rotation.begin(SPEC, pki, NOW, new_rotation=True)
 
     assert {name: (pki / name).read_bytes() for name in in_force} == in_force
     assert rotation.is_settled(pki, Stage.START)

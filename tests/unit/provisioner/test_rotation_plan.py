@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from inventory.sources.nspawn import local_cluster
-from provisioner.actions.certs.plan_rotate_ca import begins_anew, plan_rotation, stage_before, stages_ahead
+from provisioner.actions.certs.plan_rotate_ca import plan_rotation, stage_before, stages_ahead, starts_new_rotation
 from provisioner.errors import InventoryError
 from provisioner.phases.ca_generations import Progress, Stage
 
@@ -35,8 +35,8 @@ def test_stages_that_are_left(found: Progress, until: Stage | None, ahead: tuple
 
 def test_a_ca_that_expired_waits_for_no_tokens_of_the_rotation_before() -> None:
     assert stages_ahead(Progress(DROP), None, dead=True) == (TRUST, SIGN, DROP)
-    assert begins_anew(Progress(DROP), (TRUST, SIGN, DROP))
-    assert not begins_anew(Progress(SIGN), (DROP,))
+    assert starts_new_rotation(Progress(DROP), (TRUST, SIGN, DROP))
+    assert not starts_new_rotation(Progress(SIGN), (DROP,))
 
 
 @pytest.mark.parametrize(

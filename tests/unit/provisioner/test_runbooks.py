@@ -13,7 +13,7 @@ from provisioner.progress import PlainProgress
 from provisioner.runbooks import carry_out as carrying
 from provisioner.runbooks.carry_out import carry_out
 from provisioner.runbooks.library import FOLDER, runbook, runbook_names
-from provisioner.runbooks.page import Block, PageFault, Purpose, Runbook, read_page
+from provisioner.runbooks.page import Block, InvalidRunbookError, Purpose, Runbook, read_page
 
 ROOT = pathlib.Path(__file__).parents[3]
 PAGE = """# A file is gone
@@ -90,7 +90,7 @@ def test_a_page_is_read_whole() -> None:
 )
 def test_pages_that_are_no_runbooks_are_refused(before: str, after: str, said: str) -> None:
     assert before in PAGE
-    with pytest.raises(PageFault) as caught:
+    with pytest.raises(InvalidRunbookError) as caught:
         page(PAGE.replace(before, after))
     assert said in str(caught.value)
 
@@ -104,7 +104,7 @@ async def test_a_mitigation_is_carried_out_in_order(tmp_path: pathlib.Path) -> N
 
 
 async def test_a_gate_that_does_not_hold_rolls_back(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(carrying, "ASK_AGAIN", 0.2)
+    monkeypatch.setattr(carrying, "POLL_INTERVAL", 0.2)
     with pytest.raises(ProvisionError, match="its gate does not hold after 1 s"):
         await carry_out(page(word="old"), {"PLACE": str(tmp_path), "NAME": "file"}, PlainProgress(io.StringIO()))
     assert not (tmp_path / "file").exists()

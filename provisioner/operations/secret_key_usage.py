@@ -42,12 +42,12 @@ while True:
     start = base64.b64decode(keys[-1]["key"]).decode() + "\0"
 print(json.dumps({"counts": counts, "others": others}))
 """
-_MOST = 1000
+_MAX_NAMES = 1000
 """Maximum number of names per scan; the next scan returns more."""
 
 
 @dataclass(frozen=True, slots=True)
-class SealedValues:
+class KeyUsage:
     counts: Mapping[str, int]
     """Key name, or PLAIN -> the number of Secrets encrypted with it."""
     others: tuple[tuple[str, str], ...]
@@ -57,7 +57,7 @@ class SealedValues:
         return sum(count for name, count in self.counts.items() if name != wanted)
 
 
-async def read_sealed_values(transport: Transport, wanted: str) -> SealedValues:
+async def scan_secrets(transport: Transport, wanted: str) -> KeyUsage:
     """
     Scan all Secrets in pages of 500, at a single revision.
 
@@ -80,7 +80,7 @@ async def read_sealed_values(transport: Transport, wanted: str) -> SealedValues:
         "prefix": PREFIX,
         "plain": PLAIN,
         "wanted": wanted,
-        "most": _MOST,
+        "most": _MAX_NAMES,
     }
     result = await transport.run(["python3", "-I", "-", json.dumps(question)], stdin=_SCRIPT.encode())
     if result.exit_code != 0:
@@ -92,4 +92,4 @@ async def read_sealed_values(transport: Transport, wanted: str) -> SealedValues:
         )
     told = json.loads(result.stdout)
     names = (other.partition("/") for other in told["others"])
-    return SealedValues(told["counts"], tuple((namespace, name) for namespace, _, name in names))
+    return KeyUsage(told["counts"], tuple((namespace, name) for namespace, _, name in names))

@@ -6,10 +6,10 @@ from collections.abc import Callable, Collection
 
 from inventory.model import ClusterSpec, HostSpec
 
-PATIENCE = 3.0  # seconds per master
+CONNECT_TIMEOUT = 3.0  # seconds per master
 
 
-def with_open_door(
+def with_reachable_bastion(
     spec: ClusterSpec, avoid: Collection[str] = (), *, answers: Callable[[HostSpec], bool] | None = None
 ) -> ClusterSpec:
     """
@@ -25,7 +25,7 @@ def with_open_door(
         return spec
     named = {host.ssh.hop.address for host in spec.hosts if host.ssh.hop}
     candidates.sort(key=lambda host: host.ssh.address not in named)
-    found = next(filter(answers or _answers, candidates), None)
+    found = next(filter(answers or _accepts_connections, candidates), None)
     if found is None or named == {found.ssh.address}:
         return spec
     bastion = f"{found.ssh.user}@{found.ssh.address}:{found.ssh.port}"
@@ -38,9 +38,9 @@ def with_open_door(
     )
 
 
-def _answers(host: HostSpec) -> bool:
+def _accepts_connections(host: HostSpec) -> bool:
     try:
-        socket.create_connection((host.reached_at, host.ssh.port), PATIENCE).close()
+        socket.create_connection((host.reached_at, host.ssh.port), CONNECT_TIMEOUT).close()
     except OSError:
         return False
     return True

@@ -8,12 +8,12 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from provisioner.machines.aws.observe import CLUSTER_TAG, THING_TAG, own_name
-from provisioner.machines.aws.session import Session, code_of, explained
+from provisioner.machines.aws.session import Session, code_of, translate_errors
 from provisioner.machines.cloud.costs import volume_cost
 from provisioner.machines.cloud.driver import Leftover, Volume
 
 _OF_CLAIM = "kubernetes.io/created-for/pvc/"
-_MANY = 20  # resources per DescribeTags call
+_TAG_BATCH_SIZE = 20  # resources per DescribeTags call
 
 
 def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[str]) -> list[Volume]:
@@ -25,16 +25,16 @@ def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[s
     if known:
         ways.append({"Name": "volume-id", "Values": sorted(known)})
     found: dict[str, Volume] = {}
-    with explained("list volumes"):
+    with translate_errors("list volumes"):
         for way in ways:
             for page in session.ec2.get_paginator("describe_volumes").paginate(Filters=[way]):
                 for one in page["Volumes"]:
                     tags = {tag["Key"]: tag["Value"] for tag in one.get("Tags", ())}
                     if THING_TAG not in tags and one["State"] != "deleting":
                         claim = [tags[_OF_CLAIM + part] for part in ("namespace", "name") if _OF_CLAIM + part in tags]
-                        is_ours = tags.get(CLUSTER_TAG) == cluster_id
+                        is_owned = tags.get(CLUSTER_TAG) == cluster_id
                         found[one["VolumeId"]] = Volume(
-                            one["VolumeId"], one["Size"], "/".join(claim), is_ours, volume_cost(one["Size"])
+                            one["VolumeId"], one["Size"], "/".join(claim), is_owned, volume_cost(one["Size"])
                         )
     return [found[name] for name in sorted(found)]
 
@@ -42,10 +42,10 @@ def volumes(session: Session, cluster: str, cluster_id: str, known: Collection[s
 def own_disks(session: Session, cluster_id: str, states: Collection[str]) -> list[Volume]:
     """Return the disks created with the cluster's instances. Raises CloudError."""
     owned = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster_id]}, {"Name": "tag-key", "Values": [THING_TAG]}]
-    with explained("list volumes"):
+    with translate_errors("list volumes"):
         pages = session.ec2.get_paginator("describe_volumes").paginate(Filters=owned)
         return [
-            Volume(one["VolumeId"], one["Size"], is_ours=True, cost=volume_cost(one["Size"]))
+            Volume(one["VolumeId"], one["Size"], is_owned=True, cost=volume_cost(one["Size"]))
             for page in pages
             for one in page["Volumes"]
             if one["State"] in states
@@ -60,7 +60,7 @@ def delete_volume(session: Session, volume: str) -> None:
 def leftovers(session: Session, vpc: str, cluster: str, cluster_id: str) -> list[Leftover]:
     """Return leftover resources in deletion order. If `cluster` is empty, match only the ID tag. Raises CloudError."""
     elb, own = session.elb, own_name(cluster_id)
-    with explained("list load balancers"):
+    with translate_errors("list load balancers"):
         balancers = _in_network(elb, "describe_load_balancers", "LoadBalancers", vpc)
         targets = _in_network(elb, "describe_target_groups", "TargetGroups", vpc)
         arns = [one["LoadBalancerArn"] for one in balancers if one["LoadBalancerName"] != own]
@@ -100,7 +100,7 @@ _GONE = (
 
 
 def _unless_gone(what: str, call: Callable[[], object]) -> None:
-    with explained(what):
+    with translate_errors(what):
         try:
             call()
         except Exception as error:
@@ -125,7 +125,7 @@ def _in_network(client: Any, call: str, where: str, vpc: str) -> Iterator[Mappin
 
 def _tags(elb: Any, arns: Sequence[str]) -> dict[str, dict[str, str]]:
     found = {}
-    for begin in range(0, len(arns), _MANY):
-        for one in elb.describe_tags(ResourceArns=arns[begin : begin + _MANY])["TagDescriptions"]:
+    for begin in range(0, len(arns), _TAG_BATCH_SIZE):
+        for one in elb.describe_tags(ResourceArns=arns[begin : begin + _TAG_BATCH_SIZE])["TagDescriptions"]:
             found[one["ResourceArn"]] = {tag["Key"]: tag["Value"] for tag in one["Tags"]}
     return found

@@ -3,36 +3,38 @@
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from provisioner.machines.aws.session import Session, explained
+from provisioner.machines.aws.session import Session, translate_errors
 from provisioner.machines.aws.things import API_PORT
-from provisioner.machines.cloud.driver import Found
+from provisioner.machines.cloud.driver import ExistingResource
 
 SSH_PORT = 22
-_DOORS = (("control", SSH_PORT), ("control", API_PORT), ("workers", SSH_PORT), ("entry", API_PORT))
+_ADMIN_PORTS = (("control", SSH_PORT), ("control", API_PORT), ("workers", SSH_PORT), ("entry", API_PORT))
 """The security groups and ports that are open to admin networks. Rules for other ports are not changed."""
 
 
-class Door(NamedTuple):
+class AccessDiff(NamedTuple):
     group: str
     """The security group ID."""
     port: int
     missing: set[str]
     """Networks that should be allowed but are not."""
-    strange: set[str]
+    unexpected: set[str]
     """Networks that are allowed but should not be."""
 
 
-def doors(session: Session, there: Mapping[str, Found], admins: Collection[str], inside: str) -> Iterator[Door]:
+def admin_access_diffs(
+    session: Session, there: Mapping[str, ExistingResource], admins: Collection[str], inside: str
+) -> Iterator[AccessDiff]:
     """
     Yield the rule changes per group and port. `inside`, the cluster network, always reaches the API. Raises CloudError.
     """
-    groups = {which: there[f"group/{which}"].id for which, _ in _DOORS if f"rules/{which}" in there}
+    groups = {which: there[f"group/{which}"].id for which, _ in _ADMIN_PORTS if f"rules/{which}" in there}
     if not groups:
         return
-    with explained("read security group rules"):
+    with translate_errors("read security group rules"):
         told = session.ec2.describe_security_groups(GroupIds=[*groups.values()])["SecurityGroups"]
     rules = {group["GroupId"]: group["IpPermissions"] for group in told}
-    for which, port in _DOORS:
+    for which, port in _ADMIN_PORTS:
         if (group := groups.get(which)) is None:
             continue
         wanted = {*admins, *([inside] if port == API_PORT else ())}
@@ -42,17 +44,17 @@ def doors(session: Session, there: Mapping[str, Found], admins: Collection[str],
             if (rule["IpProtocol"], rule.get("FromPort"), rule.get("ToPort")) == ("tcp", port, port)
             for network in rule["IpRanges"]
         }
-        yield Door(group, port, wanted - have, have - wanted)
+        yield AccessDiff(group, port, wanted - have, have - wanted)
 
 
-def set_right(session: Session, diff: Door) -> None:
+def apply_access_diff(session: Session, diff: AccessDiff) -> None:
     """Add the missing rules before revoking others, so that no allowed network is locked out. Raises CloudError."""
-    with explained("update security group rules"):
+    with translate_errors("update security group rules"):
         if diff.missing:
             rules = [_rule(diff.port, diff.missing)]
             session.ec2.authorize_security_group_ingress(GroupId=diff.group, IpPermissions=rules)
-        if diff.strange:
-            rules = [_rule(diff.port, diff.strange)]
+        if diff.unexpected:
+            rules = [_rule(diff.port, diff.unexpected)]
             session.ec2.revoke_security_group_ingress(GroupId=diff.group, IpPermissions=rules)
 
 

@@ -6,7 +6,7 @@ Hetzner firewalls do not apply to private networks, so the firewall covers only 
 
 from inventory.model import ClusterSpec, HostSpec
 from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, has_load_balancer, zone_networks
-from provisioner.machines.cloud.driver import Thing
+from provisioner.machines.cloud.driver import CloudResource
 from provisioner.machines.cloud.first_boot import user_data
 
 KINDS = ("key", "network", "firewall", "address", "load-balancer", "machine", "attached")
@@ -17,26 +17,26 @@ ADMIN_PORTS = (22, API_PORT)
 """The ports that operators connect to from outside."""
 
 
-def network_things(spec: ClusterSpec, settings: CloudSettings) -> list[Thing]:
+def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
     """Return the resources that must exist before any server."""
     parts = tuple(zone_networks(settings).values())
     serves_names = spec.federation is not None and spec.federation.serves_zone
     things = [
-        Thing("key"),
-        Thing("network", {"network": settings.network, "parts": parts, "region": settings.region}),
-        Thing("firewall", {"sources": settings.admin_cidrs, "serves_names": serves_names}),
+        CloudResource("key"),
+        CloudResource("network", {"network": settings.network, "parts": parts, "region": settings.region}),
+        CloudResource("firewall", {"sources": settings.admin_cidrs, "serves_names": serves_names}),
     ]
     masters = spec.masters
     if settings.is_public:
-        things += [Thing(f"address/{host.name}", {"zone": host.labels[ZONE_LABEL]}) for host in masters]
+        things += [CloudResource(f"address/{host.name}", {"zone": host.labels[ZONE_LABEL]}) for host in masters]
     if has_load_balancer(spec.provider, settings, len(masters)):
         things.append(
-            Thing("load-balancer", {"zone": settings.zones[0], "public": settings.is_public, "port": API_PORT})
+            CloudResource("load-balancer", {"zone": settings.zones[0], "public": settings.is_public, "port": API_PORT})
         )
     return things
 
 
-def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> list[Thing]:
+def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
     """
     Return the resources of one server, which stays off until it is attached. `identity` is its private SSH host key.
     """
@@ -47,4 +47,7 @@ def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> li
         "serves_api": host.serves_api,
         "user_data": user_data(host.name, identity),
     }
-    return [Thing(f"machine/{host.name}", made), Thing(f"attached/{host.name}", {"address": host.address})]
+    return [
+        CloudResource(f"machine/{host.name}", made),
+        CloudResource(f"attached/{host.name}", {"address": host.address}),
+    ]

@@ -5,13 +5,13 @@ from provisioner.errors import InventoryError
 from provisioner.state import FEDERATION, ClusterHome
 
 
-def refuse_another(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
+def reject_immutable_changes(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
     """Raise InventoryError if `wanted` changes an immutable field."""
-    _refuse_other_families(home, have, wanted)
-    _refuse_other_quorum(home, have, wanted)
+    _reject_changed_ip_families(home, have, wanted)
+    _reject_changed_members(home, have, wanted)
 
 
-def _refuse_other_families(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
+def _reject_changed_ip_families(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
     if have.network.families != wanted.network.families:
         raise InventoryError(
             f"{home.kind} {home.name} cannot change from {have.network.families} to {wanted.network.families}",
@@ -20,7 +20,7 @@ def _refuse_other_families(home: ClusterHome, have: ClusterSpec, wanted: Cluster
         )
 
 
-def _refuse_other_quorum(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
+def _reject_changed_members(home: ClusterHome, have: ClusterSpec, wanted: ClusterSpec) -> None:
     """
     Reject changed members. Dedicated commands change them one at a time; a different list here would split the quorum.
     """
