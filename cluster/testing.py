@@ -1,14 +1,13 @@
 """
-A control plane for your tests: a pytest plugin that is there once Hanse is installed.
+A pytest plugin that provides a control plane for your tests. It is enabled when Hanse is installed.
 
     def test_it(hanse_control_plane):
         client = connect(hanse_control_plane.kubeconfig)
 
-`hanse_control_plane` is one for the whole run, `fresh_hanse_control_plane` an empty one for one test. Both are a
-process beside the tests, `python -m cluster` in memory, which ends with them. `hanse_nodes = 2` in pytest's ini file,
-or `--hanse-nodes=2`, gives them Ready Nodes without machines, so that Pods are bound and said to run.
-
-Without pytest, `with control_plane() as plane:` does the same.
+`hanse_control_plane` is shared by the test session; `fresh_hanse_control_plane` is an empty one for a single test. Both
+run `python -m cluster` with an in-memory store in a child process that exits with the tests. Set `hanse_nodes = 2` in
+pytest's ini file, or pass `--hanse-nodes=2`, to add simulated Nodes on which Pods are scheduled and reported as
+Running. Without pytest, use `with control_plane() as plane:`.
 """
 
 import base64
@@ -26,13 +25,13 @@ from pathlib import Path
 import pytest
 
 START_SECONDS = 60.0
-"""Patience with a start; it takes about one second."""
+"""The startup timeout in seconds. Startup normally takes about one second."""
 STOP_SECONDS = 10.0
 
 
 @dataclass(frozen=True, slots=True)
 class ControlPlane:
-    """One that runs, and its administrator's credentials."""
+    """A running control plane and its administrator credentials."""
 
     kubeconfig: Path
     url: str
@@ -44,21 +43,21 @@ class ControlPlane:
 
 
 class StartError(Exception):
-    """The control plane did not come up; the message ends with what it said."""
+    """The control plane did not start. The message ends with its log output."""
 
 
 class EndedError(Exception):
-    """The control plane ended by itself while it was in use; the message ends with what it said."""
+    """The control plane exited while it was in use. The message ends with its log output."""
 
 
 @contextlib.contextmanager
 def control_plane(*, hollow_nodes: int = 0) -> Iterator[ControlPlane]:
-    """An empty one, ready to serve, for the length of the block. Raises StartError, EndedError."""
+    """Run an empty control plane for the duration of the block. Raises StartError or EndedError."""
     with tempfile.TemporaryDirectory(prefix="hanse-test-") as folder, contextlib.ExitStack() as stack:
         kubeconfig, log = Path(folder, "kubeconfig"), Path(folder, "log")
         process = subprocess.Popen(
             [
-                # -P: the tests' folder may hold a package `cluster` of its own.
+                # -P: the test directory may contain its own `cluster` package.
                 sys.executable,
                 "-P",
                 "-m",
@@ -68,37 +67,37 @@ def control_plane(*, hollow_nodes: int = 0) -> Iterator[ControlPlane]:
                 f"--kubeconfig-out={kubeconfig}",
                 f"--hollow-nodes={hollow_nodes}",
             ],
-            env={**os.environ, "TMPDIR": folder},  # so that keys go with it, also when it is killed
+            env={**os.environ, "TMPDIR": folder},  # so that the keys are deleted even if it is killed
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             stderr=stack.enter_context(log.open("wb")),
         )
         try:
             _wait_ready(process, kubeconfig, log)
-            yield _described(kubeconfig)
+            yield _from_kubeconfig(kubeconfig)
             if process.poll() is not None:
-                raise EndedError(f"the control plane ended with {process.returncode}: {_last_words(log)}")
+                raise EndedError(f"the control plane exited with code {process.returncode}: {_log_tail(log)}")
         finally:
             _stop(process)
 
 
 def _wait_ready(process: "subprocess.Popen[bytes]", kubeconfig: Path, log: Path) -> None:
-    """The kubeconfig is written, whole, when the server is ready."""
+    """Wait for the kubeconfig, which is written atomically once the server is ready."""
     deadline = time.monotonic() + START_SECONDS
     while not kubeconfig.exists():
         ended = process.poll() is not None
         if ended or time.monotonic() > deadline:
-            what = f"ended with {process.returncode}" if ended else f"was not ready within {START_SECONDS:.0f} s"
-            raise StartError(f"the control plane {what}: {_last_words(log)}")
+            what = f"exited with code {process.returncode}" if ended else f"was not ready within {START_SECONDS:.0f} s"
+            raise StartError(f"the control plane {what}: {_log_tail(log)}")
         time.sleep(0.01)
 
 
-def _last_words(log: Path) -> str:
+def _log_tail(log: Path) -> str:
     return log.read_text(errors="replace")[-2000:]
 
 
-def _described(kubeconfig: Path) -> ControlPlane:
-    config = json.loads(kubeconfig.read_bytes())  # ours is JSON
+def _from_kubeconfig(kubeconfig: Path) -> ControlPlane:
+    config = json.loads(kubeconfig.read_bytes())  # `python -m cluster` writes JSON
     server, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
     ca_file = kubeconfig.with_name("ca.crt")
     ca_file.write_bytes(base64.b64decode(server["certificate-authority-data"]))
@@ -117,7 +116,7 @@ def _stop(process: "subprocess.Popen[bytes]") -> None:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    text = "Ready Nodes without machines in the control planes of the fixtures hanse_control_plane"
+    text = "number of simulated Nodes in the hanse_control_plane and fresh_hanse_control_plane fixtures"
     parser.addini("hanse_nodes", text, default="0")
     parser.getgroup("hanse").addoption("--hanse-nodes", type=int, default=None, help=text)
 
@@ -126,7 +125,7 @@ def _nodes(config: pytest.Config) -> int:
     given = config.getoption("--hanse-nodes")
     text = config.getini("hanse_nodes") if given is None else str(given)
     if not text.isdecimal():
-        raise pytest.UsageError(f"hanse_nodes is {text!r}; give the number of nodes")
+        raise pytest.UsageError(f"hanse_nodes is {text!r}; expected a number of nodes")
     return int(text)
 
 
@@ -139,6 +138,6 @@ def hanse_control_plane(pytestconfig: pytest.Config) -> Iterator[ControlPlane]:
 
 @pytest.fixture
 def fresh_hanse_control_plane(pytestconfig: pytest.Config) -> Iterator[ControlPlane]:
-    """An empty control plane of the test's own; costs its start."""
+    """An empty control plane for this test only. It takes about a second to start."""
     with control_plane(hollow_nodes=_nodes(pytestconfig)) as plane:
         yield plane

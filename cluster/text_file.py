@@ -1,9 +1,8 @@
 """
-Text that people bring, as editors and spreadsheets save it: UTF-8 or, with a byte-order mark, UTF-16 and UTF-32, and
-any line ends. Whoever reads a user's file takes its text from here; what a page without a mark means is not guessed.
+Decode user-supplied text files as editors and spreadsheets save them.
 
-Called by   every reader of tokens, policies, configuration, inventories and keys.
-Not here    what the text says; files that our own programs write.
+UTF-8 is supported, as are UTF-16 and UTF-32 with a byte-order mark, with any line endings. Other encodings are not
+guessed. All readers of tokens, policies, configuration, inventories and keys use this module.
 """
 
 import codecs
@@ -13,7 +12,7 @@ from pathlib import Path
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16's, with which it begins
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark is a prefix of this one
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
@@ -23,7 +22,7 @@ _CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
 class TextError(ValueError):
-    """Bytes that are no text. Says what is wrong and what to do, and nothing of the content but one byte."""
+    """The data is not valid text. The message gives the problem and the fix, and reveals at most one byte."""
 
     def __init__(self, line: int, why: str) -> None:
         super().__init__(f"line {line}: {why}")
@@ -32,7 +31,7 @@ class TextError(ValueError):
 
 
 def decode(data: bytes) -> str:
-    """The text, without a mark and with `\\n` as its line ends. Raises TextError."""
+    """Return the text without a byte-order mark and with LF line endings. Raises TextError."""
     mark, encoding = next((known for known in _MARKS if data.startswith(known[0])), (b"", "utf-8"))
     body = data[len(mark) :]
     try:
@@ -40,9 +39,9 @@ def decode(data: bytes) -> str:
     except UnicodeDecodeError as error:
         line = _LINE_END.sub("\n", body[: error.start].decode(encoding, "replace")).count("\n") + 1
         if mark[:1] in (b"\xff", b"\xfe", b"\0"):
-            why = f"the file is {encoding[:6].upper()} and ends in the middle of a letter; save it again"
+            why = f"the file is {encoding[:6].upper()} and ends in the middle of a character; save it again"
         else:
-            why = f"byte 0x{body[error.start]:02x} is no UTF-8; save the file as UTF-8"
+            why = f"byte 0x{body[error.start]:02x} is not valid UTF-8; save the file as UTF-8"
         raise TextError(line, why) from None
     text = _LINE_END.sub("\n", text)
     if found := _CONTROL.search(text):
@@ -54,13 +53,13 @@ def decode(data: bytes) -> str:
 
 
 def place(fault: ValueError) -> str:
-    """`, line 7` where the fault knows its line: for messages that must not quote what stands there."""
+    """Return `, line 7` if the error has a line number, for messages that must not quote the line's content."""
     found = re.search(r"\bline (\d+)", str(fault))
     return f", line {found[1]}" if found else ""
 
 
 def read(path: str | os.PathLike[str]) -> str:
-    """As `decode`, of a file. Raises OSError, or ValueError that names file and line."""
+    """Read and decode a file. Raises OSError, or ValueError with the file name and line."""
     try:
         return decode(Path(path).read_bytes())
     except TextError as error:

@@ -1,4 +1,4 @@
-"""Which version of Hanse this is: installed as a package, or on a host as a part of a release."""
+"""The Hanse version, from the installed package or from the release on a host."""
 
 import importlib.metadata
 import json
@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 def hanse_version() -> str:
-    """As in 0.1.0; empty where nothing says it, as for source that was copied."""
+    """Return the version, such as 0.1.0, or an empty string if it is unknown, as in a copied source tree."""
     try:
         return importlib.metadata.version("hanse")
     except importlib.metadata.PackageNotFoundError:

@@ -1,7 +1,7 @@
 """
-`python -m tests.histories`: record a history under trouble and judge it. Exit code 1 when anything is wrong.
+`python -m tests.histories`: record a history under fault injection and check it. Exits with 1 on a violation.
 
-`--bug NAME` plants one of `planted.BUGS` first, to see that it is found.
+`--bug NAME` first injects one of `planted.BUGS`, to verify that the checkers detect it.
 """
 
 import argparse

@@ -1,8 +1,8 @@
 """
-Did every answer tell the truth? Each read and write against what etcd's log says the store was.
+Check every read and write against etcd's log.
 
-Pure. A finding is a sentence; none means that nothing wrong was seen. Each rule is a necessary condition, so a finding
-is always a real violation. `linearizability` looks at the same operations again without the log's help.
+Each finding is a message. Every rule is a necessary condition, so a finding is always a real violation.
+`linearizability` checks the same operations independently of the log.
 """
 
 from collections.abc import Callable, Iterator
@@ -26,7 +26,7 @@ def check(history: History, timeline: Timeline) -> Iterator[str]:
 
 
 _SHEDDING = (429, 500, 503, 504)
-"""A server without its store, or that is stopping, refuses; it does not lie."""
+"""Status codes of a server that has lost its store or is stopping. They are not violations."""
 
 
 def _log_is_sound(timeline: Timeline, by_mark: dict[str, Operation]) -> Iterator[str]:
@@ -42,13 +42,13 @@ def _log_is_sound(timeline: Timeline, by_mark: dict[str, Operation]) -> Iterator
         op = by_mark.get(stored.mark)
         if op is None:
             continue
-        yield from _write_did_what_it_said(op, stored, before)
+        yield from _write_matches_request(op, stored, before)
     for mark, stored_as in timeline.by_mark.items():
         if len(stored_as) > 1 and mark in by_mark:
             yield f"one write took effect {len(stored_as)} times: {by_mark[mark]} at {[s.revision for s in stored_as]}"
 
 
-def _write_did_what_it_said(op: Operation, stored: Stored, before: Stored | None) -> Iterator[str]:
+def _write_matches_request(op: Operation, stored: Stored, before: Stored | None) -> Iterator[str]:
     if op.known and op.status >= 400 and op.status not in (500, 503, 504):
         yield f"a refused write is in the store at {stored.revision}: {op}"
     match op.verb:
@@ -62,7 +62,7 @@ def _write_did_what_it_said(op: Operation, stored: Stored, before: Stored | None
             yield f"a patch lost or made parts of {before.revision}: {op}"
 
 
-# Answers.
+# Single-object responses.
 
 
 def _acknowledged_write(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
@@ -94,36 +94,40 @@ def _acknowledged_delete(op: Operation, timeline: Timeline, bounds: Bounds) -> I
 
 def _read(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
     seen = op.seen
-    if seen is None or not _is_true(seen, timeline):
+    if seen is None or not _matches_log(seen, timeline):
         yield f"a read was answered with what the store never held: {op}"
-    elif op.verb == "get" and not _some(op, timeline, bounds, lambda s: s is not None and s.revision == seen.revision):
+    elif op.verb == "get" and not _held_at_some_revision(
+        op, timeline, bounds, lambda s: s is not None and s.revision == seen.revision
+    ):
         yield f"a read saw {seen.revision}, stale or early in [{bounds.first(op)}, {bounds.last(op)}]: {op}"
 
 
-def _is_true(seen: Seen, timeline: Timeline) -> bool:
+def _matches_log(seen: Seen, timeline: Timeline) -> bool:
     stored = timeline.exact(seen.name, seen.revision)
     return stored is not None and (stored.mark, stored.uid, stored.parts) == (seen.mark, seen.uid, seen.parts)
 
 
-def _some(op: Operation, timeline: Timeline, bounds: Bounds, holds: Callable[[Stored | None], bool]) -> bool:
-    """Whether the key was in such a state at some revision that the operation can have seen."""
+def _held_at_some_revision(
+    op: Operation, timeline: Timeline, bounds: Bounds, holds: Callable[[Stored | None], bool]
+) -> bool:
+    """Return whether the key satisfied `holds` at any revision that the operation could have observed."""
     return any(map(holds, timeline.states_within(op.name, bounds.first(op), max(bounds.first(op), bounds.last(op)))))
 
 
 def _absent(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
-    if not _some(op, timeline, bounds, lambda stored: stored is None):
+    if not _held_at_some_revision(op, timeline, bounds, lambda stored: stored is None):
         yield f"an object that was there all the time was not found: {op}"
 
 
 def _present(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
-    if not _some(op, timeline, bounds, lambda stored: stored is not None):
+    if not _held_at_some_revision(op, timeline, bounds, lambda stored: stored is not None):
         yield f"an object that was never there was said to exist: {op}"
 
 
 def _conflict(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
     if not op.expected and op.verb == "update":
         yield f"an update without a condition was refused as a conflict ({op.reason}): {op}"
-    elif op.expected and not _some(
+    elif op.expected and not _held_at_some_revision(
         op, timeline, bounds, lambda stored: stored is None or stored.revision != op.expected
     ):
         yield f"the condition held all the time, and yet there was a conflict: {op}"
@@ -151,7 +155,7 @@ def _list(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
         wrong = sorted({*wanted.items()} ^ {*found.items()})
         yield f"a list at {op.revision} differs from the store in {wrong[:4]}: {op}"
     for seen in op.items:
-        if not _is_true(seen, timeline):
+        if not _matches_log(seen, timeline):
             yield f"a list holds {seen.name} at {seen.revision} as the store never had it: {op}"
 
 
@@ -186,11 +190,11 @@ def _marks_are_of_begun_writes(op: Operation, by_mark: dict[str, Operation]) -> 
             yield f"the answer shows a write that began later ({writer}): {op}"
 
 
-# Never twice what may happen once.
+# At-most-once invariants.
 
 
 def check_bindings(log: list[Stored], operations: list[Operation]) -> Iterator[str]:
-    """A Pod is bound once, whoever tries."""
+    """Check that each Pod is bound only once."""
     nodes: dict[str, str] = {}
     for stored in log:
         if stored.node and nodes.setdefault(stored.name, stored.node) != stored.node:
@@ -206,7 +210,7 @@ def check_bindings(log: list[Stored], operations: list[Operation]) -> Iterator[s
 
 
 def check_quota(log: list[Stored], hard: int) -> Iterator[str]:
-    """Never more objects than the quota allows, at any revision."""
+    """Check that the object count never exceeds the quota at any revision."""
     present: set[str] = set()
     for stored in log:
         (present.discard if stored.deleted else present.add)(stored.name)

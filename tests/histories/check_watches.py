@@ -1,8 +1,8 @@
 """
-Did every watch tell all, once, in order? Each session against etcd's log.
+Check against etcd's log that every watch delivered all events, once and in order.
 
-Pure. A finding is a sentence. The properties are etcd's own: ordered, unique, reliable, resumable, bookmarkable, and
-what a selector makes of them: an object that begins to match is ADDED, one that no longer does is DELETED.
+The properties are etcd's own: ordered, unique, reliable, resumable and bookmarkable. With a selector, an object that
+starts to match is ADDED and one that stops matching is DELETED.
 """
 
 import bisect
@@ -13,17 +13,17 @@ from tests.histories.timeline import Timeline
 
 
 def check(sessions: list[WatchSession], timeline: Timeline) -> Iterator[str]:
-    told = {color: list(_told(timeline, color)) for color in {session.color for session in sessions}}
+    told = {color: list(_expected_events(timeline, color)) for color in {session.color for session in sessions}}
     for session in sessions:
         yield from _session(session, timeline, told[session.color])
 
 
-Told = tuple[int, str, str, str]
+ExpectedEvent = tuple[int, str, str, str]
 """revision, type, name, mark"""
 
 
-def _told(timeline: Timeline, color: str) -> Iterator[Told]:
-    """What a watch of objects of one color must tell, from the beginning of time."""
+def _expected_events(timeline: Timeline, color: str) -> Iterator[ExpectedEvent]:
+    """Yield all events that a watch for one color must deliver, from the first revision."""
 
     def matches(stored: Stored | None) -> bool:
         return stored is not None and not stored.deleted and color in ("", stored.color)
@@ -37,7 +37,7 @@ def _told(timeline: Timeline, color: str) -> Iterator[Told]:
             yield stored.revision, "DELETED", stored.name, before.mark
 
 
-def _session(session: WatchSession, timeline: Timeline, told: list[Told]) -> Iterator[str]:
+def _session(session: WatchSession, timeline: Timeline, told: list[ExpectedEvent]) -> Iterator[str]:
     events = list(session.events)
     if events and events[0].kind == "ERROR":
         if events[0].revision != 410 or len(events) > 1:
@@ -47,7 +47,7 @@ def _session(session: WatchSession, timeline: Timeline, told: list[Told]) -> Ite
     if not since:
         ended = next((at for at, event in enumerate(events) if event.initial_end), None)
         if ended is None:
-            return  # it broke before the state was whole; that much is allowed
+            return  # the watch broke during the initial state, which is allowed
         since = events[ended].revision
         yield from _initial_state(session, timeline, events[:ended], since)
         events = events[ended + 1 :]
@@ -64,7 +64,7 @@ def _initial_state(session: WatchSession, timeline: Timeline, events: list[Event
         yield f"the first state, said to be of {revision}, differs in {sorted(wanted ^ set(found))[:4]}: {session}"
 
 
-def _changes(session: WatchSession, events: list[Event], told: list[Told], since: int) -> Iterator[str]:
+def _changes(session: WatchSession, events: list[Event], told: list[ExpectedEvent], since: int) -> Iterator[str]:
     revisions = [entry[0] for entry in told]
     at = bisect.bisect_right(revisions, since)
     for event in events:

@@ -1,7 +1,7 @@
 """
-Clients that do random work on a few ConfigMaps and write down what they did and were told.
+Clients that run random operations on a few ConfigMaps and record the requests and responses.
 
-Each is sequential, as a real client is, and goes to another server when its own does not answer.
+Each client is sequential and fails over to another server when its server does not respond.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ def seen(obj: Mapping[str, Any]) -> Seen:
 
 
 class Client:
-    """`run` adds to `done` until `budget` is used up."""
+    """A client whose `run` appends its operations to `done`."""
 
     def __init__(self, number: int, servers: Servers, keys: int, done: list[Operation], seed: int) -> None:
         self._number = number
@@ -50,7 +50,7 @@ class Client:
         self._random = random.Random(f"{seed}/{number}")
         self._writes = 0
         self._last: dict[str, Seen] = {}
-        """What this client saw last of each key: conditions of its updates, often no longer true."""
+        """The last observed state of each key, used for update preconditions. It is often stale."""
 
     async def run(self, operations: int) -> None:
         connector = aiohttp.TCPConnector(limit=2)
@@ -64,7 +64,7 @@ class Client:
         name = "" if verb.startswith("list") else self._random.choice(self._keys)
         op = Operation(self._number, self._server, verb, name, time.monotonic())
         try:
-            await self._ask(session, op)
+            await self._execute(session, op)
         except (aiohttp.ClientError, TimeoutError, OSError, orjson.JSONDecodeError):
             op.status = 0
         op.end = time.monotonic()
@@ -81,7 +81,7 @@ class Client:
         self._writes += 1
         return f"c{self._number}w{self._writes}"
 
-    async def _ask(self, session: aiohttp.ClientSession, op: Operation) -> None:
+    async def _execute(self, session: aiohttp.ClientSession, op: Operation) -> None:
         url = f"{COLLECTION}/{op.name}"
         match op.verb:
             case "get" | "get-any":
@@ -147,7 +147,7 @@ class Client:
             op.seen = Seen(op.name, 0, "", found["details"]["uid"])
 
     async def _list(self, session: aiohttp.ClientSession, op: Operation, paths: list[str]) -> None:
-        """With a limit, all its pages."""
+        """List the objects, following all pages if a limit is set."""
         items: list[Seen] = []
         revisions: list[int] = []
         while paths:

@@ -1,7 +1,4 @@
-"""
-What may happen once only, tried by many at the same moment through different servers: binding a Pod, the last places
-of a quota.
-"""
+"""Races through different API servers for things that may happen only once: binding a Pod, using up a quota."""
 
 import asyncio
 import time
@@ -51,18 +48,18 @@ async def bind_contest(servers: Servers, number: int) -> list[str]:
 
 
 async def quota_contest(servers: Servers, number: int) -> list[str]:
-    """Many create at once what only some may."""
+    """Create more objects concurrently than a quota allows."""
     namespace = f"quota-{number}"
     place = f"/api/v1/namespaces/{namespace}"
     async with aiohttp.ClientSession(headers=HEADERS) as session:
         await _post(servers, session, 0, "/api/v1/namespaces", _object("Namespace", namespace))
         quota = _object("ResourceQuota", "few", spec={"hard": {"count/configmaps": str(HARD)}})
         await _post(servers, session, 0, f"{place}/resourcequotas", quota)
-        # The controller that counts what is there is not running; its first count is zero.
+        # The quota controller is not running, so set the initial usage of zero here.
         status = {"hard": {"count/configmaps": str(HARD)}, "used": {"count/configmaps": "0"}}
         url = f"{place}/resourcequotas/few/status"
         await _send(servers, session, 0, "PUT", url, {**quota, "status": status})
-        # A server enforces what it has seen; a consistent read makes each of them see it.
+        # Each server enforces the quota in its cache. A consistent read brings every cache up to date.
         for at in range(len(servers.apiservers)):
             await _send(servers, session, at, "GET", f"{place}/resourcequotas/few", None)
 
@@ -91,7 +88,7 @@ async def _post(servers: Servers, session: aiohttp.ClientSession, at: int, path:
 async def _send(
     servers: Servers, session: aiohttp.ClientSession, at: int, method: str, path: str, body: dict[str, Any] | None
 ) -> int:
-    """The status of the answer."""
+    """Send a request and return its status code."""
     server = servers.apiservers[at]
     headers = {"Content-Type": "application/json"} if body is not None else {}
     data = orjson.dumps(body) if body is not None else None

@@ -1,8 +1,8 @@
 """
-Is there an order of the operations on one key that explains all answers? Wing and Gong's search with Lowe's memory.
+Check that the operations on each key are linearizable, using Wing and Gong's search with Lowe's memoization.
 
-Pure, and independent of etcd's log: a second opinion on windows of a history. Operations whose outcome is unknown may
-have taken effect at any time after their begin, or never.
+This cross-checks windows of a history without etcd's log. An operation with an unknown outcome may have taken effect at
+any time after it started, or never.
 """
 
 from collections.abc import Container, Iterable, Iterator
@@ -11,12 +11,12 @@ from itertools import groupby, islice
 from tests.histories.operations import Operation
 
 WINDOW = 4000
-"""Operations on one key that are looked at."""
+"""The number of operations per key that are checked."""
 STATES = 200_000
-"""How many states of the search are remembered; a history that needs more is left undecided."""
+"""The limit on memoized search states. A history that needs more is left undecided."""
 
 _REFUSED = frozenset({500, 503, 504})
-"""A server that failed may have written all the same."""
+"""Status codes after which a write may still have been applied."""
 
 State = str | None
 """The mark of the object; None when there is none."""
@@ -24,29 +24,28 @@ State = str | None
 
 def check(operations: Iterable[Operation], took_effect: Container[str]) -> Iterator[str]:
     """
-    One finding a key that cannot be explained.
+    Yield one finding for each key that is not linearizable.
 
-    Args:
-        took_effect: marks of writes that the store knows. It settles what became of those whose answer was lost;
-            left open, each of them would double the orders to search.
+    `took_effect` contains the marks of all writes in the store. It resolves the writes whose response was lost, each of
+    which would otherwise double the search space.
     """
     concerned = [op for op in operations if op.verb in _STEPS and _may_count(op, took_effect)]
     concerned.sort(key=lambda op: (op.name, op.begin))
     for name, group in groupby(concerned, key=lambda op: op.name):
         window = list(islice(group, WINDOW))
-        if not _explained(window):
+        if not _is_linearizable(window):
             yield f"no order of the {len(window)} operations on {name} explains their answers"
 
 
 def _may_count(op: Operation, took_effect: Container[str]) -> bool:
-    """False for a read without an answer and for a write that never happened."""
+    """Return False for a read without a response and for a write that was never applied."""
     if op.known and op.status not in _REFUSED:
         return True
     return op.verb == "delete" or (bool(op.mark) and op.mark in took_effect)
 
 
 def _step(op: Operation, state: State) -> tuple[bool, State]:
-    """Whether the operation can have had its answer in that state, and the state after it."""
+    """Return whether the operation's response is possible in this state, and the next state."""
     return _STEPS[op.verb](op, state)
 
 
@@ -83,10 +82,8 @@ def _delete(op: Operation, state: State) -> tuple[bool, State]:
 _STEPS = {"get": _get, "create": _create, "update": _change, "patch": _change, "apply": _apply, "delete": _delete}
 
 
-def _explained(operations: list[Operation]) -> bool:
-    """
-    Depth-first over the orders that real time allows. `done` is a bit set; what was tried in a state is remembered.
-    """
+def _is_linearizable(operations: list[Operation]) -> bool:
+    """Search depth-first, with memoization, over the orders that real time allows. `done` is a bit set."""
     certain = [op for op in operations if op.known and op.status not in _REFUSED]
     lost = [op for op in operations if not op.known or op.status in _REFUSED]
     ordered = sorted(certain, key=lambda op: op.begin) + lost
@@ -112,12 +109,12 @@ def _explained(operations: list[Operation]) -> bool:
 
 
 def _forgotten(op: Operation) -> Operation:
-    """The same with its outcome unknown: a server that failed may have written all the same."""
+    """Return the operation with its outcome marked as unknown."""
     return Operation(op.client, op.server, op.verb, op.name, op.begin, op.mark, op.expected)
 
 
 def _candidates(ordered: list[Operation], certain: int, done: int, lowest: int) -> Iterator[int]:
-    """Operations not done whose begin lies before every end of those not done."""
+    """Yield the pending operations that started before any pending operation ended."""
     least_end = float("inf")
     found: list[int] = []
     for at in range(lowest, certain):

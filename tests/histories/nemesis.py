@@ -1,6 +1,4 @@
-"""
-Trouble, one at a time: apiservers killed and paused, etcd killed and paused, all started again.
-"""
+"""Fault injection: kill or pause one API server or etcd at a time, then restart or resume it."""
 
 import asyncio
 import random
@@ -11,14 +9,14 @@ from tests.histories.servers import Server, Servers
 
 class Nemesis:
     def __init__(self, servers: Servers, seed: int, told: list[str], interval: float) -> None:
-        """`interval`: seconds between two troubles, on average."""
+        """`interval` is the average number of seconds between faults."""
         self._interval = interval
         self._servers = servers
         self._random = random.Random(f"nemesis {seed}")
         self._told = told
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Inject faults until cancelled."""
         while True:
             await asyncio.sleep(self._random.uniform(0.5, 1.5) * self._interval)
             victim = self._random.choice([*self._servers.apiservers, *self._servers.apiservers, self._servers.etcd])
@@ -28,7 +26,7 @@ class Nemesis:
                 await self._pause(victim)
 
     async def heal(self) -> None:
-        """Everything runs when this returns."""
+        """Restore all servers and wait until they are ready."""
         for server in (self._servers.etcd, *self._servers.apiservers):
             server.signal(signal.SIGCONT)
             if server.process is None or server.process.returncode is not None:

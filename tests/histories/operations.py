@@ -1,19 +1,19 @@
 """
-What clients did and saw, as values: the history that the checkers judge.
+The data types of a history: what the clients did and observed.
 
-Times are seconds of one monotonic clock, since all clients live in one process. Revisions are etcd's, which the API
-shows as resourceVersions. A `mark` is the unique text that every write leaves in its object.
+Times are seconds on one monotonic clock, since all clients run in one process. Revisions are etcd's, which the API
+shows as resourceVersions. A `mark` is the unique string that each write stores in its object.
 """
 
 from dataclasses import dataclass, field
 
 UNKNOWN = 0
-"""The status of an operation whose answer was lost: it may have happened, or happen later."""
+"""The status of an operation whose response was lost. It may have been applied, or may be applied later."""
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """One object in an answer or an event."""
+    """One object in a response or an event."""
 
     name: str
     revision: int
@@ -35,16 +35,16 @@ class Operation:
     begin: float
     mark: str = ""
     expected: int = 0
-    """The resourceVersion that the request made its condition; 0 for none."""
+    """The request's resourceVersion precondition, or 0 for none."""
     end: float = 0.0
     status: int = UNKNOWN
     reason: str = ""
     seen: Seen | None = None
     items: tuple[Seen, ...] = ()
     revision: int = 0
-    """Of a list: its resourceVersion."""
+    """For a list: its resourceVersion."""
     revisions: tuple[int, ...] = ()
-    """Of a list in pages: each page's resourceVersion."""
+    """For a paginated list: each page's resourceVersion."""
 
     @property
     def known(self) -> bool:
@@ -58,7 +58,7 @@ class Operation:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One line of a watch. `revision` of a BOOKMARK is where the watch says it is; ERROR has the code there."""
+    """One watch event. `revision` is the reported revision for a BOOKMARK and the status code for an ERROR."""
 
     kind: str
     seen: Seen | None
@@ -80,7 +80,7 @@ class WatchSession:
     begin: float = 0.0
     events: list[Event] = field(default_factory=list)
     live_at_end: bool = False
-    """Still open when everything had been quiet for a while."""
+    """Whether the watch was still open after the final quiet period."""
 
     def __str__(self) -> str:
         chosen = f", color={self.color}" if self.color else ""
@@ -98,7 +98,7 @@ class Stored:
     color: str = ""
     parts: frozenset[str] = frozenset()
     node: str = ""
-    """Of a Pod: where it is bound."""
+    """For a Pod: the node it is bound to."""
 
     @property
     def deleted(self) -> bool:
@@ -107,11 +107,11 @@ class Stored:
 
 @dataclass(slots=True)
 class History:
-    """All of one run."""
+    """Everything recorded in one run."""
 
     operations: list[Operation] = field(default_factory=list)
     watches: list[WatchSession] = field(default_factory=list)
     log: list[Stored] = field(default_factory=list)
-    """What etcd itself has to tell, in the order of revisions."""
+    """etcd's own log, in revision order."""
     trouble: list[str] = field(default_factory=list)
-    """What was killed and paused, for the reader."""
+    """The injected faults, for the report."""

@@ -1,8 +1,8 @@
 """
-An apiserver with one fault of the kind that checkers exist for: `python -m tests.histories.planted BUG flags…`.
+Run an API server with one injected bug, to test the checkers: `python -m tests.histories.planted BUG flags…`.
 
-The faults are put in from outside, so the product holds no switch for them. Each is rare: a checker that finds only
-what happens at every request finds nothing.
+The bugs are monkeypatched in, so the product has no switches for them. They trigger rarely, because the checkers must
+find rare violations.
 """
 
 import asyncio
@@ -33,12 +33,12 @@ def every(number: int) -> Callable[[], bool]:
 
 
 def put(owner: type, name: str, make: Callable[[Any], Any]) -> None:
-    """Replace a method by what `make` makes of it."""
+    """Replace a method with the result of calling `make` on it."""
     setattr(owner, name, make(getattr(owner, name)))
 
 
 def stale_read() -> None:
-    """A consistent read is answered from what the cache happens to hold."""
+    """Serve consistent reads from the cache without waiting for it to catch up."""
 
     async def revision(self: Cacher) -> int:
         return self.revision
@@ -59,7 +59,7 @@ def stale_read() -> None:
 
 
 def no_comparison() -> None:
-    """A write goes over whatever is there."""
+    """Write without comparing the revision."""
 
     def make(replace: Any) -> Any:
         async def blind(self: ObjectStore, place: str, namespace: str, name: str, obj: Object, *rest: int) -> Entry:
@@ -84,13 +84,13 @@ def _events(change_of: Callable[[Any, Any, Change], None]) -> None:
 
 
 def lost_event() -> None:
-    """One event in three hundred is not told."""
+    """Drop one event in 300."""
     now = every(300)
     _events(lambda deliver, stream, change: None if now() else deliver(stream, change))
 
 
 def doubled_event() -> None:
-    """One event in three hundred is told twice."""
+    """Deliver one event in 300 twice."""
     now = every(300)
 
     def twice(deliver: Any, stream: WatchStream, change: Change) -> None:
@@ -101,7 +101,7 @@ def doubled_event() -> None:
 
 
 def swapped_events() -> None:
-    """One event in three hundred comes after its successor."""
+    """Deliver one event in 300 after its successor."""
     now = every(300)
     held: dict[int, Change] = {}
 
@@ -118,7 +118,7 @@ def swapped_events() -> None:
 
 
 def early_bookmark() -> None:
-    """The initial state is said to be whole before its last object was told."""
+    """Send the initial-events-end bookmark before the last initial object."""
     now = every(3)
 
     def make(write_state: Any) -> Any:
@@ -131,7 +131,7 @@ def early_bookmark() -> None:
 
 
 def torn_pages() -> None:
-    """Later pages of a list are of now, and not of the first page's revision."""
+    """Serve later pages of a list at the current revision instead of the first page's."""
 
     def make(_: Any) -> Any:
         async def of_now(
@@ -145,7 +145,7 @@ def torn_pages() -> None:
 
 
 def wrong_version() -> None:
-    """One write in fifty is answered with the version before its own."""
+    """Respond to one write in 50 with the previous resourceVersion."""
     now = every(50)
 
     def make(replace: Any) -> Any:
@@ -159,7 +159,7 @@ def wrong_version() -> None:
 
 
 def lost_write() -> None:
-    """One write in fifty is acknowledged and never made."""
+    """Acknowledge one write in 50 without storing it."""
     now = every(50)
 
     def make(replace: Any) -> Any:
@@ -177,7 +177,7 @@ def lost_write() -> None:
 
 
 def double_bind() -> None:
-    """Whoever binds a Pod does not look whether it is bound."""
+    """Bind a Pod without checking whether it is already bound."""
 
     def make(update: Any) -> Any:
         async def blind(self: Writer, kind: Any, namespace: str, name: str, change: Any, *args: Any, **how: Any) -> Any:
@@ -197,7 +197,7 @@ def double_bind() -> None:
 
 
 def quota_race() -> None:
-    """A quota's use that somebody else has changed meanwhile is left as it is."""
+    """Ignore conflicts when updating a quota's usage."""
 
     def make(update: Any) -> Any:
         async def careless(self: Registry, resource: Any, obj: Object, subresource: str = "") -> Object:

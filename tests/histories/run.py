@@ -1,6 +1,4 @@
-"""
-One run: servers, clients, watchers and trouble; then quiet, and the history with etcd's own log.
-"""
+"""Run servers, clients, watchers and fault injection, then collect the history and etcd's log."""
 
 import asyncio
 import contextlib
@@ -21,7 +19,7 @@ from tests.histories.timeline import Timeline
 from tests.histories.watchers import Watcher
 
 QUIET_SECONDS = 2.0
-"""How long watches have to tell the last changes."""
+"""Seconds allowed for watches to deliver the last changes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,14 +32,14 @@ class Settings:
     seed: int = 1
     trouble: bool = True
     interval: float = 3.0
-    """Seconds between two troubles."""
+    """The average number of seconds between injected faults."""
     contests: int = 3
-    """Rounds in which many bind the same Pods, and many create against one quota."""
+    """The number of rounds of Pod binding races and quota races."""
     bug: str = ""
 
 
 async def run(settings: Settings) -> tuple[History, list[str]]:
-    """The history, and all that is wrong with it."""
+    """Return the history and all violations found in it."""
     history = History()
     async with running(settings.apiservers, settings.bug) as servers:
         await _namespaces(servers)
@@ -59,11 +57,11 @@ async def run(settings: Settings) -> tuple[History, list[str]]:
                 task.cancel()
         findings = await _contests(servers, settings)
         history.log = await read_log(servers.etcd.url, f"{PREFIX}/configmaps/{NAMESPACE}/")
-    return history, [*findings, *judge(history)]
+    return history, [*findings, *check_history(history)]
 
 
-def judge(history: History) -> list[str]:
-    """All findings of all checkers."""
+def check_history(history: History) -> list[str]:
+    """Return the findings of all checkers."""
     timeline = Timeline(history.log)
     return [
         *check_operations.check(history, timeline),

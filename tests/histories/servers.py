@@ -1,6 +1,4 @@
-"""
-What a history runs against: one etcd and several apiservers, as processes that can be killed, paused and started again.
-"""
+"""One etcd and several API servers, as processes that can be killed, paused and restarted."""
 
 import asyncio
 import contextlib
@@ -61,7 +59,7 @@ class Servers:
         return self.tls[server.name]
 
     async def wait_ready(self, server: Server, seconds: float = 30) -> None:
-        """Raises TimeoutError, RuntimeError when the process ended."""
+        """Wait until a server is ready. Raises TimeoutError, or RuntimeError if the process exited."""
         async with asyncio.timeout(seconds), aiohttp.ClientSession(headers=HEADERS) as session:
             while True:
                 if server.process is not None and server.process.returncode is not None:

@@ -1,7 +1,7 @@
 """
-The truth: every change of a prefix since revision 1, told by etcd itself through its HTTP gateway.
+Read the ground truth from etcd's HTTP gateway: every change under a prefix since revision 1.
 
-Not through the store's own client, whose faults it is to find.
+This bypasses Hanse's etcd client, which is under test.
 """
 
 import asyncio
@@ -14,7 +14,7 @@ import orjson
 from tests.histories.operations import Stored
 
 QUIET = 0.5
-"""Seconds without a change after which the log is taken to be told."""
+"""Seconds without a change after which the log is considered complete."""
 
 
 def _end(prefix: bytes) -> bytes:
@@ -22,7 +22,7 @@ def _end(prefix: bytes) -> bytes:
 
 
 async def read_log(url: str, prefix: str) -> list[Stored]:
-    """Compaction must have been off. Raises RuntimeError when the beginning is gone."""
+    """Read the log. Raises RuntimeError if it has been compacted."""
     key = prefix.encode()
     create = {
         "key": base64.b64encode(key).decode(),

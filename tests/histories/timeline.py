@@ -1,9 +1,9 @@
 """
-What the store was at each revision, and which revisions an operation can have seen.
+The state of the store at each revision, and the range of revisions that an operation can have observed.
 
-Pure. etcd's revisions are one total order over all keys; an operation takes effect at one of them between its begin
-and its end. What other clients had learned before its begin is the least revision it may see; what a write that began
-after its end was given is more than it can have seen.
+etcd's revisions totally order all writes, and an operation takes effect at one revision between its start and its end.
+The lower bound is the highest revision that any client had seen before it started. The upper bound is below the
+revision of any write that started after it ended.
 """
 
 import bisect
@@ -14,7 +14,7 @@ from tests.histories.operations import History, Operation, Stored
 
 FOREVER = 1 << 62
 READS = frozenset({"get", "list", "list-pages"})
-"""Which promise to be as new as their begin."""
+"""The reads that must reflect all writes completed before they started."""
 WRITES = frozenset({"create", "update", "patch", "apply", "delete", "bind"})
 
 
@@ -26,7 +26,7 @@ class Timeline:
         self.by_name: dict[str, list[Stored]] = defaultdict(list)
         self.by_mark: dict[str, list[Stored]] = defaultdict(list)
         self.deletions: dict[str, int] = {}
-        """Revision at which an object, told by its uid, went."""
+        """The deletion revision of each object, by UID."""
         for stored in self.log:
             versions = self.by_name[stored.name]
             if stored.deleted and versions and not versions[-1].deleted:
@@ -37,7 +37,7 @@ class Timeline:
         self._revisions = {name: [v.revision for v in versions] for name, versions in self.by_name.items()}
 
     def at(self, name: str, revision: int) -> Stored | None:
-        """What the key was at a revision; None for nothing."""
+        """Return the key's state at a revision, or None if it did not exist."""
         place = bisect.bisect_right(self._revisions.get(name, []), revision) - 1
         if place < 0:
             return None
@@ -54,7 +54,7 @@ class Timeline:
         return self.by_name[name][place] if place < len(revisions) and revisions[place] == revision else None
 
     def state(self, revision: int) -> dict[str, Stored]:
-        """Everything there was at a revision."""
+        """Return all objects that existed at a revision."""
         found = ((name, self.at(name, revision)) for name in self.by_name)
         return {name: stored for name, stored in found if stored is not None}
 
@@ -86,7 +86,7 @@ class Bounds:
             self._least[at] = min(self._least[at + 1], begins[at][1] or FOREVER)
 
     def first(self, op: Operation) -> int:
-        """The highest revision that anybody knew of before the operation began."""
+        """Return the highest revision that any client had seen before the operation started."""
         place = bisect.bisect_left(self._ends, op.begin)
         return self._proved[place - 1] if place else 0
 
@@ -96,7 +96,7 @@ class Bounds:
 
 
 def wrote(op: Operation, timeline: Timeline) -> int:
-    """The revision of a write: from its answer, or, when that was lost, from the log; 0 if it never happened."""
+    """Return a write's revision from its response or, if that was lost, from the log. 0 if it was never applied."""
     if op.verb == "delete":
         return timeline.deletions.get(op.seen.uid, 0) if op.status == 200 and op.seen else 0
     found = timeline.by_mark.get(op.mark, ())
@@ -104,7 +104,7 @@ def wrote(op: Operation, timeline: Timeline) -> int:
 
 
 def proved(op: Operation, timeline: Timeline) -> int:
-    """The revision that the answer shows the store to have reached."""
+    """Return the revision that the response proves the store had reached."""
     if op.verb in ("list", "list-any", "list-pages"):
         return op.revision if op.status == 200 else 0
     if op.verb in WRITES:

@@ -1,6 +1,4 @@
-"""
-Clients that watch all the time: from where they were, or anew with the initial state, all objects or those of a color.
-"""
+"""Clients that watch continuously, either resuming or requesting the initial state, with or without a selector."""
 
 import asyncio
 import contextlib
@@ -16,7 +14,7 @@ from tests.histories.servers import HEADERS, Servers
 
 
 class Watcher:
-    """`run` until cancelled; every session is in `sessions` from its begin."""
+    """A watcher that runs until cancelled. Each session is added to `sessions` when it starts."""
 
     def __init__(self, number: int, servers: Servers, sessions: list[WatchSession], seed: int) -> None:
         self._number = number
@@ -27,16 +25,16 @@ class Watcher:
         self._reached = 0
         self._current: WatchSession | None = None
         self._whole = False
-        """Whether the present session has told the state it began from."""
+        """Whether the current session has delivered its initial state."""
         self._leave: asyncio.Timeout | None = None
 
     def stay(self) -> None:
-        """No more changes come: the present session stays open to the end."""
+        """Keep the current session open until the end, because no more changes will come."""
         if self._leave is not None and not self._leave.expired():
             self._leave.reschedule(None)
 
     def mark_live(self) -> None:
-        """What is open now has had the time to tell all."""
+        """Mark the open session as having had time to deliver all events."""
         if self._current is not None:
             self._current.live_at_end = True
 

@@ -1,13 +1,13 @@
 """
-Makes the data that a release leaves behind, for the tests of all later ones: run it with that release.
+Create the stored data of a release, for the compatibility tests of later releases. Run it with that release:
 
     cd SOURCE-OF-THE-RELEASE && sudo .venv/bin/python …/make_data.py NAME OUT.tar.xz
 
-NAME is that of the local cluster and of the federation which are made for it, and removed in the end. In the archive:
+NAME is the name of a temporary local cluster and federation. The archive contains:
 
-    data/            data directory of the control plane of one process
-    objects.json     what its API said of the objects in it, by collection and name
-    home/            $HANSE_HOME with the cluster, a snapshot of its etcd, and the federation
+    data/            the data directory of a single-process control plane
+    objects.json     its objects as the API returned them, by collection and name
+    home/            $HANSE_HOME with the cluster, an etcd snapshot, and the federation
 """
 
 import base64
@@ -29,14 +29,14 @@ from typing import Any
 
 BIN = Path(sys.executable).parent
 LARGE = ("machines", "releases", "bundle")
-"""Of a cluster's folder: what is unpacked, or can be had again."""
+"""Subdirectories of a cluster's state that are omitted because they can be recreated."""
 BUSY = ("Review", "SigningRequest", "APIService", "Event", "Job", "LimitRange", "ResourceQuota", "WebhookConfiguration")
-"""Kinds that end by themselves, or would refuse what controllers make of the others."""
+"""Kinds that are omitted because they expire or would block the objects that controllers create."""
 HOME = "/srv/hanse"
-"""What the archive says where a file names its place."""
+"""The placeholder for $HANSE_HOME in the archived files."""
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 KEPT = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "kept"}, "data": {"text": "日本語 и ещё"}}
-"""In the federation."""
+"""An object stored in the federation."""
 TEXTS = ("", "a\r\nb\r\n", "  spaces  \n\n", "日本語 и ещё", "a: [1, 2]\n", "null", "1e3", "x" * 900)
 SHIPS = {
     "apiVersion": "apiextensions.k8s.io/v1",
@@ -57,7 +57,7 @@ SHIPS = {
 
 
 class Api:
-    """Of a kubeconfig's server, as its user."""
+    """A minimal client for a kubeconfig's server and user."""
 
     def __init__(self, kubeconfig: Path) -> None:
         config = json.loads(kubeconfig.read_text())
@@ -74,7 +74,7 @@ class Api:
             return json.load(answer)
 
     def collection(self, obj: Any) -> str:
-        """Where objects of this kind are, in this one's namespace."""
+        """Return the collection path for the object's kind and namespace."""
         version = obj["apiVersion"]
         root = f"/api/{version}" if version == "v1" else f"/apis/{version}"
         served = self.ask(root)["resources"]
@@ -85,7 +85,7 @@ class Api:
 
 @contextmanager
 def control_plane(data: Path) -> Iterator[Api]:
-    """The one of one process, for the length of the block."""
+    """Run a single-process control plane for the duration of the block."""
     argv = [sys.executable, "-m", "cluster", f"--data-dir={data}", "--secure-port=0"]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as process:
         try:
@@ -99,7 +99,7 @@ def control_plane(data: Path) -> Iterator[Api]:
 
 
 def objects() -> Iterator[Any]:
-    """One of nearly every kind, then some with odd contents."""
+    """Yield one object of nearly every kind, then some with unusual content."""
     from tests.integration.badinput.kinds import valid_objects
 
     for one in valid_objects():
@@ -117,7 +117,7 @@ def objects() -> Iterator[Any]:
 
 
 def fill(data: Path) -> dict[str, Any]:
-    """Returns what the API says of the objects after a restart."""
+    """Create the objects and return them as the API serves them after a restart."""
     places = []
     with control_plane(data) as api:
         for one in objects():
@@ -172,10 +172,10 @@ def make_federation(name: str, home: Path, target: Path) -> None:
 def pack(scratch: Path, archive: Path) -> None:
     with tarfile.open(archive, "w:xz", preset=9) as tar:
         for part in sorted(scratch.iterdir()):
-            tar.add(part, part.name, filter=_nobodys)
+            tar.add(part, part.name, filter=_without_owner)
 
 
-def _nobodys(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+def _without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     entry.uid = entry.gid = 0
     entry.uname = entry.gname = "root"
     return entry

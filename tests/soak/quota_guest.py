@@ -1,8 +1,8 @@
 """
-The first process of a user-mode Linux: makes volumes of the class `local` on a disk with project quotas, writes more
-than they may have, and prints what came of it as JSON.
+The init process of a user-mode Linux guest. It creates `local` volumes on a disk with project quotas, writes past their
+limits, and prints the results as JSON.
 
-Arguments: the kernel's modules for quotas, and the kind of the file system on the first disk.
+Arguments: the directory of the kernel's quota modules, and the file system type of the first disk.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ def prepare(modules: Path, kind: str) -> None:
 
 
 def fill(volume: Path) -> tuple[int, int]:
-    """MiB that a container's root can write, and what it is told of the disk's size."""
+    """Return how many MiB a container's root user can write, and the disk size that it sees."""
     command = (
         f"dd if=/dev/zero of={volume}/file bs=64k count=512; stat --format=%s {volume}/file; stat -fc '%b %S' {volume}"
     )
@@ -52,7 +52,7 @@ async def play() -> dict[str, object]:
     found: dict[str, object] = {"made": fill(first)}
     await directories.make("pvc-1", 8 * MIB)
     found["grown"] = fill(first)
-    while (second := await directories.copy("pvc-2", 12 * MIB, "pvc-1")) is None:  # noqa: ASYNC110  (as controllers ask)
+    while (second := await directories.copy("pvc-2", 12 * MIB, "pvc-1")) is None:  # noqa: ASYNC110  (polls like a controller)
         await asyncio.sleep(0.05)
     found["copied"] = fill(second)
     while (snapshot := await directories.copy("snap-1", MIB, "pvc-1")) is None:  # noqa: ASYNC110

@@ -1,4 +1,4 @@
-"""Controllers killed after every one of their writes, and a hundred bad connections for each story."""
+"""Run each scenario with the controllers killed after each write, and over a hundred unreliable connections."""
 
 import os
 import random
@@ -14,7 +14,7 @@ CONNECTIONS = 100
 
 @pytest.mark.timeout(7200)
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
-def test_a_story_ends_the_same_wherever_its_controllers_are_killed(story: Story) -> None:
+def test_scenario_converges_wherever_controllers_are_killed(story: Story) -> None:
     expected, writes, _ = tell(story, [Faults()])
     wrong = []
     for number, write in enumerate(writes, 1):
@@ -26,7 +26,7 @@ def test_a_story_ends_the_same_wherever_its_controllers_are_killed(story: Story)
 
 @pytest.mark.timeout(7200)
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
-def test_a_story_ends_the_same_over_any_connection(story: Story) -> None:
+def test_scenario_converges_over_unreliable_connections(story: Story) -> None:
     expected, _, _ = tell(story, [Faults()])
     chance = random.Random(SEED)
     wrong = []

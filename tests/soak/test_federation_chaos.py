@@ -1,4 +1,4 @@
-"""Two hundred rounds of chaos in one federation: nothing lost, resurrected or twice, nothing of others touched."""
+"""Two hundred rounds of federation chaos: no object is lost, resurrected or duplicated, and no foreign one changed."""
 
 import os
 
@@ -10,11 +10,11 @@ ROUNDS = int(os.environ.get("HANSE_CHAOS_ROUNDS", "200"))
 SEED = int(os.environ.get("HANSE_CHAOS_SEED", "1"))
 FIRST = int(os.environ.get("HANSE_CHAOS_FIRST", "0"))
 SECONDS = float(os.environ.get("HANSE_CHAOS_PATIENCE", PATIENCE))
-"""Until all is right after a round; more on a machine that has other work, as who is right does not wait."""
+"""The convergence timeout per round. Raise it on a busy machine; passing rounds do not wait for it."""
 
 
 @pytest.mark.timeout(7200)
-async def test_two_hundred_rounds_of_chaos_end_well() -> None:
+async def test_two_hundred_chaos_rounds_converge() -> None:
     report = await run(SEED, ROUNDS, first=FIRST, patience=SECONDS, workloads=True)
     print(f"seed {SEED}", *report.lines(), sep="\n  ")
     assert not report.findings, "\n".join([*report.lines(), report.logs])

@@ -1,4 +1,4 @@
-"""Ten thousand changes of two federations and a person in one zone of a real BIND: nobody touches another's name."""
+"""Two federations and a user make ten thousand changes in one BIND zone without touching each other's records."""
 
 from pathlib import Path
 

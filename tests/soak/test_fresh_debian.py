@@ -1,6 +1,8 @@
 """
-A stranger's first ten minutes: a fresh Debian 12 with Python and git, a package that its own tools build from a clean
-clone, what the messages ask for, and a cluster of two that works. Once from a wheel, once from a git URL.
+A new user's first steps on a fresh Debian 12 with only Python and git.
+
+Build the package from a clean clone, install what the error messages ask for, and create a two-node cluster. Runs once
+from a wheel and once from a git URL.
 """
 
 import os
@@ -23,7 +25,7 @@ pytestmark = [
 ]
 NAME = os.environ.get("HANSE_TEST_CLUSTER", "fresh")
 CARRIED = re.compile(r"(?i)(SSL_CERT_|REQUESTS_CA|CURL_CA|PIP_(CERT|INDEX|EXTRA)|UV_.*INDEX|https?_proxy|no_proxy).*")
-"""What says how this machine reaches package registries: so does the fresh one."""
+"""The package registry and proxy variables that are passed to the fresh system."""
 
 ENTER = """
 mount --make-rprivate /
@@ -34,7 +36,7 @@ mkdir -p former
 pivot_root . former
 exec chroot . /bin/bash -euc 'umount --lazy /former; exec /bin/bash -eu /first-steps'
 """
-"""Not chroot alone: who enters a container's mounts from there, as `kubectl exec` does, comes out in the real root."""
+"""chroot is not enough: a process that enters a container's mounts, as `kubectl exec` does, would escape it."""
 FROM_WHEEL = """
 python3 -m venv /opt/tools
 /opt/tools/bin/pip install --quiet build
@@ -67,7 +69,7 @@ federate --version
 
 @pytest.fixture
 def root() -> Iterator[pathlib.Path]:
-    """A minimal Debian 12 with python3 and git, the source in /srv/hanse, and this machine's way to registries."""
+    """Yield a minimal Debian 12 with python3, git, the source in /srv/hanse, and this machine's registry settings."""
     with tempfile.TemporaryDirectory(prefix="hanse-fresh-", dir="/var/tmp") as folder:
         made = pathlib.Path(folder, "root")
         packages = "python3,python3-venv,git,ca-certificates"
@@ -88,7 +90,7 @@ def root() -> Iterator[pathlib.Path]:
 
 
 @pytest.mark.parametrize("install", [FROM_WHEEL, FROM_GIT], ids=["wheel", "git"])
-def test_a_cluster_of_two_on_a_fresh_debian(root: pathlib.Path, install: str) -> None:
+def test_two_node_cluster_on_fresh_debian(root: pathlib.Path, install: str) -> None:
     (root / "first-steps").write_text(install + A_CLUSTER.replace("NAME", NAME))
     environment = {name: value for name, value in os.environ.items() if CARRIED.fullmatch(name)}
     done = subprocess.run(

@@ -1,7 +1,7 @@
 """
-HAProxy keeps every request while it is reloaded, and while Pods come and go: new connections and kept ones.
+HAProxy loses no request, on new or keep-alive connections, during reloads and Pod replacement.
 
-Run by `make soak`. The clients, the Pods and HAProxy share this machine, so its figures are no measure of speed.
+Run by `make soak`. The clients, the Pods and HAProxy share one machine, so the figures are not a benchmark.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ def route(value: str) -> Route:
     return Route("ingress", Owner("1", "shop", "web"), ANY_HOST, shares=(Share(WEB),), filters=(change,))
 
 
-async def test_thirty_reloads_cut_no_request(front: Front) -> None:
+async def test_thirty_reloads_lose_no_request(front: Front) -> None:
     async with pods("one", "two") as made:
         traffic = Traffic((front.listener,), (route("0"),), endpoints={WEB: tuple(pod.endpoint for pod in made)})
         await front.keeper.apply(traffic)
@@ -53,8 +53,8 @@ async def test_thirty_reloads_cut_no_request(front: Front) -> None:
         assert set(results) <= {"new 200", "kept 200"}
 
 
-async def test_pods_that_come_and_go_lose_no_request(front: Front) -> None:
-    """Each ends as soon as it has left the endpoints, and HAProxy hears of it a moment later."""
+async def test_pod_replacement_loses_no_request(front: Front) -> None:
+    """Each Pod exits as soon as it leaves the endpoints, shortly before HAProxy is updated."""
     async with load_after(front) as results:
         print(dict(results))
     assert set(results) <= {"new 200", "kept 200"}
@@ -82,7 +82,7 @@ async def load_after(front: Front) -> AsyncIterator[Counter[str]]:
     await old.__aexit__(None, None, None)
 
 
-async def test_a_thousand_ingresses_from_nothing(front: Front) -> None:
+async def test_thousand_ingresses_from_cold_start(front: Front) -> None:
     async with pods("one") as (one,):
         routes = [
             Route("ingress", Owner("1", "shop", f"web-{number}"), Host(f"host-{number}"), shares=(Share(service),))

@@ -1,4 +1,4 @@
-"""Two hundred ends of runs that nobody planned: each verb converges, and nothing is left half done."""
+"""Kill provisioning runs at two hundred points. Every command must converge when rerun and leave no partial state."""
 
 import os
 import pathlib
@@ -10,12 +10,12 @@ from tests.kill_points.rounds import play
 SEED = int(os.environ.get("HANSE_KILL_SEED", "1"))
 HOME = pathlib.Path(os.environ.get("HANSE_KILL_HOME", "/var/tmp/hanse-kill-points"))
 LIVES = {1: 16, 3: 4}
-"""Masters -> lives of such a cluster, of some 12 points each."""
+"""The number of cluster lifecycles to run per master count, each with about 12 kill points."""
 
 
 @pytest.mark.timeout(4 * 3600)
 @pytest.mark.parametrize("masters", LIVES)
-def test_verbs_that_are_ended_anywhere_converge(masters: int) -> None:
+def test_commands_converge_after_being_killed_at_any_point(masters: int) -> None:
     if os.geteuid() != 0:
         pytest.skip("machines need root: run as root")
 

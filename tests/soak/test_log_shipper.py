@@ -1,4 +1,4 @@
-"""A million lines, rotation all the time, the shipper killed ten times; and a receiver that is dead for long."""
+"""The log shipper with a million lines, constant rotation and ten kills, and with a long receiver outage."""
 
 import asyncio
 import collections
@@ -18,7 +18,7 @@ LINES, KILLS = 1_000_000, 10
 
 
 class Receiver:
-    """Counts how often each number came."""
+    """Counts how often each line number was received."""
 
     def __init__(self) -> None:
         self.got: collections.Counter[bytes] = collections.Counter()
@@ -46,13 +46,13 @@ async def receiver() -> AsyncIterator[tuple[Receiver, int]]:
 def inodes(paths: Iterable[Path]) -> set[int]:
     found = set()
     for path in paths:
-        with contextlib.suppress(FileNotFoundError):  # it went meanwhile
+        with contextlib.suppress(FileNotFoundError):  # deleted in the meantime
             found.add(path.stat().st_ino)
     return found
 
 
 async def rotate(writer: LogWriter) -> None:
-    """The kubelet does so every ten seconds at most, and a shipper that runs has seen every file by then."""
+    """Rotate the log and wait for the shipper to open the new file. The kubelet rotates at most every 10 s."""
     writer.rotate()
     root = writer.folder.parents[1]
     for _ in range(3000):
@@ -63,7 +63,7 @@ async def rotate(writer: LogWriter) -> None:
 
 
 async def quiet(receiver: Receiver) -> None:
-    """Until nothing has come for a while."""
+    """Wait until the receiver has been idle for a while."""
     seen = -1
     while seen != receiver.got.total():
         seen = receiver.got.total()
@@ -93,7 +93,7 @@ async def test_a_million_lines_over_rotations_and_kills(receiver: tuple[Receiver
 
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize(("megabytes", "loses"), [(200, False), (600, True)])
-async def test_a_receiver_that_is_dead_for_long(
+async def test_long_receiver_outage(
     receiver: tuple[Receiver, int], tmp_path: Path, megabytes: int, loses: bool, capfd: pytest.CaptureFixture[str]
 ) -> None:
     found, port = receiver

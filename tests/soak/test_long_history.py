@@ -1,4 +1,4 @@
-"""A long history under kills and pauses, and proof that the checkers would have found what they look for."""
+"""A long history under kills and pauses, and a check that the checkers detect injected bugs."""
 
 import os
 
@@ -12,7 +12,7 @@ TRIES = 3
 
 
 @pytest.mark.timeout(5400)
-async def test_a_long_history_holds_no_violation() -> None:
+async def test_long_history_has_no_violation() -> None:
     history, findings = await run(Settings(operations=OPERATIONS))
     assert not findings
     assert len(history.operations) >= OPERATIONS - 16
@@ -20,9 +20,9 @@ async def test_a_long_history_holds_no_violation() -> None:
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("bug", BUGS)
-async def test_a_planted_fault_is_found(bug: str) -> None:
+async def test_injected_bug_is_detected(bug: str) -> None:
     for seed in range(TRIES):
         settings = Settings(operations=1500, apiservers=2, seed=seed, trouble=False, bug=bug)
         if (await run(settings))[1]:
             return
-    pytest.fail(f"{TRIES} histories with {bug} planted were taken to be right")
+    pytest.fail(f"{TRIES} histories with {bug} injected passed the checkers")

@@ -1,4 +1,4 @@
-"""A hundred thousand histories of members, policies and workloads: nothing that was wanted is ever taken away."""
+"""In a hundred thousand histories of members, policies and workloads, no desired object is ever deleted."""
 
 import os
 import signal
@@ -10,18 +10,18 @@ from tests.federations.simulated.history import run_history
 
 HISTORIES = int(os.environ.get("HANSE_HISTORIES", "100000"))
 FIRST = int(os.environ.get("HANSE_FIRST_HISTORY", "1000"))
-"""Those before are in the unit tests."""
+"""The unit tests cover the earlier histories."""
 EACH = 200
 LONGEST = 60
-"""Seconds of CPU after which a history, which takes a few hundredths of one, is one without an end."""
+"""CPU seconds after which a history counts as hung. One normally takes a few hundredths of a second."""
 
 
 def _give_up(*_: object) -> None:
-    raise SystemExit  # nothing else ends an event loop from within
+    raise SystemExit  # the only exception that stops an event loop from inside
 
 
 def _run(first: int) -> str:
-    """What went wrong first; empty when nothing did."""
+    """Run a batch of histories and return the first failure, or an empty string."""
     signal.signal(signal.SIGVTALRM, _give_up)
     for number in range(first, first + EACH):
         signal.setitimer(signal.ITIMER_VIRTUAL, LONGEST)
@@ -37,7 +37,7 @@ def _run(first: int) -> str:
 
 
 @pytest.mark.timeout(7200)
-def test_nothing_that_was_wanted_is_taken_away_in_a_hundred_thousand_histories() -> None:
+def test_no_desired_object_is_deleted_in_hundred_thousand_histories() -> None:
     with ProcessPoolExecutor() as pool:
         wrong = []
         for done, text in enumerate(pool.map(_run, range(FIRST, FIRST + HISTORIES, EACH)), 1):

@@ -1,6 +1,6 @@
 """
-PostgreSQL from an ordinary chart's manifests, written to without a pause: while it is rolled, while its nodes have no
-power, and when one of them is lost for good. No row that was acknowledged is missing.
+PostgreSQL from a typical chart's manifests loses no acknowledged row under continuous writes, during a rolling update,
+a power loss of its nodes, and the permanent loss of one node.
 """
 
 import dataclasses
@@ -27,7 +27,7 @@ IMAGE = "hanse.local/postgresql:15"
 PROGRAMS = "/usr/lib/postgresql/15/bin"
 MACHINES = (1, 2, 3)
 PODS = tuple(f"postgresql-{number}" for number in range(3))
-ITSELF = "host=/var/run/postgresql user=postgres"
+LOCAL_CONNECTION = "host=/var/run/postgresql user=postgres"
 PRIMARY = (
     f"host={','.join(f'{pod}.postgresql-hl' for pod in PODS)} user=postgres target_session_attrs=read-write"
     " connect_timeout=3"
@@ -36,11 +36,11 @@ SHRINK = """
 sed -i 's/^postgres:x:[0-9]*:[0-9]*/postgres:x:1001:1001/' "$1/etc/passwd"
 cd "$1/usr/lib" && rm -rf x86_64-linux-gnu/libLLVM* llvm* postgresql/*/lib/bitcode
 """
-"""Charts start it as user 1001, and `initdb` wants to know who that is. Compiled queries are left out."""
+"""Charts run PostgreSQL as UID 1001, which `initdb` needs in /etc/passwd. JIT support is removed."""
 
 
 def debian_with_postgresql(cache: pathlib.Path) -> bytes:
-    """A whole Debian as an image, made once."""
+    """Return a Debian image with PostgreSQL, built once and cached."""
     kept = cache / "tests" / "postgresql-15.tar"
     if not kept.exists():
         kept.parent.mkdir(parents=True, exist_ok=True)
@@ -63,7 +63,7 @@ def debian_with_postgresql(cache: pathlib.Path) -> bytes:
 
 @pytest.fixture(scope="module")
 def cluster(operator: Operator) -> Iterator[Operator]:
-    """One master and two workers, all of which take Pods of the database."""
+    """One master and two workers, all of which run database Pods."""
     if not KEEP:
         operator.provision("destroy", NAME, "--purge")
     try:
@@ -83,8 +83,8 @@ def cluster(operator: Operator) -> Iterator[Operator]:
 class Database:
     cluster: Operator
 
-    def ask(self, pod: str, sql: str, where: str = PRIMARY) -> str | None:
-        """What `psql` in one of its Pods answers; None when that did not come to an end."""
+    def query(self, pod: str, sql: str, where: str = PRIMARY) -> str | None:
+        """Run `psql` in a Pod and return its output, or None if it failed."""
         argv = ["exec", pod, "--", "psql", where, "-v", "ON_ERROR_STOP=1", "-qtAc", sql]
         try:
             done = self.cluster.try_kubectl(*argv, timeout=30)
@@ -92,25 +92,25 @@ class Database:
             return None
         return done.out.strip() if done.code == 0 else None
 
-    def wait_until_whole(self) -> None:
-        """All three run, and two of them follow the one that takes writes."""
+    def wait_until_replicating(self) -> None:
+        """Wait until all three Pods run and two of them replicate from the primary."""
         self.cluster.kubectl("rollout", "status", "statefulset/postgresql", "--timeout=600s", timeout=630)
         followers = (
             "select count(*) from pg_stat_replication where state = 'streaming' and application_name like 'post%'"
         )
-        eventually(lambda: self.ask(PODS[1], followers) == "2", "both others follow the primary", timeout=300)
+        eventually(lambda: self.query(PODS[1], followers) == "2", "both others follow the primary", timeout=300)
 
     def promote(self, pods: Iterable[str]) -> None:
-        """Whoever has received most takes writes from here on: all that was acknowledged is there."""
+        """Promote the most up-to-date replica, which has all acknowledged writes."""
         received = "select pg_wal_lsn_diff(pg_last_wal_receive_lsn(), '0/0')"
-        known = {pod: self.ask(pod, received, ITSELF) for pod in pods}
+        known = {pod: self.query(pod, received, LOCAL_CONNECTION) for pod in pods}
         assert None not in known.values(), known
         first = max(known, key=lambda pod: int(known[pod] or 0))
-        assert self.ask(first, "select pg_promote()", ITSELF) == "t"
+        assert self.query(first, "select pg_promote()", LOCAL_CONNECTION) == "t"
 
 
 class Writer(threading.Thread):
-    """Writes row after row through whichever Pod answers, and remembers those that were acknowledged."""
+    """Inserts rows through any available Pod and records the acknowledged ones."""
 
     def __init__(self, database: Database) -> None:
         super().__init__(daemon=True)
@@ -121,7 +121,7 @@ class Writer(threading.Thread):
         for number, pod in zip(itertools.count(), itertools.cycle(PODS)):
             if self._over.is_set():
                 return
-            if self._database.ask(pod, f"insert into entries values ({number})") is not None:
+            if self._database.query(pod, f"insert into entries values ({number})") is not None:
                 self.acknowledged.add(number)
 
     def end(self) -> None:
@@ -129,25 +129,25 @@ class Writer(threading.Thread):
         self.join()
 
     def check(self, when: str) -> None:
-        """It still writes, and every row that was acknowledged is there."""
+        """Assert that writes still succeed and that every acknowledged row exists."""
         before = len(self.acknowledged)
         eventually(lambda: len(self.acknowledged) >= before + 5, f"rows are acknowledged {when}", timeout=300)
         acknowledged = set(self.acknowledged)
-        rows = eventually(lambda: self._database.ask(PODS[1], "select id from entries"), "rows are read", timeout=120)
+        rows = eventually(lambda: self._database.query(PODS[1], "select id from entries"), "rows are read", timeout=120)
         missing = acknowledged - set(map(int, rows.split()))
         assert not missing, f"{len(missing)} of {len(acknowledged)} acknowledged rows are missing {when}"
 
 
 @pytest.fixture
 def database(cluster: Operator) -> Database:
-    """Its first member, which takes writes, is on a worker: there it can be lost without the only master."""
+    """Deploy the database with its primary on a worker, which can be lost without losing the only master."""
     cluster.kubectl("cordon", f"{NAME}-1")
     cluster.kubectl("apply", "-f", "-", stdin=MANIFESTS)
     cluster.kubectl("wait", "pod/postgresql-0", "--for=condition=PodScheduled", "--timeout=120s")
     cluster.kubectl("uncordon", f"{NAME}-1")
     found = Database(cluster)
-    found.wait_until_whole()
-    assert found.ask(PODS[0], "create table entries (id bigint primary key)") is not None
+    found.wait_until_replicating()
+    assert found.query(PODS[0], "create table entries (id bigint primary key)") is not None
     return found
 
 
@@ -158,15 +158,17 @@ def test_no_acknowledged_row_is_ever_missing(cluster: Operator, database: Databa
         writer.check("at first")
 
         cluster.kubectl("rollout", "restart", "statefulset/postgresql")
-        database.wait_until_whole()
+        database.wait_until_replicating()
         writer.check("after a rollout")
 
         for command, number in itertools.product(("kill", "start"), MACHINES):
             done = cluster.provision("machines", command, NAME, f"{NAME}-{number}")
             assert done.code == 0, done.err
         eventually(lambda: cluster.try_kubectl("get", "nodes").code == 0, "the API answers", timeout=300)
-        eventually(lambda: database.ask(PODS[0], "select 1", ITSELF), "the first member runs again", timeout=300)
-        database.wait_until_whole()
+        eventually(
+            lambda: database.query(PODS[0], "select 1", LOCAL_CONNECTION), "the first member runs again", timeout=300
+        )
+        database.wait_until_replicating()
         writer.check("after all machines were without power")
 
         lost = cluster.get("pod", PODS[0])["spec"]["nodeName"]
@@ -177,7 +179,7 @@ def test_no_acknowledged_row_is_ever_missing(cluster: Operator, database: Databa
 
         done = cluster.provision("nodes", "remove", NAME, lost, "--dead", "--delete-volumes", timeout=900)
         assert done.code == 0, done.err
-        database.wait_until_whole()
+        database.wait_until_replicating()
         assert cluster.get("pod", PODS[0])["spec"]["nodeName"] != lost
         writer.check("after its successor has copied them")
     finally:

@@ -1,6 +1,8 @@
 """
-Directories of the class `local` that their disk lets have no more than was asked for. Tried on a kernel that surely has
-project quotas: Debian's user-mode Linux, a process that boots with this machine's files and a disk of its own.
+Project quotas limit `local` volumes to their requested size.
+
+The test needs a kernel with project quotas, so it boots Debian's user-mode Linux with this machine's files and a
+separate disk.
 """
 
 import json
@@ -19,7 +21,7 @@ LIBRARIES = "usr/lib/x86_64-linux-gnu"
 
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Unpacked, not installed."""
+    """Unpack the required packages without installing them."""
     root = tmp_path_factory.mktemp("programs")
     subprocess.run(["apt-get", "download", "-qq", *PACKAGES], cwd=root, check=True, capture_output=True)
     for package in root.glob("*.deb"):
@@ -28,7 +30,7 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.parametrize("kind", ["ext4", "xfs"])
-def test_a_directory_has_no_more_than_was_asked_for(programs: Path, tmp_path: Path, kind: str) -> None:
+def test_volume_is_limited_to_requested_size(programs: Path, tmp_path: Path, kind: str) -> None:
     disk = tmp_path / "disk"
     with disk.open("wb") as file:
         file.truncate(320 << 20)

@@ -1,4 +1,4 @@
-"""What a Grafana is told: boards without holes, and a data source that logs in."""
+"""Grafana provisioning: dashboard layout and an authenticated data source."""
 
 import json
 
@@ -10,7 +10,7 @@ from cluster.cli_support.grafana.render import FEDERATION_DASHBOARDS, FOLDER, bo
 
 
 @pytest.mark.parametrize("name", FEDERATION_DASHBOARDS)
-def test_panels_lie_beside_each_other_and_choose_by_cluster(name: str) -> None:
+def test_panels_do_not_overlap_and_filter_by_cluster(name: str) -> None:
     made = board(name)
     places = [panel["gridPos"] for panel in made["panels"]]
     taken = [(x, y) for p in places for x in range(p["x"], p["x"] + p["w"]) for y in range(p["y"], p["y"] + p["h"])]
@@ -24,7 +24,7 @@ def test_panels_lie_beside_each_other_and_choose_by_cluster(name: str) -> None:
     assert {"source", "cluster"} <= variables
 
 
-def test_files_lie_where_grafana_looks() -> None:
+def test_provisioning_files_have_expected_paths() -> None:
     files = provisioning("prod", "https://192.0.2.1:6443", "PEM", "secret", ["nodes"])
     [source] = yaml.safe_load(files["datasources/hanse-prod.yaml"])["datasources"]
     assert source["url"] == "https://192.0.2.1:6443/prometheus"

@@ -1,4 +1,4 @@
-"""Command lines import a command when it is called, and say of it what it says of itself."""
+"""Command groups import commands on first use, and their summaries match the commands' own help."""
 
 import subprocess
 import sys
@@ -15,7 +15,7 @@ GROUPS = [federate, provision]
 
 
 @pytest.mark.parametrize("group", GROUPS, ids=lambda group: str(group.name))
-def test_the_table_says_what_each_command_says_of_itself(group: LazyGroup) -> None:
+def test_summaries_match_command_help(group: LazyGroup) -> None:
     context = click.Context(group)
     for name, row in group.lazy.items():
         command = group.get_command(context, name)
@@ -40,13 +40,13 @@ def test_help_imports_no_command() -> None:
     assert found.stdout.strip() == "['federation.cli']"
 
 
-def test_a_command_that_there_is_none_of_is_refused() -> None:
+def test_unknown_command_is_rejected() -> None:
     refused = CliRunner().invoke(federate, ["marry"])
     assert refused.exit_code == 2
     assert "No such command 'marry'" in refused.output
 
 
 @pytest.mark.parametrize("group", GROUPS, ids=lambda group: str(group.name))
-def test_a_group_can_be_asked_for_its_commands_as_any_other(group: LazyGroup) -> None:
+def test_group_exposes_commands_like_a_click_group(group: LazyGroup) -> None:
     assert sorted(group.commands) == sorted(group.lazy)
     assert all(isinstance(command, click.Command) for command in group.commands.values())

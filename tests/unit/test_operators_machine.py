@@ -1,4 +1,4 @@
-"""Whatever shell and folders the operator has, a command runs the same, or says in one sentence what is in its way."""
+"""Commands behave the same in any shell, and report local file system problems in one line."""
 
 import json
 import os
@@ -23,7 +23,7 @@ print(json.dumps([sys.flags.utf8_mode, f"{os.umask(0):03o}", sys.argv[1], stream
 """
 
 
-def test_text_umask_and_streams_are_the_same_in_every_shell() -> None:
+def test_encoding_umask_and_streams_are_normalized() -> None:
     shell = {**os.environ, "LC_ALL": "C", "PYTHONUTF8": "0"}
 
     said = subprocess.run(
@@ -34,7 +34,7 @@ def test_text_umask_and_streams_are_the_same_in_every_shell() -> None:
     assert json.loads(said) == [1, "022", "Grüße", ["/dev/null", "/dev/null"]]
 
 
-def test_a_home_that_cannot_be_used_is_one_sentence_with_the_way_out(
+def test_unusable_home_is_reported_in_one_line_with_fix(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     home, hosts = tmp_path / "a file", tmp_path / "hosts.yaml"
@@ -63,9 +63,7 @@ def test_a_home_that_cannot_be_used_is_one_sentence_with_the_way_out(
         (OSError(9, "Bad file descriptor"), ""),
     ],
 )
-def test_what_this_machine_refuses_is_told_from_faults_of_ours(
-    error: OSError, what: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_local_errors_are_distinguished_from_bugs(error: OSError, what: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HANSE_HOME", "/srv/home")
 
     told = refusal(error)
@@ -73,9 +71,7 @@ def test_what_this_machine_refuses_is_told_from_faults_of_ours(
     assert (told.what if told else "") == what
 
 
-def test_output_that_nobody_reads_any_more_ends_a_run_without_a_word(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_closed_output_ends_run_silently(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(frame, "is_output_closed", lambda: True)
 
     with pytest.raises(BrokenPipeError), frame.reported(as_json=True):
@@ -84,6 +80,6 @@ def test_output_that_nobody_reads_any_more_ends_a_run_without_a_word(
     assert capsys.readouterr() == ("", "")
 
 
-def test_a_broken_pipe_elsewhere_is_no_end_of_output() -> None:
+def test_other_broken_pipe_is_not_treated_as_closed_output() -> None:
     with pytest.raises(ExceptionGroup), frame.reported(as_json=True):
         raise BrokenPipeError("of a program that was talked to")

@@ -1,4 +1,4 @@
-"""Text that people bring is the same text however their editor saved it; what is no text says on which line."""
+"""User files decode to the same text in all common encodings, and errors include the line number."""
 
 import codecs
 import pathlib
@@ -24,7 +24,7 @@ CRLF, CR = TEXT.replace("\n", "\r\n"), TEXT.replace("\n", "\r")
     ],
     ids=lambda given: given if isinstance(given, str) else "",
 )
-def test_every_ordinary_way_to_save_a_text_gives_that_text(ends: str, mark: bytes, encoding: str) -> None:
+def test_common_encodings_and_line_endings_decode_equally(ends: str, mark: bytes, encoding: str) -> None:
     assert text_file.decode(mark + ends.encode(encoding)) == TEXT
 
 
@@ -38,7 +38,7 @@ def test_every_ordinary_way_to_save_a_text_gives_that_text(ends: str, mark: byte
     ],
     ids=["code page", "no mark", "cut short", "control character"],
 )
-def test_what_is_no_text_is_refused_with_its_file_and_line(data: bytes, said: str, tmp_path: pathlib.Path) -> None:
+def test_invalid_text_error_has_file_and_line(data: bytes, said: str, tmp_path: pathlib.Path) -> None:
     (tmp_path / "file").write_bytes(data)
 
     with pytest.raises(ValueError, match=f"^{tmp_path}/file, {said}"):

@@ -1,4 +1,4 @@
-"""An apiserver under fire, and what every part of the corpus asks of it afterwards."""
+"""An API server for the bad input tests, and the health checks that run after each group of inputs."""
 
 import base64
 import contextlib
@@ -14,13 +14,13 @@ from typing import Any
 import pytest
 
 from cluster.apiserver.background.memory_release import INTERVAL
-from tests.integration.badinput.raw_http import Answer, Talk
+from tests.integration.badinput.raw_http import Response, Talk
 from tests.integration.control_plane_processes import TOKEN, ControlPlane, running
 from tests.waiting import TIMEOUT
 
 KEPT_LIMIT = 50 << 20
-"""Bytes of memory that a part of the corpus may leave behind."""
-# What the apiserver writes on its own, however quiet its clients are.
+"""The maximum growth in resident memory, in bytes, after a group of inputs."""
+# Keys that the API server writes without any client request.
 _OWN_KEYS = (
     "/registry/masterleases/",
     "/registry/leases/",
@@ -30,12 +30,12 @@ _OWN_KEYS = (
     "/registry/flowschemas/",
 )
 
-_OWN_FAULT = re.compile(r"Internal error occurred: \w+")
-"""What a client hears of an exception that nobody foresaw; upstream's own 500s say more."""
+_UNHANDLED_ERROR = re.compile(r"Internal error occurred: \w+")
+"""The message for an unhandled exception. Upstream's deliberate 500 responses are more specific."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class UnderFire:
+class ServerUnderTest:
     plane: ControlPlane
 
     def revision(self) -> int:
@@ -56,11 +56,11 @@ class UnderFire:
             return json.load(answer)
 
     @contextlib.contextmanager
-    def unharmed(self, *, stored: bool = False) -> Iterator[None]:
+    def stays_healthy(self, *, stored: bool = False) -> Iterator[None]:
         """
-        The process that runs before the block runs after it, keeps no more memory, and has logged no fault of its own.
+        Assert that the API server survives the block without leaking memory or logging an internal error.
 
-        `stored`: the block may write; otherwise nothing in the store may have changed.
+        Unless `stored` is set, the store must also be unchanged.
         """
         process, memory, revision, told = self.plane.apiserver, self.plane.resident(), self.revision(), self.plane.log()
         yield
@@ -70,7 +70,7 @@ class UnderFire:
         news = self.plane.log()[len(told) :]
         assert "Traceback" not in news, news[:4000]
         assert TOKEN not in news
-        deadline = time.monotonic() + INTERVAL + 10  # memory goes back to the system in its own time
+        deadline = time.monotonic() + INTERVAL + 10  # memory is released to the OS periodically
         while self.plane.resident() > memory + KEPT_LIMIT and time.monotonic() < deadline:
             time.sleep(0.5)
         assert self.plane.resident() <= memory + KEPT_LIMIT
@@ -80,8 +80,8 @@ def _encoded(key: str) -> str:
     return base64.b64encode(key.encode()).decode()
 
 
-def check_refusal(answer: Answer, what: str, *, within: float = 1) -> None:
-    """An error is a whole Status with the code of the answer, or one of upstream's plain pages; it shows no secret."""
+def check_rejection(answer: Response, what: str, *, within: float = 1) -> None:
+    """Assert that an error is a Status with the response's code, or an upstream plain-text page, with no secret."""
     assert TOKEN.encode() not in answer.body, what
     assert answer.seconds < within, f"{what}: took {answer.seconds:.2f} s of work"
     if answer.status < 400:
@@ -97,12 +97,12 @@ def check_refusal(answer: Answer, what: str, *, within: float = 1) -> None:
     assert (status["kind"], status["apiVersion"], status["status"]) == ("Status", "v1", "Failure"), what
     assert status["code"] == answer.status, what
     assert status["message"], what
-    assert not _OWN_FAULT.fullmatch(status["message"]), f"{what}: {status['message']}"
+    assert not _UNHANDLED_ERROR.fullmatch(status["message"]), f"{what}: {status['message']}"
 
 
 @pytest.fixture(scope="package")
-def fire(tmp_path_factory: pytest.TempPathFactory) -> Iterator[UnderFire]:
+def fire(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerUnderTest]:
     with running(tmp_path_factory.mktemp("fire")) as plane, Talk(plane) as talk:
-        account = {"metadata": {"name": "default"}}  # what Pods need, and a controller would make
+        account = {"metadata": {"name": "default"}}  # Pods need it and no controller is running
         assert talk.ask("POST", "/api/v1/namespaces/default/serviceaccounts", account).status == 201
-        yield UnderFire(plane)
+        yield ServerUnderTest(plane)

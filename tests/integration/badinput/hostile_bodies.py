@@ -1,4 +1,4 @@
-"""Bodies that kill, stall or fool parsers. Each says what it is and which answers are right for a ConfigMap."""
+"""Request bodies that crash, stall or confuse parsers, each with the expected status codes for a ConfigMap."""
 
 import dataclasses
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ _YAML_META = b"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: hostile}\n"
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Body:
-    """`want`: the HTTP codes that are right when it is posted as a ConfigMap with dryRun=All."""
+    """A named body. `want` lists the acceptable status codes when it is posted as a ConfigMap with dryRun=All."""
 
     name: str
     content_type: str
@@ -49,7 +49,7 @@ def json_bodies() -> Iterator[Body]:
         ("lone low surrogate", rb"\udc00"),
         ("surrogates swapped", rb"\udc00\ud800"),
     ):
-        # Stricter than upstream, which stores a replacement character that nobody sent.
+        # Stricter than upstream, which silently stores a replacement character.
         yield Body(f"{name} in a value", JSON, _with(b'"data":{"a":"' + text + b'"}'))
         yield Body(f"{name} in a key", JSON, _with(b'"data":{"' + text + b'":"a"}'))
         yield Body(f"{name} in the name", JSON, b'{"metadata":{"name":"' + text + b'"}}')

@@ -1,7 +1,7 @@
 """
-Breaks a valid object in one place: every field, by everything that goes wrong in manifests.
+Mutate a valid object one field at a time, with the mistakes that occur in manifests.
 
-Pure. The order is the document's, so that a seed picks the same cases on every machine.
+Mutations follow document order, so a seed selects the same cases on every machine.
 """
 
 import copy
@@ -21,7 +21,7 @@ _ODD: tuple[Any, ...] = (None, True, "x", 7, [], {}, [None], [[]], [{}], {"x": N
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Mutation:
-    """`name` says what was done where; `refused` that no server may take it with fieldValidation=Strict."""
+    """A mutated object. `refused` is set if every server must reject it with fieldValidation=Strict."""
 
     name: str
     obj: Any
@@ -51,7 +51,7 @@ def mutations(obj: dict[str, Any]) -> Iterator[Mutation]:
 
 
 def _fits_never(value: Any, odd: Any) -> bool:
-    """A list where an object belongs, and the like; texts and numbers stand for each other in quantities and ports."""
+    """Return whether the types are incompatible. Strings and numbers are interchangeable in quantities and ports."""
     shapes = (dict, list)
     if odd is None or isinstance(value, bool) or not isinstance(value, shapes):
         return False
@@ -59,7 +59,7 @@ def _fits_never(value: Any, odd: Any) -> bool:
 
 
 def _is_free(path: Path) -> bool:
-    """What is below is anybody's: `data` of a ControllerRevision, parameters of a driver, a schema."""
+    """Return whether the path is in free-form content: ControllerRevision data, driver parameters or a schema."""
     return any(part in ("data", "parameters", "openAPIV3Schema") for part in path)
 
 

@@ -1,4 +1,4 @@
-"""Bytes on a TLS connection and what comes back: an HTTP client that minds nothing."""
+"""An HTTP client that sends raw bytes over TLS without validating them."""
 
 import contextlib
 import dataclasses
@@ -16,8 +16,8 @@ _REPEATED = re.compile(r"\{([^{}]*?)\*(\d+)\}", re.DOTALL)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class Answer:
-    """`status` is 0 when the server hung up without one; `seconds` are what the server worked on it."""
+class Response:
+    """A response. `status` is 0 if the server closed the connection; `seconds` is the server's CPU time."""
 
     status: int
     headers: dict[str, str]
@@ -37,11 +37,11 @@ def connect(plane: ControlPlane, timeout: float = 5.0) -> ssl.SSLSocket:
     return context.wrap_socket(plain, server_hostname="127.0.0.1")
 
 
-def exchange(plane: ControlPlane, request: bytes) -> Answer:
-    """Send `request` on a connection of its own; of a stream, read the begin. Raises TimeoutError after 5 s."""
+def exchange(plane: ControlPlane, request: bytes) -> Response:
+    """Send a request on a new connection and read the response, or the start of a stream. Raises TimeoutError."""
     with connect(plane) as channel:
         worked = plane.cpu_seconds()
-        with contextlib.suppress(ConnectionError, ssl.SSLError):  # it hung up while we talked; perhaps it said why
+        with contextlib.suppress(ConnectionError, ssl.SSLError):  # the server closed early but may have responded
             channel.sendall(request)
         try:
             first = channel.recv(65536)
@@ -50,9 +50,9 @@ def exchange(plane: ControlPlane, request: bytes) -> Answer:
         return _read(channel, first, plane.cpu_seconds() - worked)
 
 
-def _read(channel: ssl.SSLSocket, received: bytes, seconds: float) -> Answer:
+def _read(channel: ssl.SSLSocket, received: bytes, seconds: float) -> Response:
     if not received:
-        return Answer(0, {}, b"", seconds)
+        return Response(0, {}, b"", seconds)
     while b"\r\n\r\n" not in received and (more := _more(channel)):
         received += more
     head, _, body = received.partition(b"\r\n\r\n")
@@ -64,7 +64,7 @@ def _read(channel: ssl.SSLSocket, received: bytes, seconds: float) -> Answer:
     if headers.get("transfer-encoding") == "chunked" and int(line.split(" ")[1]) >= 400:
         while not body.endswith(b"0\r\n\r\n") and (more := _more(channel)):
             body += more
-    return Answer(int(line.split(" ")[1]), headers, body, seconds)
+    return Response(int(line.split(" ")[1]), headers, body, seconds)
 
 
 def _more(channel: ssl.SSLSocket) -> bytes:
@@ -75,7 +75,7 @@ def _more(channel: ssl.SSLSocket) -> bytes:
 
 
 class Talk:
-    """One connection that is kept, for many well-formed requests with odd contents."""
+    """A persistent connection for many well-formed requests with unusual content."""
 
     def __init__(self, plane: ControlPlane, token: str = TOKEN) -> None:
         context = ssl.create_default_context(cafile=plane.certificate)
@@ -89,7 +89,7 @@ class Talk:
     def __exit__(self, *_: object) -> None:
         self._connection.close()
 
-    def ask(self, method: str, path: str, body: object = None, content_type: str = "application/json") -> Answer:
+    def ask(self, method: str, path: str, body: object = None, content_type: str = "application/json") -> Response:
         """`body` is sent as JSON unless it is bytes. Raises TimeoutError after 10 s."""
         headers = {**self._login, "Content-Type": content_type}
         data = body if isinstance(body, bytes) or body is None else json.dumps(body).encode()
@@ -100,4 +100,4 @@ class Talk:
         found: dict[str, str] = {}
         for name, value in answer.getheaders():
             found[name.lower()] = f"{found[name.lower()]}, {value}" if name.lower() in found else value
-        return Answer(answer.status, found, content, self._plane.cpu_seconds() - worked)
+        return Response(answer.status, found, content, self._plane.cpu_seconds() - worked)

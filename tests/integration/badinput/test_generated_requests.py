@@ -1,4 +1,4 @@
-"""schemathesis reads our own OpenAPI documents and asks for everything in them, rightly and wrongly."""
+"""schemathesis generates valid and invalid requests for the operations in the served OpenAPI documents."""
 
 import itertools
 import json
@@ -13,13 +13,13 @@ from hypothesis import HealthCheck, Phase, given, settings
 from schemathesis.core import NotSet
 from schemathesis.core.result import Err
 
-from tests.integration.badinput.conftest import UnderFire, check_refusal
+from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
 from tests.integration.badinput.raw_http import Talk
 
 EXAMPLES = int(os.environ.get("HANSE_CORPUS_SIZE", "40")) // 20
-"""Requests an operation; `make soak` asks for more."""
+"""Requests per operation. `make soak` uses more."""
 EACH = 3 if EXAMPLES <= 2 else 1
-"""Of so many operations one is tried. Neighbours are the verbs of a resource, so all verbs have their turn."""
+"""Test every Nth operation. Adjacent operations are the verbs of one resource, so all verbs are covered."""
 QUIET = settings(
     max_examples=EXAMPLES,
     database=None,
@@ -28,7 +28,7 @@ QUIET = settings(
     phases=[Phase.generate],
     suppress_health_check=list(HealthCheck),
 )
-# Where upstream itself answers 500, in these words.
+# Messages with which upstream also responds with 500.
 _UPSTREAMS_OWN = ("strconv.ParseUint", "failed to create typed patch object")
 
 
@@ -40,7 +40,7 @@ def operations(document: dict[str, Any]) -> Iterator[Any]:
 
 
 def cases(operation: Any) -> list[Any]:
-    """Requests that its strategy makes up, the same ones each time."""
+    """Generate a deterministic list of requests for an operation."""
     made: list[Any] = []
 
     @QUIET
@@ -62,13 +62,13 @@ def send(talk: Talk, case: Any) -> None:
     what = f"{case.method} {path} {(body or b'')[:500]!r}"
     if answer.status == 500 and any(words in answer.body.decode() for words in _UPSTREAMS_OWN):
         return
-    check_refusal(answer, what)
+    check_rejection(answer, what)
     assert answer.status < 500, f"{what}: {answer}"
 
 
-def test_everything_that_is_documented_can_be_asked_for(fire: UnderFire) -> None:
+def test_documented_operations_handle_generated_requests(fire: ServerUnderTest) -> None:
     asked = 0
-    with fire.unharmed(), Talk(fire.plane) as talk:
+    with fire.stays_healthy(), Talk(fire.plane) as talk:
         paths = json.loads(talk.ask("GET", "/openapi/v3").body)["paths"]
         assert len(paths) >= 20
         for name in sorted(paths):
@@ -81,9 +81,9 @@ def test_everything_that_is_documented_can_be_asked_for(fire: UnderFire) -> None
     assert asked >= 300
 
 
-def test_nothing_that_is_documented_is_open_to_anybody(fire: UnderFire) -> None:
+def test_documented_operations_reject_anonymous_requests(fire: ServerUnderTest) -> None:
     tried, opened = 0, []
-    with fire.unharmed(), Talk(fire.plane) as talk, Talk(fire.plane, token="") as stranger:
+    with fire.stays_healthy(), Talk(fire.plane) as talk, Talk(fire.plane, token="") as stranger:
         for name in json.loads(talk.ask("GET", "/openapi/v3").body)["paths"]:
             for path, known in json.loads(talk.ask("GET", f"/openapi/v3/{name}").body)["paths"].items():
                 for method in known.keys() & {"get", "put", "post", "patch", "delete"}:

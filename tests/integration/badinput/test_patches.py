@@ -1,4 +1,4 @@
-"""Patches: those of the standards, those of Kubernetes, and those that were made to break a server."""
+"""Standard patches, Kubernetes strategic merge patches, and malicious patches."""
 
 import json
 import pathlib
@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.badinput.conftest import UnderFire, check_refusal
-from tests.integration.badinput.raw_http import Answer, Talk, expand
+from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
+from tests.integration.badinput.raw_http import Response, Talk, expand
 from tests.scenario_files import read_yaml
 
 CASES = read_yaml(pathlib.Path(__file__).with_name("patches.yaml"))
@@ -17,13 +17,13 @@ STRICT = "dryRun=All&fieldValidation=Strict"
 
 
 def filled(value: Any) -> Any:
-    """`{abc*3}` in texts written out, and the same for keys."""
+    """Expand `{abc*3}` in strings and keys."""
     return json.loads(expand(json.dumps(value)).decode())
 
 
-def verdict(case: dict[str, Any], answer: Answer, found: Any) -> str:
-    """Empty when the answer is one of those that are wanted."""
-    check_refusal(answer, case["name"], within=5)
+def verdict(case: dict[str, Any], answer: Response, found: Any) -> str:
+    """Describe a mismatch, or return an empty string if the response is as expected."""
+    check_rejection(answer, case["name"], within=5)
     want = case["want"]
     codes = [want] if isinstance(want, int) else want if isinstance(want, list) and isinstance(want[0], int) else []
     if codes:
@@ -33,8 +33,8 @@ def verdict(case: dict[str, Any], answer: Answer, found: Any) -> str:
     return "" if found(json.loads(answer.body)) == want else f"{case['name']}: {answer.body[:500]!r}"
 
 
-def test_json_patches_do_what_the_standard_says(fire: UnderFire) -> None:
-    with fire.unharmed(stored=True), Talk(fire.plane) as talk:
+def test_json_patches_follow_the_rfc(fire: ServerUnderTest) -> None:
+    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
         wrong = []
         for number, case in enumerate(CASES["json_patches"]):
             start = {"metadata": {"name": f"jp-{number}"}, "data": filled(case["start"])}
@@ -46,14 +46,14 @@ def test_json_patches_do_what_the_standard_says(fire: UnderFire) -> None:
     assert [fault for fault in wrong if fault] == []
 
 
-def test_strategic_patches_do_what_kubernetes_says(fire: UnderFire) -> None:
+def test_strategic_merge_patches_match_upstream(fire: ServerUnderTest) -> None:
     container = {"image": "x"}
     pod = {
         "metadata": {"labels": {"a": "b"}},
         "spec": {"containers": [{**container, "name": n} for n in ("one", "two")]},
     }
     spec = {"selector": {"matchLabels": {"a": "b"}}, "template": pod}
-    with fire.unharmed(stored=True), Talk(fire.plane) as talk:
+    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
         assert talk.ask("POST", DEPLOYMENTS, {"metadata": {"name": "sp"}, "spec": spec}).status == 201
         wrong = []
         for case in CASES["strategic"]:
@@ -81,8 +81,8 @@ def test_strategic_patches_do_what_kubernetes_says(fire: UnderFire) -> None:
         ),
     ],
 )
-def test_repeated_fields_of_a_patch_are_told(fire: UnderFire, media: str, patch: bytes, fault: str) -> None:
-    with fire.unharmed(stored=True), Talk(fire.plane) as talk:
+def test_duplicate_fields_in_patch_are_reported(fire: ServerUnderTest, media: str, patch: bytes, fault: str) -> None:
+    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
         assert talk.ask("POST", MAPS, {"metadata": {"name": "repeated"}, "data": {"a": "0"}}).status in (201, 409)
         strict = talk.ask("PATCH", f"{MAPS}/repeated?{STRICT}", patch, f"application/{media}")
         warned = talk.ask("PATCH", f"{MAPS}/repeated?dryRun=All", patch, f"application/{media}")
@@ -93,12 +93,12 @@ def test_repeated_fields_of_a_patch_are_told(fire: UnderFire, media: str, patch:
     assert fault.split(",")[0].replace('"', '\\"') in warned.headers["warning"]
 
 
-def test_applies_that_disagree_name_each_other_until_one_forces(fire: UnderFire) -> None:
+def test_conflicting_applies_fail_until_forced(fire: ServerUnderTest) -> None:
     def applied(manager: str, **data: str) -> dict[str, Any]:
         return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "shared"}, "data": data}
 
     media = "application/apply-patch+yaml"
-    with fire.unharmed(stored=True), Talk(fire.plane) as talk:
+    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
         for manager, data in (("one", {"a": "1", "b": "1"}), ("two", {"b": "1", "c": "1"})):
             made = talk.ask("PATCH", f"{MAPS}/shared?fieldManager={manager}", applied(manager, **data), media)
             assert made.status in (200, 201)

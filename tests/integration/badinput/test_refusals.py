@@ -1,22 +1,22 @@
-"""What upstream's validation refuses is refused here, in its words: required, unknown, out of range, immutable."""
+"""Objects that upstream's validation rejects are rejected with the same messages."""
 
 import copy
 import json
 import pathlib
 from typing import Any
 
-from tests.integration.badinput.conftest import UnderFire, check_refusal
+from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
 from tests.integration.badinput.kinds import collection, valid_objects
 from tests.integration.badinput.raw_http import Talk
 from tests.scenario_files import read_yaml
 
 TABLE = read_yaml(pathlib.Path(__file__).with_name("refusals.yaml"))
 NAMES = {"CustomResourceDefinition": "valids.kept.test", "IPAddress": "192.0.2.8"}
-"""Of stored objects, where not every name will do."""
+"""Names for stored objects of the kinds that restrict their names."""
 
 
 def valid(kind: str) -> dict[str, Any]:
-    """The last one of the table, which is the newest version of the kind."""
+    """Return a valid object of the kind's newest version, which is last in the table."""
     return copy.deepcopy([obj for obj in valid_objects() if obj["kind"] == kind][-1])
 
 
@@ -32,22 +32,22 @@ def changed(obj: dict[str, Any], case: dict[str, Any]) -> dict[str, Any]:
     return obj
 
 
-def test_what_is_wrong_is_refused_at_creation(fire: UnderFire) -> None:
+def test_invalid_objects_are_rejected_on_create(fire: ServerUnderTest) -> None:
     wrong = []
-    with fire.unharmed(), Talk(fire.plane) as talk:
+    with fire.stays_healthy(), Talk(fire.plane) as talk:
         for case in TABLE["new"]:
             obj = changed(valid(case["kind"]), case)
             answer = talk.ask("POST", f"{collection(obj)}?dryRun=All", obj)
-            check_refusal(answer, str(case))
+            check_rejection(answer, str(case))
             if answer.status not in (400, 422) or case["says"] not in json.loads(answer.body)["message"]:
                 wrong.append(f"{case}: {answer.status} {answer.body[-700:].decode()}")
 
     assert not wrong, "\n".join(wrong)
 
 
-def test_what_may_not_change_is_refused_in_an_update(fire: UnderFire) -> None:
+def test_immutable_fields_are_rejected_on_update(fire: ServerUnderTest) -> None:
     wrong = []
-    with fire.unharmed(stored=True), Talk(fire.plane) as talk:
+    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
         for case in TABLE["changed"]:
             obj = valid(case["kind"])
             if case["kind"] == "CustomResourceDefinition":
@@ -60,8 +60,8 @@ def test_what_may_not_change_is_refused_in_an_update(fire: UnderFire) -> None:
                 stored = json.loads(talk.ask("GET", path).body)
                 answer = talk.ask("PUT", path, changed(stored, case))
                 if answer.status != 409:
-                    break  # else a controller has just written its status
-            check_refusal(answer, str(case))
+                    break  # on a conflict, a controller just wrote the status: retry
+            check_rejection(answer, str(case))
             if answer.status not in (400, 403, 422) or case["says"] not in json.loads(answer.body)["message"]:
                 wrong.append(f"{case}: {answer.status} {answer.body[-700:].decode()}")
 

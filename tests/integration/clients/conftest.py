@@ -1,4 +1,4 @@
-"""One control plane with its controllers for every foreign client of this folder; they keep apart by namespaces."""
+"""One control plane shared by all third-party client tests, which are isolated by namespace."""
 
 import os
 import pathlib
@@ -20,8 +20,8 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
 
 
 @pytest.fixture(scope="package")
-def person(plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Run:
-    """Runs a program as a person with this cluster's kubeconfig does; fails unless it ends with `code`."""
+def run_as_user(plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Run:
+    """Return a function that runs a command with the cluster's kubeconfig and checks its exit code."""
     home = tmp_path_factory.mktemp("home")
     environment = {"PATH": os.environ["PATH"], "HOME": str(home), "KUBECONFIG": str(plane.kubeconfig)}
 
@@ -43,8 +43,8 @@ def person(plane: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Run
 
 
 @pytest.fixture
-def namespace(person: Run) -> Iterator[str]:
+def namespace(run_as_user: Run) -> Iterator[str]:
     name = f"guests-{uuid.uuid4().hex[:6]}"
-    person("kubectl", "create", "namespace", name)
+    run_as_user("kubectl", "create", "namespace", name)
     yield name
-    person("kubectl", "delete", "namespace", name, "--wait=false")
+    run_as_user("kubectl", "delete", "namespace", name, "--wait=false")

@@ -1,7 +1,7 @@
 """
-A small operator, run by `kopf run`: a Greenhouse keeps a ConfigMap that names its crop, and says goodbye to another.
+A small operator for `kopf run`. It keeps a ConfigMap with each Greenhouse's crop and creates another on deletion.
 
-Every kind of handler is here: create, update of a field, delete (so a finalizer), a timer, events of a built-in kind.
+It uses every handler type: create, field update, delete (with a finalizer), a timer, and events of a built-in kind.
 """
 
 import os
@@ -41,7 +41,7 @@ def changed(old: Any, new: Any, name: str, namespace: str | None, patch: kopf.Pa
 
 @kopf.on.delete(_GROUP, "v1", "greenhouses")
 def gone(name: str, namespace: str | None, **_: Any) -> None:
-    """Kopf calls it again when the timer has written between its looks, so it may be done already."""
+    """Handle deletion idempotently: kopf calls this again if the timer wrote to the object in the meantime."""
     meta = {"name": f"{name}-goodbye"}
     try:
         _maps().create_namespaced_config_map(namespace, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta})

@@ -1,4 +1,4 @@
-"""An operator written with kopf does its work: handlers, timers, finalizers, status and Events."""
+"""A kopf operator works: handlers, timers, finalizers, status and Events."""
 
 import json
 import os
@@ -24,10 +24,10 @@ spec: {{crop: {crop}}}
 
 
 @pytest.fixture
-def operator(plane: ControlPlane, person: Run, namespace: str, tmp_path: pathlib.Path) -> Iterator[pathlib.Path]:
-    """`kopf run` over the namespace; gives its log."""
-    person("kubectl", "apply", "-f", HERE / "greenhouse.yaml")
-    person("kubectl", "wait", "--for=condition=Established", "crd/greenhouses.kopf.hanse.test", "--timeout=20s")
+def operator(plane: ControlPlane, run_as_user: Run, namespace: str, tmp_path: pathlib.Path) -> Iterator[pathlib.Path]:
+    """Run `kopf run` in the namespace and yield its log file."""
+    run_as_user("kubectl", "apply", "-f", HERE / "greenhouse.yaml")
+    run_as_user("kubectl", "wait", "--for=condition=Established", "crd/greenhouses.kopf.hanse.test", "--timeout=20s")
     log = tmp_path / "operator.log"
     environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "KUBECONFIG": str(plane.kubeconfig)}
     argv = [sys.executable, "-m", "kopf", "run", "--standalone", "-n", namespace, str(HERE / "greenhouse_operator.py")]
@@ -40,14 +40,12 @@ def operator(plane: ControlPlane, person: Run, namespace: str, tmp_path: pathlib
     assert "Traceback" not in log.read_text()
 
 
-def test_an_operator_follows_an_object_from_its_birth_to_its_end(
-    person: Run, namespace: str, operator: pathlib.Path
-) -> None:
+def test_operator_handles_full_object_lifecycle(run_as_user: Run, namespace: str, operator: pathlib.Path) -> None:
     def read(*what: str) -> Any:
-        done = person("kubectl", "get", *what, "-n", namespace, "-o", "json", "--ignore-not-found")
+        done = run_as_user("kubectl", "get", *what, "-n", namespace, "-o", "json", "--ignore-not-found")
         return json.loads(done.stdout or "null")
 
-    person("kubectl", "apply", "-n", namespace, "-f", "-", stdin=GREENHOUSE.format(crop="tomato"))
+    run_as_user("kubectl", "apply", "-n", namespace, "-f", "-", stdin=GREENHOUSE.format(crop="tomato"))
     child = eventually(lambda: read("configmap", "south"), "the child is made")
     owner = eventually(
         lambda: (read("gh", "south").get("status") or {}).get("planted") and read("gh", "south"), "status"
@@ -57,16 +55,16 @@ def test_an_operator_follows_an_object_from_its_birth_to_its_end(
     assert owner["metadata"]["finalizers"] == ["kopf.hanse.test/goodbye"]
     assert owner["status"]["planted"] == {"crop": "tomato"}
 
-    person("kubectl", "apply", "-n", namespace, "-f", "-", stdin=GREENHOUSE.format(crop="cress"))
+    run_as_user("kubectl", "apply", "-n", namespace, "-f", "-", stdin=GREENHOUSE.format(crop="cress"))
     eventually(lambda: read("gh", "south")["status"].get("replaced") == "tomato", "the update is handled")
     assert read("configmap", "south")["data"] == {"crop": "cress", "before": "tomato"}
     eventually(lambda: read("gh", "south")["status"].get("watered", 0) >= 3, "the timer ticks")
 
     hello = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "hello", "labels": {"greet": "me"}}}
-    person("kubectl", "create", "-n", namespace, "-f", "-", stdin=json.dumps(hello))
+    run_as_user("kubectl", "create", "-n", namespace, "-f", "-", stdin=json.dumps(hello))
     eventually(lambda: "annotations" in read("configmap", "hello")["metadata"], "the new ConfigMap is greeted")
 
-    person("kubectl", "delete", "gh", "south", "-n", namespace, "--timeout=20s")
+    run_as_user("kubectl", "delete", "gh", "south", "-n", namespace, "--timeout=20s")
     assert read("configmap", "south-goodbye") is not None
     eventually(lambda: read("configmap", "south") is None, "the child follows its owner")
     assert "Planted" in {event["reason"] for event in read("events")["items"]}

@@ -1,4 +1,4 @@
-"""kr8s: objects that know their cluster: create, patch, scale, label, watch and wait."""
+"""The kr8s client: create, patch, scale, label, watch and wait."""
 
 import asyncio
 import contextlib
@@ -12,7 +12,7 @@ from kr8s.asyncio import objects
 from tests.integration.control_plane_processes import ControlPlane
 from tests.waiting import TIMEOUT
 
-# It warns of servers newer than those it was tested with.
+# kr8s warns about servers newer than those it was tested with.
 pytestmark = pytest.mark.filterwarnings("ignore:Kubernetes version .* is not supported:UserWarning")
 
 
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:Kubernetes version .* is not sup
 async def api(plane: ControlPlane) -> AsyncIterator[Any]:
     made = await kr8s.asyncio.api(kubeconfig=str(plane.kubeconfig))
     yield made
-    await made._session.aclose()  # it has no other way to let go of its connections
+    await made._session.aclose()  # kr8s has no public way to close its connections
 
 
 def deployment(namespace: str) -> dict[str, Any]:
@@ -31,7 +31,7 @@ def deployment(namespace: str) -> dict[str, Any]:
     }  # fmt: skip
 
 
-async def test_a_deployment_is_made_scaled_labelled_and_has_its_pods(api: Any, namespace: str) -> None:
+async def test_create_scale_and_label_deployment(api: Any, namespace: str) -> None:
     made = await objects.Deployment(deployment(namespace), api=api)
     await made.create()
     await made.scale(2)
@@ -49,14 +49,14 @@ async def test_a_deployment_is_made_scaled_labelled_and_has_its_pods(api: Any, n
     await made.delete(propagation_policy="Foreground")
     async with asyncio.timeout(TIMEOUT):
         while await made.exists():
-            for pod in await pods():  # no kubelet is here to end them
+            for pod in await pods():  # there is no kubelet to terminate them
                 with contextlib.suppress(kr8s.NotFoundError):
                     await pod.delete(grace_period=0)
             await asyncio.sleep(0.1)
     assert await pods() == []
 
 
-async def test_a_watch_and_a_wait_end_when_the_change_comes(api: Any, namespace: str) -> None:
+async def test_watch_and_wait_return_on_change(api: Any, namespace: str) -> None:
     made = await objects.ConfigMap({"metadata": {"name": "c", "namespace": namespace}, "data": {"a": "1"}}, api=api)
     await made.create()
     seen = []
@@ -76,7 +76,7 @@ async def test_a_watch_and_a_wait_end_when_the_change_comes(api: Any, namespace:
         await made.refresh()
 
 
-async def test_it_knows_the_server_and_who_it_is(api: Any, namespace: str) -> None:
+async def test_version_whoami_and_api_resources(api: Any, namespace: str) -> None:
     assert (await api.version())["gitVersion"].startswith("v1.36.")
     assert "admin" in await api.whoami()
     kinds = {(kind["kind"], kind["version"]) async for kind in _each(await api.api_resources())}

@@ -24,7 +24,7 @@ def client(plane: ControlPlane) -> Iterator[lightkube.Client]:
     made._client._client.close()
 
 
-def test_objects_are_made_changed_listed_and_removed(client: lightkube.Client, namespace: str) -> None:
+def test_create_update_list_and_delete(client: lightkube.Client, namespace: str) -> None:
     for number in range(3):
         client.create(ConfigMap(metadata=ObjectMeta(name=f"c{number}", namespace=namespace), data={"a": "1"}))
     client.patch(ConfigMap, "c1", {"data": {"a": None, "b": "2"}}, namespace=namespace, patch_type=PatchType.MERGE)
@@ -55,7 +55,7 @@ def test_errors_are_read_from_the_status(client: lightkube.Client, namespace: st
     assert (conflict.value.status.code, conflict.value.status.reason) == (409, "Conflict")
 
 
-def test_apply_is_owned_field_by_field(client: lightkube.Client, namespace: str) -> None:
+def test_apply_tracks_ownership_per_field(client: lightkube.Client, namespace: str) -> None:
     def config(**data: str) -> ConfigMap:
         return ConfigMap(metadata=ObjectMeta(name="owned", namespace=namespace), data=data)
 
@@ -66,7 +66,7 @@ def test_apply_is_owned_field_by_field(client: lightkube.Client, namespace: str)
     assert client.apply(config(), field_manager="one").data == {"a": "2"}
 
 
-def test_a_watch_sees_what_others_do(client: lightkube.Client, namespace: str) -> None:
+def test_watch_receives_changes_by_other_clients(client: lightkube.Client, namespace: str) -> None:
     client.create(ConfigMap(metadata=ObjectMeta(name="seen", namespace=namespace), data={"n": "0"}))
     steps = []
     for operation, item in client.watch(

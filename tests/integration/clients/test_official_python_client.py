@@ -23,7 +23,7 @@ def settings(name: str, **data: str) -> client.V1ConfigMap:
     return client.V1ConfigMap(metadata=client.V1ObjectMeta(name=name, labels={"made": "here"}), data=data)
 
 
-def test_typed_objects_make_the_round_trip(api: client.ApiClient, namespace: str) -> None:
+def test_typed_objects_round_trip(api: client.ApiClient, namespace: str) -> None:
     core, apps = client.CoreV1Api(api), client.AppsV1Api(api)
     secret = client.V1Secret(metadata=client.V1ObjectMeta(name="s"), string_data={"password": "x"})
     core.create_namespaced_secret(namespace, secret)
@@ -42,7 +42,7 @@ def test_typed_objects_make_the_round_trip(api: client.ApiClient, namespace: str
     noted = watch.Watch()
     for event in noted.stream(apps.list_namespaced_deployment, namespace, timeout_seconds=20):
         if "deployment.kubernetes.io/revision" in (event["object"].metadata.annotations or {}):
-            noted.stop()  # the controller's annotation is no change that it would have to observe
+            noted.stop()  # the controller's annotation does not change the generation
     scale = apps.patch_namespaced_deployment_scale("web", namespace, {"spec": {"replicas": 3}})
     assert scale.spec.replicas == 3
     read = apps.read_namespaced_deployment("web", namespace)
@@ -50,7 +50,7 @@ def test_typed_objects_make_the_round_trip(api: client.ApiClient, namespace: str
     assert read.metadata.creation_timestamp.tzinfo is not None
 
 
-def test_every_kind_of_patch_is_understood(api: client.ApiClient, namespace: str) -> None:
+def test_all_patch_types_are_supported(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     core.create_namespaced_config_map(namespace, settings("c", a="1"))
 
@@ -63,7 +63,7 @@ def test_every_kind_of_patch_is_understood(api: client.ApiClient, namespace: str
     assert patched({"data": {"c": "3"}}, "application/strategic-merge-patch+json") == {"b": "2", "c": "3"}
 
 
-def test_a_list_comes_in_pages_and_errors_say_why(api: client.ApiClient, namespace: str) -> None:
+def test_list_pagination_and_error_reasons(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     for number in range(5):
         core.create_namespaced_config_map(namespace, settings(f"c{number}"))
@@ -80,7 +80,7 @@ def test_a_list_comes_in_pages_and_errors_say_why(api: client.ApiClient, namespa
     assert '"reason":"AlreadyExists"' in twice.value.body
 
 
-def test_a_watch_tells_the_story_in_order(api: client.ApiClient, namespace: str) -> None:
+def test_watch_delivers_events_in_order(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     start = core.list_namespaced_config_map(namespace).metadata.resource_version
 
@@ -108,7 +108,7 @@ def test_a_watch_tells_the_story_in_order(api: client.ApiClient, namespace: str)
     assert seen == [("ADDED", "1"), ("MODIFIED", "2"), ("DELETED", "2")]
 
 
-def test_the_dynamic_client_discovers_applies_and_meets_conflicts(api: client.ApiClient, namespace: str) -> None:
+def test_dynamic_client_discovery_apply_and_conflicts(api: client.ApiClient, namespace: str) -> None:
     kinds = dynamic.DynamicClient(api)
     definition = {
         "apiVersion": "apiextensions.k8s.io/v1",

@@ -1,4 +1,4 @@
-"""etcd as Debian 12 has it: what clusters come from that were made before, or by others."""
+"""Debian 12's etcd, which stands in for the etcd of older or adopted clusters."""
 
 import fcntl
 import os
@@ -12,7 +12,7 @@ from provisioner.errors import ProvisionError
 
 
 def older_etcd() -> str:
-    """etcd 3.4.23 with its etcdctl beside it, fetched once. Skips the test where no package can be fetched."""
+    """Return the path of etcd 3.4.23, downloading it and etcdctl once. Skips the test if that is not possible."""
     home = pathlib.Path(os.environ.get("HANSE_HOME", "~/.hanse")).expanduser()
     folder = home / "cache" / "tests" / "etcd-bookworm"
     program = folder / "usr" / "bin" / "etcd"

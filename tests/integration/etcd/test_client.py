@@ -124,7 +124,7 @@ async def test_writes_reads_and_a_watch_over_tls(server: Server) -> None:
     await client.close()
 
 
-async def test_a_stranger_is_not_served_and_told_why(server: Server) -> None:
+async def test_untrusted_client_is_rejected_with_reason(server: Server) -> None:
     known = server.client()
     await until_served(known)
     await known.close()
@@ -137,7 +137,7 @@ async def test_a_stranger_is_not_served_and_told_why(server: Server) -> None:
     await client.close()
 
 
-async def test_a_restart_is_survived_by_calls_and_by_the_cache(server: Server) -> None:
+async def test_calls_and_cache_survive_etcd_restart(server: Server) -> None:
     client = server.client()
     await until_served(client)
     cache = Cacher(client, prefix="/t/")
@@ -169,8 +169,8 @@ async def test_a_restart_is_survived_by_calls_and_by_the_cache(server: Server) -
     await client.close()
 
 
-async def test_a_watch_without_events_stays_welcome(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is pinged at the pace that etcd allows: three pings that come too soon end a connection."""
+async def test_idle_watch_stays_connected(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keepalive pings respect etcd's minimum interval. Three early pings would close the connection."""
     await server.stop()
     server.argv.append("--grpc-keepalive-min-time=1s")  # 5 s by default
     await server.start()

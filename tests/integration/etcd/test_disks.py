@@ -1,8 +1,8 @@
 """
-Disks under etcd that are slow, or do not answer at all: the API says so in time, and goes on by itself.
+With slow or hung disks under etcd, the API fails requests in time and recovers automatically.
 
-Each member's data lie on a filesystem of their own, in a file. A frozen one is thawed by a process that was started
-before: whoever writes there cannot be ended.
+Each member's data is on its own loop-mounted file system. A process started in advance thaws a frozen file system,
+because a process blocked on a write to it cannot be killed.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ THROTTLE = Path("/sys/fs/cgroup/blkio")
 
 @pytest.fixture
 def disks(tmp_path: Path) -> Iterator[Path]:
-    """A folder with three mounts, one a member."""
+    """Yield a directory with one mount per member."""
     folder = tmp_path / "disks"
     mounted: list[Path] = []
     try:
@@ -60,7 +60,7 @@ async def etcd(disks: Path) -> AsyncIterator[Etcd]:
 
 @contextlib.contextmanager
 def frozen(mounts: list[Path], seconds: float) -> Iterator[None]:
-    """For so long, whatever happens to us. The block may end before, or after."""
+    """Freeze the mounts for a fixed time, independently of this process and of when the block ends."""
     names = " ".join(map(str, mounts))
     thaw = f"sleep {seconds}; for m in {names}; do fsfreeze --unfreeze $m; done"
     with subprocess.Popen(["sh", "-c", thaw], start_new_session=True):
@@ -73,18 +73,18 @@ def disk_of(member: Member) -> Path:
     return member.log.parent / member.name
 
 
-async def test_a_leader_whose_disk_hangs_is_left_for_the_others(etcd: Etcd, tmp_path: Path) -> None:
+async def test_api_fails_over_when_leader_disk_hangs(etcd: Etcd, tmp_path: Path) -> None:
     async with serving(server_options(etcd.urls, tmp_path)) as server, client(server) as session:
         leader = await etcd.leader(session)
         traffic = Traffic(session)
         await traffic.begin()
-        await traffic.until_news(time.monotonic(), 10)
+        await traffic.wait_for_event(time.monotonic(), 10)
 
         with frozen([disk_of(leader)], 15):
             began = time.monotonic()
-            pause = await traffic.until_news(began + 0.5, 14)
+            pause = await traffic.wait_for_event(began + 0.5, 14)
 
-        await traffic.until_news(time.monotonic(), 10)
+        await traffic.wait_for_event(time.monotonic(), 10)
         await traffic.end_and_check()
         print(f"writes went on {pause:.1f} s after the leader's disk hung")
         assert pause < 12
@@ -92,7 +92,7 @@ async def test_a_leader_whose_disk_hangs_is_left_for_the_others(etcd: Etcd, tmp_
 
 @long_run
 @pytest.mark.timing_sensitive(reason="the request must fail before the disks thaw after 25 s")
-async def test_when_no_disk_answers_requests_are_refused_in_time(etcd: Etcd, tmp_path: Path) -> None:
+async def test_requests_fail_in_time_when_all_disks_hang(etcd: Etcd, tmp_path: Path) -> None:
     async with serving(server_options(etcd.urls, tmp_path)) as server, client(server) as session:
         await etcd.leader(session)
         body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "nowhere"}}
@@ -108,7 +108,7 @@ async def test_when_no_disk_answers_requests_are_refused_in_time(etcd: Etcd, tmp
         assert answer.status in (503, 504)
         assert took < 24, "it hung until the disks were back"
         async with asyncio.timeout(TIMEOUT):
-            while True:  # it was refused, or it is known whether it happened
+            while True:  # until the write is rejected or its outcome is known
                 async with session.post(CONFIG_MAPS, json=body) as answer:
                     if answer.status in (201, 409):
                         break
@@ -116,14 +116,14 @@ async def test_when_no_disk_answers_requests_are_refused_in_time(etcd: Etcd, tmp
 
 
 @long_run
-async def test_a_slow_disk_under_the_leader_slows_nobody_for_long(etcd: Etcd, tmp_path: Path) -> None:
+async def test_slow_leader_disk_causes_no_long_stall(etcd: Etcd, tmp_path: Path) -> None:
     if not (THROTTLE / "blkio.throttle.write_bps_device").exists():
         pytest.skip("this machine has no blkio controller of cgroup v1")
     async with serving(server_options(etcd.urls, tmp_path)) as server, client(server) as session:
         leader = await etcd.leader(session)
         traffic = Traffic(session)
         await traffic.begin()
-        await traffic.until_news(time.monotonic(), 10)
+        await traffic.wait_for_event(time.monotonic(), 10)
 
         with throttled(leader, 200_000):
             began, before = time.monotonic(), len(traffic.acknowledged)
@@ -139,7 +139,7 @@ async def test_a_slow_disk_under_the_leader_slows_nobody_for_long(etcd: Etcd, tm
 
 @contextlib.contextmanager
 def throttled(member: Member, rate: int) -> Iterator[None]:
-    """The member may write so many bytes a second."""
+    """Limit the member's writes to `rate` bytes per second."""
     assert member.process is not None
     device = os.stat(disk_of(member)).st_dev
     group = THROTTLE / f"hanse-slow-{os.getpid()}"

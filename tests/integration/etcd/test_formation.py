@@ -1,4 +1,4 @@
-"""Members of etcd that lost their data form no cluster of their own, as they are laid down."""
+"""With the installed configuration, etcd members that lost their data do not form a new cluster."""
 
 import asyncio
 import os
@@ -14,12 +14,12 @@ from tests.ports import free_ports
 
 TEMPLATE = Path(__file__).parents[3] / "playbooks/roles/etcd_member/templates/etcd.env.j2"
 FIRST_START = {"ETCD_INITIAL_CLUSTER_STATE": "new"}
-"""What the provisioner adds once, when it makes a cluster."""
+"""The setting that the provisioner adds only when it creates a cluster."""
 NAMES = ("a", "b", "c")
 
 
 class Members:
-    """Three processes that are started as etcd's unit starts them, from the file that the role lays down."""
+    """Three etcd processes, started like the systemd unit with the role's environment file."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -63,7 +63,7 @@ class Members:
             shutil.rmtree(self._folder / name, ignore_errors=True)
 
     async def healthy(self, name: str, patience: float) -> bool:
-        """Whether it answers a read that needs a quorum, before the time is over or its process ends."""
+        """Return whether the member serves a quorum read before the timeout or its exit."""
         async with aiohttp.ClientSession() as session:
             for _ in range(int(patience / 0.1)):
                 if self.running[name].returncode is not None:
@@ -78,7 +78,7 @@ class Members:
         return False
 
 
-async def test_two_wiped_members_of_three_are_no_cluster(tmp_path: Path) -> None:
+async def test_two_wiped_members_of_three_do_not_form_a_cluster(tmp_path: Path) -> None:
     members = Members(tmp_path)
     try:
         for name in NAMES:
@@ -93,7 +93,7 @@ async def test_two_wiped_members_of_three_are_no_cluster(tmp_path: Path) -> None
         assert not await members.healthy("b", 1)
         await members.kill()
 
-        # What this is about: told that all is new, the same two would begin an empty cluster.
+        # Control case: with the initial cluster state "new", the same two members form an empty cluster.
         members.wipe("a", "b")
         for name in ("a", "b"):
             await members.start(name, FIRST_START)
@@ -102,7 +102,7 @@ async def test_two_wiped_members_of_three_are_no_cluster(tmp_path: Path) -> None
         await members.kill()
 
 
-async def test_members_with_data_start_whatever_they_are_told(tmp_path: Path) -> None:
+async def test_members_with_data_start_with_any_initial_state(tmp_path: Path) -> None:
     members = Members(tmp_path)
     try:
         for name in NAMES:

@@ -1,4 +1,4 @@
-"""Members of etcd come and go under writes and a watch, and who was revoked is let in by none of them."""
+"""etcd membership changes during writes and a watch, and certificate revocation."""
 
 import asyncio
 import contextlib
@@ -29,14 +29,14 @@ def following(options: Options, file: Path, *members: str) -> Options:
 
 
 def write_list(file: Path, *members: str) -> None:
-    """As Ansible does it: never half a file."""
+    """Write the endpoint list atomically, as Ansible does."""
     half = file.with_suffix(".half")
     half.write_text(f"# Written by `provision`\nETCD_SERVERS={','.join(members)}\n")
     half.replace(file)
 
 
 async def etcdctl(url: str, *argv: str) -> str:
-    """What it says once etcd does it: members have to have been connected for five seconds before one is removed."""
+    """Retry etcdctl until it succeeds. Members must be connected for five seconds before one can be removed."""
     program = str(Path(etcd_program()).with_name("etcdctl"))
     async with asyncio.timeout(TIMEOUT):
         while True:
@@ -50,7 +50,7 @@ async def etcdctl(url: str, *argv: str) -> str:
             await asyncio.sleep(0.3)
 
 
-async def test_the_only_known_member_is_removed_once_others_are_known(etcd: Etcd, tmp_path: Path) -> None:
+async def test_original_endpoint_can_be_removed_after_endpoint_list_update(etcd: Etcd, tmp_path: Path) -> None:
     first, *others = etcd.members
     file = tmp_path / "etcd-servers.env"
     write_list(file, first.url)
@@ -58,10 +58,10 @@ async def test_the_only_known_member_is_removed_once_others_are_known(etcd: Etcd
     async with serving(options) as server, client(server) as session:
         traffic = Traffic(session)
         await traffic.begin()
-        await traffic.until_news(time.monotonic(), 5)
+        await traffic.wait_for_event(time.monotonic(), 5)
         file.write_text("ETCD_SERVERS=\n")
         server.files.look()
-        await traffic.until_news(time.monotonic(), 5)
+        await traffic.wait_for_event(time.monotonic(), 5)
         write_list(file, *(member.url for member in others))
 
         server.files.look()
@@ -69,7 +69,7 @@ async def test_the_only_known_member_is_removed_once_others_are_known(etcd: Etcd
         leaving = next(line.partition(",")[0] for line in listed.splitlines() if first.url in line)
         await etcdctl(others[0].url, "member", "remove", leaving)
 
-        pause = await traffic.until_news(time.monotonic(), 15)
+        pause = await traffic.wait_for_event(time.monotonic(), 15)
         await asyncio.sleep(0.5)
         await traffic.end_and_check()
         assert pause < 12.0
@@ -77,7 +77,7 @@ async def test_the_only_known_member_is_removed_once_others_are_known(etcd: Etcd
 
 
 @pytest.fixture
-def described() -> ClusterSpec:
+def cluster_spec() -> ClusterSpec:
     roles = frozenset({Role.ETCD, Role.CONTROL_PLANE})
     hosts = tuple(HostSpec(name=name, address="127.0.0.1", roles=roles) for name in ("stays", "dead"))
     return ClusterSpec(name="c", hosts=hosts)
@@ -85,7 +85,7 @@ def described() -> ClusterSpec:
 
 @contextlib.asynccontextmanager
 async def guarded_etcd(pki: Path, folder: Path) -> AsyncIterator[int]:
-    """One member with TLS, as the role etcd_member starts it; its port."""
+    """Run one member with TLS, as the etcd_member role does, and yield its port."""
     port, peer = free_ports(2)
     own = pki / "hosts" / "stays" / "etcd"
     process = await asyncio.create_subprocess_exec(
@@ -115,7 +115,7 @@ async def guarded_etcd(pki: Path, folder: Path) -> AsyncIterator[int]:
 
 
 async def health(pki: Path, host: str, port: int) -> bool:
-    """Whether etcd answers whoever has the host's certificate."""
+    """Return whether etcd accepts the host's client certificate."""
     context = ssl.create_default_context(cafile=str(pki / "etcd/ca.crt"))
     stem = pki / "hosts" / host / "apiserver-etcd-client"
     context.load_cert_chain(f"{stem}.crt", f"{stem}.key")
@@ -130,9 +130,9 @@ async def health(pki: Path, host: str, port: int) -> bool:
     return b"true" in answer
 
 
-async def test_a_revoked_host_is_let_in_no_longer_and_nobody_restarts(described: ClusterSpec, tmp_path: Path) -> None:
+async def test_revoked_host_is_rejected_without_restart(cluster_spec: ClusterSpec, tmp_path: Path) -> None:
     pki = tmp_path / "pki"
-    issue_certificates(described, pki, dt.datetime.now(dt.UTC))
+    issue_certificates(cluster_spec, pki, dt.datetime.now(dt.UTC))
     async with guarded_etcd(pki, tmp_path / "etcd") as port:
         async with asyncio.timeout(TIMEOUT):
             while not await health(pki, "stays", port):  # noqa: ASYNC110

@@ -1,6 +1,8 @@
 """
-What an upgrade across a minor version of etcd stands on, with real members: while one of them runs the earlier version
-all can go back to it, afterwards none can, and what the newer etcdutl restores is opened by the earlier version.
+The etcd behavior that minor version upgrades rely on, tested with real members.
+
+Members can be downgraded only while one still runs the older version. The older version can open a snapshot restored by
+the newer etcdutl.
 """
 
 import asyncio
@@ -26,7 +28,7 @@ PATIENCE = 20.0  # seconds
 
 
 class Members:
-    """Processes of etcd that are one cluster; which program each runs changes."""
+    """An etcd cluster whose members can be restarted with different binaries."""
 
     def __init__(self, folder: pathlib.Path, count: int) -> None:
         self.folder = folder
@@ -44,7 +46,7 @@ class Members:
         return self._peers[number]
 
     def run(self, number: int, program: str) -> subprocess.Popen[bytes]:
-        """In place of what runs there."""
+        """Restart a member with the given binary."""
         self.stop(number)
         url, peer = self.urls[number], self._peers[number]
         argv = [
@@ -77,7 +79,7 @@ class Members:
                     time.sleep(0.1)
 
     def cluster_version(self) -> str:
-        """The lowest that every member can speak, once the leader has asked them all."""
+        """Return the cluster version: the lowest version of any member, as determined by the leader."""
         said = subprocess.run(["curl", "-s", f"{self.urls[0]}/version"], capture_output=True, text=True, check=True)
         return str(json.loads(said.stdout)["etcdcluster"])
 
@@ -86,8 +88,8 @@ class Members:
             self.stop(number)
 
 
-class Here(FakeTransport):
-    """This machine as a host: what is asked of the release's programs is asked of those in a folder, without TLS."""
+class LocalTransport(FakeTransport):
+    """A transport that runs the release's programs locally from a directory, without TLS."""
 
     def __init__(self, programs: pathlib.Path) -> None:
         super().__init__()
@@ -117,7 +119,7 @@ def one(tmp_path: pathlib.Path) -> Iterator[Members]:
     found.end()
 
 
-def test_members_go_back_as_long_as_one_runs_the_earlier_version(three: Members) -> None:
+def test_members_can_be_downgraded_while_one_runs_older_version(three: Members) -> None:
     older, newer = older_etcd(), etcd_program()
     for number in range(3):
         three.run(number, older)
@@ -135,7 +137,7 @@ def test_members_go_back_as_long_as_one_runs_the_earlier_version(three: Members)
     assert three.ctl(0, "get", "with-", "--prefix", "--keys-only").split() == ["with-0", "with-1"]
 
 
-def test_data_of_the_newer_version_are_refused_by_the_earlier_and_unharmed(one: Members) -> None:
+def test_older_version_rejects_newer_data_without_damaging_it(one: Members) -> None:
     older, newer = older_etcd(), etcd_program()
     one.run(0, newer)
     one.wait_healthy(0)
@@ -152,7 +154,7 @@ def test_data_of_the_newer_version_are_refused_by_the_earlier_and_unharmed(one: 
     assert one.ctl(0, "get", "key", "--print-value-only") == "value\n"
 
 
-def test_the_earlier_version_opens_what_the_newer_tool_restores_and_revisions_go_on(one: Members) -> None:
+def test_older_version_opens_snapshot_restored_by_newer_tool(one: Members) -> None:
     one.run(0, etcd_program())
     one.wait_healthy(0)
     one.ctl(0, "put", "key", "value")
@@ -177,15 +179,13 @@ def test_the_earlier_version_opens_what_the_newer_tool_restores_and_revisions_go
 
 
 @pytest.mark.parametrize("version", ["older", "newer"])
-def test_what_is_asked_of_members_and_snapshots_works_with_the_tools_of_both_versions(
-    one: Members, version: str
-) -> None:
+def test_member_and_snapshot_queries_work_with_both_versions(one: Members, version: str) -> None:
     program = pathlib.Path(older_etcd() if version == "older" else etcd_program())
     one.run(0, str(program))
     one.wait_healthy(0)
     for key in ("a", "b", "c"):
         one.ctl(0, "put", key, "value")
-    host, url, file = Here(program.parent), one.urls[0], str(one.folder / "snapshots" / "taken.db")
+    host, url, file = LocalTransport(program.parent), one.urls[0], str(one.folder / "snapshots" / "taken.db")
 
     taken = asyncio.run(etcd.save_snapshot(host, file, endpoint=url))
 

@@ -1,4 +1,4 @@
-"""Three members of etcd, an apiserver over them, and traffic that notices when anything is lost, doubled or late."""
+"""A three-member etcd cluster, an API server, and traffic that detects lost, duplicated or late events."""
 
 import asyncio
 import contextlib
@@ -75,7 +75,7 @@ class Etcd:
 
 @contextlib.asynccontextmanager
 async def three_members(directory: Path) -> AsyncIterator[Etcd]:
-    """`a`, `b` and `c`, each with its data in the folder of that name below `directory`."""
+    """Run the members `a`, `b` and `c`, each with its data in that subdirectory of `directory`."""
     program = etcd_program()
     ports = free_ports(6)
     names = ("a", "b", "c")
@@ -124,7 +124,7 @@ CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 @dataclass
 class Traffic:
-    """Writes without pause, and a watch that must see each of them once and in order."""
+    """Continuous writes, and a watch that must see each of them once and in order."""
 
     session: aiohttp.ClientSession
     acknowledged: set[str] = field(default_factory=set)
@@ -166,8 +166,8 @@ class Traffic:
                     self.seen_at.append(time.monotonic())
             self.ended += 1
 
-    async def until_news(self, since: float, seconds: float) -> float:
-        """Waits for an event after `since`; returns how long after it came."""
+    async def wait_for_event(self, since: float, seconds: float) -> float:
+        """Wait for an event after `since` and return its delay in seconds."""
         async with asyncio.timeout(seconds):
             while not self.seen_at or self.seen_at[-1] <= since:  # noqa: ASYNC110
                 await asyncio.sleep(0.02)

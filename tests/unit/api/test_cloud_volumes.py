@@ -1,4 +1,4 @@
-"""Volumes of the clouds' old kinds, told to the CSI drivers as upstream's translation tells them."""
+"""In-tree cloud volumes are translated to CSI volumes as upstream does."""
 
 import pytest
 
@@ -30,7 +30,7 @@ DISK = "/subscriptions/s/resourceGroups/g/providers/Microsoft.Compute/disks/d"
          "csi.vsphere.vmware.com", "[ds] a.vmdk", {"storagepolicyname": "gold"}),
     ],
 )  # fmt: skip
-def test_each_kind_has_its_driver(
+def test_each_in_tree_kind_maps_to_its_csi_driver(
     source: Object, labels: Object, driver: str, handle: str, attributes: Object | None
 ) -> None:
     spec = {"capacity": {"storage": "1Gi"}, "claimRef": {"namespace": "lab", "name": "data"}}
@@ -43,12 +43,12 @@ def test_each_kind_has_its_driver(
     assert csi.get("fsType") == given.get("fsType")
 
 
-def test_other_volumes_are_left_alone() -> None:
+def test_other_volumes_are_unchanged() -> None:
     volume: Object = {"metadata": {"name": "files"}, "spec": {"nfs": {"server": "s", "path": "/"}}}
     assert as_csi(volume) is volume
 
 
-def test_an_old_volume_is_reached_by_nodes_that_call_their_zone_as_today() -> None:
+def test_legacy_zone_affinity_matches_current_node_labels() -> None:
     here = {"key": OLD_ZONE, "operator": "In", "values": ["a"]}
     affinity = {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}}
     disk = {"awsElasticBlockStore": {"volumeID": "vol-1"}, "nodeAffinity": affinity}
@@ -74,8 +74,8 @@ def test_an_old_volume_is_reached_by_nodes_that_call_their_zone_as_today() -> No
          "csi.vsphere.vmware.com-[ds] a/b.vmdk", "[ds] a/b.vmdk", "ReadWriteOnce"),
     ],
 )  # fmt: skip
-def test_a_disk_that_a_pod_names_itself_is_one_of_its_driver(source: Object, name: str, handle: str, mode: str) -> None:
-    """Names, handles and modes as upstream's TranslateInTreeInlineVolumeToCSI makes them."""
+def test_inline_volume_is_translated_to_csi(source: Object, name: str, handle: str, mode: str) -> None:
+    """Names, handles and modes match upstream's TranslateInTreeInlineVolumeToCSI."""
     disk = disk_of_pod({"name": "mine", **source}, "lab")
     assert disk is not None
     spec = disk["spec"]
@@ -83,5 +83,5 @@ def test_a_disk_that_a_pod_names_itself_is_one_of_its_driver(source: Object, nam
     assert spec.keys() == {"accessModes", "volumeMode", "csi"}, "an attachment may say no more of it"
 
 
-def test_volumes_of_other_kinds_are_no_disks_of_a_cloud() -> None:
+def test_other_inline_volumes_are_not_translated() -> None:
     assert disk_of_pod({"name": "cache", "emptyDir": {}}, "lab") is None

@@ -1,4 +1,4 @@
-"""What is asked of an object whose kind a definition has made."""
+"""Validation and warnings for custom resources."""
 
 from cluster.api.custom_resource import CustomResource
 from cluster.api.warnings import warnings_of
@@ -17,7 +17,7 @@ SCHEMA = {
 SHIPS = CustomResource("g.example.com", "v1", "ships", "Ship", namespaced=True, schema=SCHEMA)
 
 
-def test_who_writes_the_status_answers_for_nothing_else() -> None:
+def test_status_update_validates_only_status() -> None:
     old = {"spec": {}, "status": {"phase": "Ready"}}
 
     assert not SHIPS.faults({**old, "status": {"phase": "Ready"}}, old, "status")
@@ -25,14 +25,14 @@ def test_who_writes_the_status_answers_for_nothing_else() -> None:
     assert fault.field == "status.phase"
 
 
-def test_a_set_that_was_stored_with_an_item_twice_may_stay() -> None:
+def test_stored_duplicate_set_items_are_tolerated() -> None:
     wrong = {"spec": {"name": "a", "hosts": ["x", "x"]}}
 
     assert not SHIPS.faults({**wrong, "status": {"phase": "Ready"}}, wrong)
     assert SHIPS.faults(wrong, {"spec": {"name": "a"}})
 
 
-def test_finalizers_without_a_path_are_warned_of_when_they_come() -> None:
+def test_new_unqualified_finalizers_get_warnings() -> None:
     obj = {"metadata": {"finalizers": ["plain", "a.example.com", "a.example.com/b", "foregroundDeletion"]}}
 
     assert len(warnings_of(SHIPS, obj)) == 2

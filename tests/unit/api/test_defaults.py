@@ -1,4 +1,4 @@
-"""The folder tests/scenarios/api: what the server fills in, kind by kind."""
+"""API defaulting for each kind, from the scenarios in tests/scenarios/api."""
 
 import pathlib
 from typing import Any
@@ -16,7 +16,7 @@ ABSENT = object()
 
 
 def at(obj: Any, path: str) -> Any:
-    """The value at a path; keys may hold dots, so the longest key that fits wins."""
+    """Return the value at a path. Keys may contain dots, so the longest matching key wins."""
     if not path:
         return obj
     if isinstance(obj, list):
@@ -31,7 +31,7 @@ def at(obj: Any, path: str) -> Any:
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario["name"])
-def test_what_a_client_leaves_out_is_filled_in(scenario: dict[str, Any]) -> None:
+def test_omitted_fields_are_defaulted(scenario: dict[str, Any]) -> None:
     obj = copy_object(scenario["object"])
     apply_defaults(resources.named(scenario["resource"]), obj)
     assert {path: at(obj, path) for path in scenario["expect"]} == scenario["expect"]
@@ -39,7 +39,7 @@ def test_what_a_client_leaves_out_is_filled_in(scenario: dict[str, Any]) -> None
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario["name"])
-def test_a_second_time_changes_nothing(scenario: dict[str, Any]) -> None:
+def test_defaulting_is_idempotent(scenario: dict[str, Any]) -> None:
     obj = copy_object(scenario["object"])
     apply_defaults(resources.named(scenario["resource"]), obj)
     once = copy_object(obj)
@@ -48,7 +48,7 @@ def test_a_second_time_changes_nothing(scenario: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("resource", resources.ALL, ids=lambda resource: f"{resource.qualified}/{resource.version}")
-def test_an_empty_object_of_any_kind_can_be_completed(resource: resources.Resource) -> None:
+def test_empty_object_of_any_kind_can_be_defaulted(resource: resources.Resource) -> None:
     apply_defaults(resource, {"metadata": {}})
 
 
@@ -65,5 +65,5 @@ def test_an_empty_object_of_any_kind_can_be_completed(resource: resources.Resour
         ("", "IfNotPresent"),
     ],
 )
-def test_only_an_image_that_may_change_is_always_pulled(image: str, policy: str) -> None:
+def test_only_latest_tag_defaults_to_pull_always(image: str, policy: str) -> None:
     assert pull_policy_for(image) == policy

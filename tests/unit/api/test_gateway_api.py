@@ -1,4 +1,4 @@
-"""The published definitions of Gateway API: taken as they are, rules included."""
+"""The published Gateway API CRDs are accepted unmodified, including their CEL rules."""
 
 import pytest
 
@@ -15,20 +15,20 @@ DEFINITIONS = {one["metadata"]["name"]: one for one in definitions()}
 
 
 @pytest.mark.parametrize("name", DEFINITIONS)
-def test_the_published_definitions_are_taken(name: str) -> None:
+def test_published_crds_are_accepted(name: str) -> None:
     definition = copy_object(DEFINITIONS[name])
     apply_defaults(resources.named("customresourcedefinitions.apiextensions.k8s.io"), definition)
     definition["status"] = {"storedVersions": [storage_version(definition)]}
     assert [str(fault) for fault in validate_definition_create(definition)] == []
 
 
-def test_every_kind_that_is_served_here_is_defined() -> None:
+def test_every_supported_kind_has_a_crd() -> None:
     for kind in ALL:
         found = served(established(DEFINITIONS[kind.qualified]))
         assert (kind.version, kind.kind, kind.namespaced) in [(one.version, one.kind, one.namespaced) for one in found]
 
 
-def test_rules_of_the_definitions_hold() -> None:
+def test_crd_rules_are_enforced() -> None:
     (gateway,) = (
         one for one in served(established(DEFINITIONS["gateways.gateway.networking.k8s.io"])) if one.version == "v1"
     )

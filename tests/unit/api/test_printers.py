@@ -1,4 +1,4 @@
-"""The folder tests/scenarios/api: what `kubectl get` shows of an object."""
+"""Table output for `kubectl get`, from the scenarios in tests/scenarios/api."""
 
 import pathlib
 from datetime import UTC, datetime
@@ -20,7 +20,7 @@ NOW = datetime(2026, 1, 10, tzinfo=UTC)
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario["name"])
-def test_a_row_says_what_matters(scenario: dict[str, Any]) -> None:
+def test_row_has_expected_cells(scenario: dict[str, Any]) -> None:
     assert cells(resources.named(scenario["resource"]), scenario["object"], NOW) == scenario["row"]
 
 
@@ -66,11 +66,11 @@ def test_wide_columns_have_priority_one_and_only_names_are_formatted() -> None:
         (300_000_000, "9y"),
     ],
 )
-def test_an_age_is_as_short_as_it_can_be(seconds: float, text: str) -> None:
+def test_ages_are_formatted_compactly(seconds: float, text: str) -> None:
     assert human_duration(seconds) == text
 
 
-def test_an_age_of_no_time_is_unknown() -> None:
+def test_age_of_missing_timestamp_is_unknown() -> None:
     assert since(None, NOW) == "<unknown>"
     assert since("2026-01-09T23:00:00.500000Z", NOW) == "59m"
 

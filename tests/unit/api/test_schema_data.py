@@ -12,7 +12,7 @@ def test_every_served_kind_has_a_shape_with_metadata() -> None:
         assert schemas().is_known(resource.api_version, resource.kind)
 
 
-def test_every_kind_below_a_resource_is_known() -> None:
+def test_every_subresource_kind_is_known() -> None:
     for resource in resources.ALL:
         for subresource in resource.subresources:
             version, _, kind = subresource.kind.rpartition("/")
@@ -47,7 +47,7 @@ def test_port_keys_have_their_default() -> None:
     assert dict(ports.defaults) == {"containerPort": 0, "protocol": "TCP"}
 
 
-def test_building_again_makes_the_same_file() -> None:
+def test_schema_build_is_reproducible() -> None:
     definitions = build_schema.openapi_definitions(build_schema.source())
 
     assert orjson.dumps(build_schema.shapes(definitions)) == (build_schema.GENERATED / "shapes.json").read_bytes()

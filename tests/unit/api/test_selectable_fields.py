@@ -30,7 +30,7 @@ def test_objects_are_found_by_their_fields(resource: str, obj: Object, selector:
 
 
 @pytest.mark.parametrize("resource", resources.ALL, ids=lambda resource: f"{resource.qualified}/{resource.version}")
-def test_every_field_that_is_told_can_be_selected_by(resource: resources.Resource) -> None:
+def test_every_returned_field_is_selectable(resource: resources.Resource) -> None:
     fields = selectable_fields(resource, {"metadata": {"name": "x"}})
     assert fields["metadata.name"] == "x"
     assert all(is_selectable(resource, field) for field in fields)
@@ -38,7 +38,7 @@ def test_every_field_that_is_told_can_be_selected_by(resource: resources.Resourc
     assert not is_selectable(resource, "data.k")
 
 
-def test_an_unknown_field_is_refused_in_the_words_of_the_kind() -> None:
+def test_unknown_field_has_kind_specific_message() -> None:
     assert refusal(resources.PODS, "spec.x") == "field label not supported: spec.x"
     assert refusal(resources.CONFIG_MAPS, "data.k") == (
         '"data.k" is not a known field selector: only "metadata.name", "metadata.namespace"'

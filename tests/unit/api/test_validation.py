@@ -1,4 +1,4 @@
-"""The folder tests/scenarios/api: which objects are refused, in which words and in which order."""
+"""Validation errors and their order, from the scenarios in tests/scenarios/api."""
 
 import pathlib
 from typing import Any
@@ -12,7 +12,7 @@ from cluster.machinery.objects import Object, copy_object
 from tests.scenario_files import read_yaml
 
 CASES = read_yaml(pathlib.Path(__file__).parents[2] / "scenarios/api/validation.yaml")
-SEALED = {"metadata": {"name": "c", "namespace": "n"}, "data": {"k": "v"}, "immutable": True}
+IMMUTABLE_CONFIG_MAP = {"metadata": {"name": "c", "namespace": "n"}, "data": {"k": "v"}, "immutable": True}
 
 
 def change(obj: Any, path: str, value: Any) -> None:
@@ -41,7 +41,7 @@ def completed(name: str, obj: Object) -> Object:
 
 
 @pytest.mark.parametrize("name", CASES["good"])
-def test_a_good_object_is_accepted_and_may_stay_as_it_is(name: str) -> None:
+def test_valid_object_passes_create_and_no_op_update(name: str) -> None:
     obj = completed(name, copy_object(CASES["good"][name]))
     assert [str(error) for error in validate_create(resources.named(name), obj)] == []
     assert [str(error) for error in validate_update(resources.named(name), copy_object(obj), obj)] == []
@@ -49,13 +49,13 @@ def test_a_good_object_is_accepted_and_may_stay_as_it_is(name: str) -> None:
 
 
 @pytest.mark.parametrize("case", CASES["bad"], ids=lambda case: case["name"])
-def test_a_bad_object_is_refused(case: dict[str, Any]) -> None:
+def test_invalid_object_is_rejected(case: dict[str, Any]) -> None:
     obj = completed(case["resource"], changed(case))
     assert [str(error) for error in validate_create(resources.named(case["resource"]), obj)] == case["faults"]
 
 
 @pytest.mark.parametrize("case", CASES["updates"], ids=lambda case: case["name"])
-def test_what_may_not_change(case: dict[str, Any]) -> None:
+def test_forbidden_update_is_rejected(case: dict[str, Any]) -> None:
     old = completed(case["resource"], copy_object(CASES["good"][case["resource"]]))
     old["metadata"]["uid"] = "one"
     new = copy_object(old)
@@ -65,7 +65,7 @@ def test_what_may_not_change(case: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("resource", resources.ALL, ids=lambda resource: f"{resource.qualified}/{resource.version}")
-def test_an_empty_object_of_any_kind_gets_an_answer(resource: resources.Resource) -> None:
+def test_empty_object_of_any_kind_can_be_validated(resource: resources.Resource) -> None:
     obj: Object = {"metadata": {}}
     apply_defaults(resource, obj)
     assert "metadata.name: Required value: name or generateName is required" in [
@@ -76,16 +76,19 @@ def test_an_empty_object_of_any_kind_gets_an_answer(resource: resources.Resource
 @pytest.mark.parametrize(
     ("new", "faults"),
     [
-        ({**SEALED, "data": {"k": "w"}}, ["data: Forbidden: field is immutable when `immutable` is set"]),
-        ({**SEALED, "immutable": False}, ["immutable: Forbidden: field is immutable when `immutable` is set"]),
-        ({**SEALED, "metadata": {**SEALED["metadata"], "labels": {"a": "b"}}}, []),  # type: ignore[dict-item]
+        ({**IMMUTABLE_CONFIG_MAP, "data": {"k": "w"}}, ["data: Forbidden: field is immutable when `immutable` is set"]),
+        (
+            {**IMMUTABLE_CONFIG_MAP, "immutable": False},
+            ["immutable: Forbidden: field is immutable when `immutable` is set"],
+        ),
+        ({**IMMUTABLE_CONFIG_MAP, "metadata": {**IMMUTABLE_CONFIG_MAP["metadata"], "labels": {"a": "b"}}}, []),  # type: ignore[dict-item]
     ],
 )
-def test_a_sealed_config_map_keeps_its_data_and_its_seal(new: Object, faults: list[str]) -> None:
-    assert [str(error) for error in validate_update(resources.CONFIG_MAPS, new, SEALED)] == faults
+def test_immutable_config_map_rejects_changes(new: Object, faults: list[str]) -> None:
+    assert [str(error) for error in validate_update(resources.CONFIG_MAPS, new, IMMUTABLE_CONFIG_MAP)] == faults
 
 
-def test_nobody_adds_a_finalizer_to_what_is_being_deleted() -> None:
+def test_finalizer_cannot_be_added_during_deletion() -> None:
     old = {"metadata": {"name": "c", "namespace": "n", "deletionTimestamp": "T", "finalizers": ["a.example/x"]}}
     new = {"metadata": {**old["metadata"], "finalizers": ["a.example/x", "a.example/y"]}}
     fault = (
@@ -95,7 +98,7 @@ def test_nobody_adds_a_finalizer_to_what_is_being_deleted() -> None:
     assert [str(error) for error in validate_update(resources.CONFIG_MAPS, new, old)] == [fault, fault]
 
 
-def test_an_ephemeral_container_is_added_by_its_own_door_alone() -> None:
+def test_ephemeral_container_is_added_only_through_subresource() -> None:
     old = completed("pods", copy_object(CASES["good"]["pods"]))
     new = copy_object(old)
     new["spec"]["ephemeralContainers"] = [{"name": "debug", "image": "i:1"}]
@@ -107,7 +110,7 @@ def test_an_ephemeral_container_is_added_by_its_own_door_alone() -> None:
     ]
 
 
-def test_a_pod_gets_its_node_by_binding_alone() -> None:
+def test_node_name_is_set_only_through_binding() -> None:
     old = completed("pods", copy_object(CASES["good"]["pods"]))
     new = copy_object(old)
     new["spec"]["nodeName"] = "n1"
@@ -115,7 +118,7 @@ def test_a_pod_gets_its_node_by_binding_alone() -> None:
     assert [error.field for error in validate_update(resources.PODS, new, old)] == ["spec"]
 
 
-def test_resources_change_by_resize_alone() -> None:
+def test_resources_change_only_through_resize() -> None:
     old = completed("pods", copy_object(CASES["good"]["pods"]))
     old["spec"]["containers"][0]["resources"] = {"requests": {"cpu": "2"}}
     new = copy_object(old)

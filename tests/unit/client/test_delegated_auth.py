@@ -1,4 +1,4 @@
-"""Callers of a service's port: asked of the apiserver once, then remembered."""
+"""Delegated authentication and authorization results are cached."""
 
 from typing import Any, cast
 
@@ -8,7 +8,7 @@ from cluster.machinery.status_errors import ServiceUnavailable
 
 
 class FakeReviews:
-    """Answers TokenReviews and SubjectAccessReviews; notes what it was asked."""
+    """Responds to TokenReviews and SubjectAccessReviews, and records them."""
 
     def __init__(self) -> None:
         self.asked: list[dict[str, Any]] = []
@@ -30,7 +30,7 @@ def build() -> tuple[DelegatedAuth, FakeReviews, list[float]]:
     return DelegatedAuth(cast(ApiClient, reviews), clock=lambda: now[0]), reviews, now
 
 
-async def test_token_is_asked_about_once_in_two_minutes() -> None:
+async def test_token_review_is_cached_for_two_minutes() -> None:
     auth, reviews, now = build()
 
     first, second = await auth.authenticate_token("good"), await auth.authenticate_token("good")
@@ -41,13 +41,13 @@ async def test_token_is_asked_about_once_in_two_minutes() -> None:
     assert len(reviews.asked) == 2
 
 
-async def test_unknown_token_is_nobody() -> None:
+async def test_unknown_token_is_unauthenticated() -> None:
     auth, _, _ = build()
 
     assert await auth.authenticate_token("bad") is None
 
 
-async def test_decision_is_remembered_for_caller_and_access() -> None:
+async def test_decision_is_cached_per_caller_and_access() -> None:
     auth, reviews, now = build()
     logs = Access("get", resource="nodes", subresource="log", name="n1")
 
@@ -63,7 +63,7 @@ async def test_decision_is_remembered_for_caller_and_access() -> None:
     }  # fmt: skip
 
 
-async def test_path_is_asked_as_a_path() -> None:
+async def test_path_is_reviewed_as_non_resource_attributes() -> None:
     auth, reviews, _ = build()
 
     await auth.authorize(Caller("bob", ("dev",), "7", {"k": ("v",)}), Access("get", path="/metrics"))
@@ -79,7 +79,7 @@ async def test_path_is_asked_as_a_path() -> None:
     ]
 
 
-async def test_without_the_apiserver_the_answer_is_no_and_is_not_remembered() -> None:
+async def test_apiserver_outage_denies_and_is_not_cached() -> None:
     auth, reviews, _ = build()
     reviews.is_down = True
     assert await auth.authenticate_token("good") is None

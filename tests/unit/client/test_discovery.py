@@ -1,4 +1,4 @@
-"""What controllers make of discovery when other servers answer for a part of it."""
+"""Discovery when aggregated API servers serve some of the groups."""
 
 import json
 from collections.abc import Mapping
@@ -12,7 +12,7 @@ from cluster.machinery.status_errors import ServiceUnavailable
 
 
 class Served:
-    """Answers by path; an error is raised."""
+    """Returns a fixed response per path, or raises it if it is an error."""
 
     def __init__(self, answers: dict[str, Any]) -> None:
         self._answers = answers
@@ -41,7 +41,7 @@ GROUPS = {"groups": [{"name": "g", "versions": [{"version": "v1"}], "preferredVe
         {"resources": [{"name": None, "kind": "x"}]},
     ],
 )
-async def test_a_group_that_makes_no_sense_is_missing_and_the_others_are_found(answer: Any) -> None:
+async def test_malformed_group_is_reported_and_others_are_found(answer: Any) -> None:
     served = Served({"/apis": GROUPS, "/api/v1": {"resources": [PODS]}, "/apis/g/v1": answer})
 
     found, missing = await preferred_resources(cast(ApiClient, served))
@@ -59,7 +59,7 @@ def entry(plural: str, kind: str) -> dict[str, Any]:
     return {"resource": plural, "responseKind": named, "scope": "Namespaced", "verbs": ["list"]}
 
 
-async def test_the_aggregated_form_is_read_where_there_is_one_and_what_is_stale_is_missing() -> None:
+async def test_aggregated_discovery_is_used_and_stale_versions_are_reported() -> None:
     both = [
         {"version": "v2", "resources": [entry("things", "Thing"), {"resource": "lone", "subresources": []}]},
         {"version": "v1", "resources": [entry("things", "Thing")]},

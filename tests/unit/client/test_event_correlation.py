@@ -17,7 +17,7 @@ def event(message: str, name: str = "e") -> dict[str, Any]:
     }
 
 
-def test_the_same_event_again_is_counted_under_its_first_name() -> None:
+def test_repeated_event_increments_count_of_first() -> None:
     correlator = Correlator(lambda: 0.0)
     correlator.correlate(event("no room", "first"))
 
@@ -27,7 +27,7 @@ def test_the_same_event_again_is_counted_under_its_first_name() -> None:
     assert (again[1].name, again[1].count) == ("first", 2)
 
 
-def test_many_that_differ_only_in_their_message_become_one() -> None:
+def test_events_differing_only_in_message_are_combined() -> None:
     correlator = Correlator(lambda: 0.0)
     for number in range(AGGREGATE_AFTER):
         correlator.correlate(event(f"try {number}"))
@@ -38,7 +38,7 @@ def test_many_that_differ_only_in_their_message_become_one() -> None:
     assert [c and c[1].count for c in combined] == [2, 2]
 
 
-def test_an_object_that_talks_too_much_is_cut_short_and_may_speak_again_later() -> None:
+def test_events_are_rate_limited_per_object_and_resume_later() -> None:
     now = [0.0]
     correlator = Correlator(lambda: now[0])
     sent = [correlator.correlate(event("again")) for _ in range(BURST + 5)]
@@ -49,7 +49,7 @@ def test_an_object_that_talks_too_much_is_cut_short_and_may_speak_again_later() 
     assert correlator.correlate(event("again")) is not None
 
 
-def test_what_goes_well_does_not_silence_warnings() -> None:
+def test_normal_events_do_not_rate_limit_warnings() -> None:
     correlator = Correlator(lambda: 0.0)
     for _ in range(BURST):
         correlator.correlate({**event("pulled"), "type": "Normal"})

@@ -1,4 +1,4 @@
-"""Kubeconfigs of clouds log in by a program: it is run as kubectl runs it, and what it gives is kept while it lasts."""
+"""Exec credential plugins are run as kubectl runs them, and their credentials are cached until they expire."""
 
 import asyncio
 import datetime as dt
@@ -21,7 +21,7 @@ from cluster.pki.authority import make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 
 V1, BETA = "client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1"
-# As the clouds' own tools write them.
+# Exec sections as the cloud providers' CLIs write them.
 CLOUDS: dict[str, dict[str, Any]] = {
     "EKS": {
         "apiVersion": BETA, "command": "aws", "args": ["--region", "eu-west-1", "eks", "get-token"],
@@ -43,7 +43,7 @@ CLOUDS: dict[str, dict[str, Any]] = {
 
 
 class Server:
-    """Takes the tokens in `good`, and certificates where it has TLS."""
+    """Accepts the tokens in `good` and, over TLS, client certificates."""
 
     def __init__(self) -> None:
         self.good = {"one"}
@@ -74,7 +74,7 @@ async def url(server: Server) -> AsyncIterator[str]:
 
 
 class Plugin:
-    """A program on PATH that writes down how it was run, and prints what `gives` last said."""
+    """A plugin on PATH that records its input and prints the credential last set with `gives`."""
 
     def __init__(self, folder: Path, name: str = "plugin") -> None:
         self.folder, self.name = folder, name
@@ -93,14 +93,14 @@ class Plugin:
 
     @property
     def runs(self) -> list[dict[str, Any]]:
-        """What it was told each time."""
+        """The input of each run."""
         file = self.folder / "info"
         return [json.loads(line) for line in file.read_text().splitlines()] if file.exists() else []
 
 
 @pytest.fixture
 def plugin(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Plugin:
-    # A cloud's real tool may be installed: it would look for its cloud.
+    # Hide any real cloud CLI, which would contact its cloud.
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     monkeypatch.setattr(exec_credentials, "_LOGINS", {})
@@ -124,7 +124,7 @@ async def ask(config: ClientConfig) -> None:
 
 
 @pytest.mark.parametrize("cloud", CLOUDS)
-async def test_the_kubeconfigs_of_clouds_work(cloud: str, url: str, server: Server, plugin: Plugin) -> None:
+async def test_cloud_provider_kubeconfigs_work(cloud: str, url: str, server: Server, plugin: Plugin) -> None:
     how = CLOUDS[cloud]
     made = Plugin(plugin.folder, how["command"])
     made.gives(version=how["apiVersion"], token="one", expirationTimestamp="2999-01-01T00:00:00Z")
@@ -139,7 +139,7 @@ async def test_the_kubeconfigs_of_clouds_work(cloud: str, url: str, server: Serv
     assert server.asked == ["one", "one"]
 
 
-async def test_it_is_told_the_cluster_where_it_wants_to_know(url: str, plugin: Plugin) -> None:
+async def test_plugin_receives_cluster_info_on_request(url: str, plugin: Plugin) -> None:
     extension = {"name": "client.authentication.k8s.io/exec", "extension": {"audience": "06e3"}}
     how = {"apiVersion": BETA, "command": "plugin", "provideClusterInfo": True}
     more = {"certificate-authority-data": "Y2E=", "tls-server-name": "api", "extensions": [extension]}
@@ -149,9 +149,7 @@ async def test_it_is_told_the_cluster_where_it_wants_to_know(url: str, plugin: P
     }  # fmt: skip
 
 
-async def test_it_is_run_again_when_its_token_has_expired_or_is_refused(
-    url: str, server: Server, plugin: Plugin
-) -> None:
+async def test_plugin_runs_again_after_token_expires_or_is_rejected(url: str, server: Server, plugin: Plugin) -> None:
     how = {"apiVersion": BETA, "command": "plugin"}
     plugin.gives(token="one", expirationTimestamp="2020-01-01T00:00:00Z")
     async with ApiClient(kubeconfig(plugin.folder, url, how)) as client:
@@ -170,7 +168,7 @@ async def test_it_is_run_again_when_its_token_has_expired_or_is_refused(
             assert answer.status == 401
 
 
-async def test_it_may_give_a_certificate_and_another_one_later(server: Server, plugin: Plugin, tmp_path: Path) -> None:
+async def test_plugin_can_return_and_rotate_client_certificate(server: Server, plugin: Plugin, tmp_path: Path) -> None:
     authority = make_authority("ca", now=dt.datetime.now(dt.UTC))
 
     def pair(name: str, usage: Usage) -> tuple[str, str]:
@@ -187,7 +185,7 @@ async def test_it_may_give_a_certificate_and_another_one_later(server: Server, p
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
     url = f"https://127.0.0.1:{runner.addresses[0][1]}"
-    how = {"apiVersion": V1, "command": "./plugin", "interactiveMode": "Never"}  # beside the kubeconfig
+    how = {"apiVersion": V1, "command": "./plugin", "interactiveMode": "Never"}  # relative to the kubeconfig
     config = kubeconfig(plugin.folder, url, how, **{"certificate-authority": "ca"})
     async with ApiClient(config) as client:
         for name in ("jane", "jane-again"):
@@ -214,9 +212,7 @@ async def test_it_may_give_a_certificate_and_another_one_later(server: Server, p
         ({"interactiveMode": "Always"}, "not a terminal"),
     ],
 )
-async def test_a_program_that_cannot_run_is_told_with_what_to_do(
-    how: dict[str, Any], said: str, url: str, plugin: Plugin
-) -> None:
+async def test_unrunnable_plugin_error_includes_fix(how: dict[str, Any], said: str, url: str, plugin: Plugin) -> None:
     with pytest.raises(ServiceUnavailable, match=said):
         await ask(kubeconfig(plugin.folder, url, {"apiVersion": BETA, "command": "plugin", **how}))
 
@@ -231,9 +227,7 @@ async def test_a_program_that_cannot_run_is_told_with_what_to_do(
         ({"token": "hidden", "expirationTimestamp": "soon"}, "no ExecCredential"),
     ],
 )
-async def test_a_program_that_does_not_log_in_is_told(
-    answer: dict[str, Any], said: str, url: str, plugin: Plugin
-) -> None:
+async def test_plugin_failure_is_reported(answer: dict[str, Any], said: str, url: str, plugin: Plugin) -> None:
     plugin.gives(**answer)
     with pytest.raises(ServiceUnavailable, match=said) as fault:
         await ask(kubeconfig(plugin.folder, url, {"apiVersion": BETA, "command": "plugin"}))
@@ -250,12 +244,12 @@ async def test_a_program_that_does_not_log_in_is_told(
         ({"command": "x", "apiVersion": BETA, "env": [{"value": "y"}]}, "env is no list"),
     ],
 )
-def test_what_kubectl_refuses_is_refused(how: dict[str, Any], said: str, tmp_path: Path) -> None:
+def test_invalid_exec_config_is_rejected(how: dict[str, Any], said: str, tmp_path: Path) -> None:
     with pytest.raises(KubeconfigError, match=said):
         kubeconfig(tmp_path, "https://m", how)
 
 
-def test_a_kubeconfig_from_elsewhere_runs_nothing_here(tmp_path: Path) -> None:
+def test_untrusted_kubeconfig_cannot_run_plugin(tmp_path: Path) -> None:
     config = {"apiVersion": BETA, "command": "touch", "args": [str(tmp_path / "run")]}
     kubeconfig(tmp_path, "https://m", config)
     with pytest.raises(KubeconfigError, match="not run here"):

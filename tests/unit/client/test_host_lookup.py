@@ -1,4 +1,4 @@
-"""Names of servers are looked up side by side: a silent name server keeps nobody else waiting."""
+"""Host names are resolved concurrently, so an unresponsive name server blocks no other client."""
 
 import asyncio
 import socket
@@ -15,10 +15,10 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.status_errors import ServiceUnavailable
 
 MANY = 64
-"""More than the event loop has threads for look-ups."""
+"""More than the event loop's number of resolver threads."""
 
 
-async def test_servers_whose_names_nobody_resolves_keep_no_other_client_from_its_own(
+async def test_hanging_lookups_do_not_block_other_clients(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     silent, real = threading.Event(), socket.getaddrinfo
@@ -43,7 +43,7 @@ async def test_servers_whose_names_nobody_resolves_keep_no_other_client_from_its
     waiting = [asyncio.create_task(client.list(PODS)) for client in lost]
     try:
         async with ApiClient(ClientConfig(servers=(f"http://well.test:{port}",))) as client:
-            while len(asked) < MANY:  # noqa: ASYNC110 - threads ask
+            while len(asked) < MANY:  # noqa: ASYNC110 - appended by resolver threads
                 await asyncio.sleep(0.001)
             assert await client.list(PODS) == {"items": []}
             assert not any(one.done() for one in waiting)
@@ -57,7 +57,7 @@ async def test_servers_whose_names_nobody_resolves_keep_no_other_client_from_its
     assert "name resolution" in str(found[0])
 
 
-async def test_addresses_come_as_they_are_to_be_dialled(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_results_include_ipv6_scope_id(monkeypatch: pytest.MonkeyPatch) -> None:
     found = [
         (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 443)),
         (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("2001:db8::1", 443, 0, 0)),
@@ -70,6 +70,6 @@ async def test_addresses_come_as_they_are_to_be_dialled(monkeypatch: pytest.Monk
     assert [one["host"] for one in answer] == ["192.0.2.1", "2001:db8::1", "fe80::1%2"]
 
 
-async def test_what_cannot_be_a_name_is_said_as_a_fault_of_the_address() -> None:
+async def test_invalid_host_name_raises_os_error() -> None:
     with pytest.raises(OSError, match="is no name of a host"):
         await NameLookup().resolve("a" * 64 + ".test", 443)

@@ -1,4 +1,4 @@
-"""What a kubeconfig says, and what is refused."""
+"""Kubeconfig parsing and its errors."""
 
 import pathlib
 
@@ -14,7 +14,7 @@ from cluster.client.kubeconfig import (
 )
 from cluster.client.rest import ApiClient
 
-WHOLE = b"""
+FULL_KUBECONFIG = b"""
 apiVersion: v1
 kind: Config
 current-context: dev
@@ -35,7 +35,7 @@ users:
 
 
 def with_user(content: bytes) -> bytes:
-    return WHOLE.replace(b"client-certificate: pki/u.crt, client-key-data: a2V5", content)
+    return FULL_KUBECONFIG.replace(b"client-certificate: pki/u.crt, client-key-data: a2V5", content)
 
 
 def parse(text: bytes, context: str = "") -> ClientConfig:
@@ -43,7 +43,7 @@ def parse(text: bytes, context: str = "") -> ClientConfig:
 
 
 def test_servers_files_and_data_are_read() -> None:
-    config = parse(WHOLE)
+    config = parse(FULL_KUBECONFIG)
 
     assert config.servers == ("https://m1:6443", "https://m2:6443")
     assert config.ca_file == pathlib.Path("/etc/kubernetes/pki/ca.crt")
@@ -53,7 +53,7 @@ def test_servers_files_and_data_are_read() -> None:
 
 
 def test_another_context_can_be_chosen_and_secrets_are_not_shown() -> None:
-    config = parse(WHOLE, "other")
+    config = parse(FULL_KUBECONFIG, "other")
 
     assert config.token == "secret-token"
     assert "secret-token" not in repr(config)
@@ -67,14 +67,14 @@ def test_another_context_can_be_chosen_and_secrets_are_not_shown() -> None:
         (b"a: &x 1\nb: *x", "aliases"),
         (b"[" * 100, "deeper"),
         (b"apiVersion: v1", "current-context"),
-        (WHOLE.replace(b"cluster: c,", b"cluster: gone,"), "no entry 'gone'"),
-        (WHOLE.replace(b"a2V5", b"!!"), "not base64|not YAML"),
+        (FULL_KUBECONFIG.replace(b"cluster: c,", b"cluster: gone,"), "no entry 'gone'"),
+        (FULL_KUBECONFIG.replace(b"a2V5", b"!!"), "not base64|not YAML"),
         (with_user(b"exec: {command: x, apiVersion: client.authentication.k8s.io/v1beta1}"), "plugin"),
         (with_user(b"auth-provider: {name: gcp}"), "auth-provider gcp"),
         (with_user(b"x: 1").replace(b"clusters:\n", b"clusters: 5\nothers:\n"), "clusters is no list"),
     ],
 )
-def test_what_cannot_be_used_is_named(text: bytes, fault: str) -> None:
+def test_invalid_kubeconfig_is_reported(text: bytes, fault: str) -> None:
     with pytest.raises(KubeconfigError, match=fault):
         parse(text)
 
@@ -89,12 +89,12 @@ def test_a_pod_finds_its_apiserver_in_the_environment(tmp_path: pathlib.Path) ->
     assert config.token_file == tmp_path / "token"
 
 
-def test_data_may_be_broken_into_lines() -> None:
-    wrapped = WHOLE.replace(b"client-key-data: a2V5", b'client-key-data: "a2\n   V5\n"')
+def test_base64_data_may_contain_line_breaks() -> None:
+    wrapped = FULL_KUBECONFIG.replace(b"client-key-data: a2V5", b'client-key-data: "a2\n   V5\n"')
     assert parse(wrapped).key_data == b"key"
 
 
-def test_a_server_may_lack_its_scheme_and_a_user_may_act_as_another() -> None:
+def test_server_without_scheme_and_impersonation() -> None:
     acting = with_user(b'token: t, as: jane, as-groups: [dev, ops], as-user-extra: {"a/b": [c]}')
     config = parse(acting.replace(b"https://m1:6443/", b"m1:6443"))
     assert config.servers[0] == "https://m1:6443"
@@ -104,7 +104,7 @@ def test_a_server_may_lack_its_scheme_and_a_user_may_act_as_another() -> None:
     ]  # fmt: skip
 
 
-def test_a_token_file_counts_while_it_can_be_read(tmp_path: pathlib.Path) -> None:
+def test_token_file_takes_precedence_while_readable(tmp_path: pathlib.Path) -> None:
     text = with_user(b"token: kept, tokenFile: token").replace(b"certificate-authority: pki/ca.crt", b"x: y")
     (tmp_path / "config").write_bytes(text)
     config = load_kubeconfig(tmp_path / "config")
@@ -113,8 +113,8 @@ def test_a_token_file_counts_while_it_can_be_read(tmp_path: pathlib.Path) -> Non
     assert ApiClient(config).credentials()["Authorization"] == "Bearer newer"
 
 
-def test_several_files_count_together_as_for_kubectl(tmp_path: pathlib.Path) -> None:
-    """Of each name the first, whole; relative paths begin at the file that names them."""
+def test_multiple_files_are_merged_like_kubectl(tmp_path: pathlib.Path) -> None:
+    """The first entry of each name wins entirely. Relative paths are resolved against their own file."""
     for folder, text in {
         "first": b"""
 contexts: [{name: both, context: {cluster: c, user: u}}]
@@ -138,9 +138,9 @@ users: [{name: u, user: {client-certificate: u.crt, client-key: u.key}}]
     assert config.ca_file == tmp_path / "ca.crt"
 
 
-def test_without_kubeconfig_the_home_has_it(tmp_path: pathlib.Path) -> None:
+def test_default_kubeconfig_is_in_home_directory(tmp_path: pathlib.Path) -> None:
     with pytest.raises(KubeconfigError, match=r"\.kube/config: no such file"):
         load_default_kubeconfig({"HOME": str(tmp_path)})
     (tmp_path / ".kube").mkdir()
-    (tmp_path / ".kube" / "config").write_bytes(WHOLE)
+    (tmp_path / ".kube" / "config").write_bytes(FULL_KUBECONFIG)
     assert load_default_kubeconfig({"HOME": str(tmp_path)}, "other").token == "secret-token"

@@ -1,4 +1,4 @@
-"""A Lease when the store has no space for its renewal, or answers it late."""
+"""Leader election when the store is full or responds late."""
 
 import asyncio
 from typing import Any
@@ -11,7 +11,7 @@ from cluster.machinery.status_errors import Conflict, ServiceUnavailable
 
 
 class FullStore:
-    """Serves one Lease; takes writes until it is full."""
+    """Serves one Lease and accepts writes until it is full."""
 
     def __init__(self) -> None:
         self.lease: Object = {"metadata": {"name": "x"}, "spec": {}}
@@ -29,7 +29,7 @@ class FullStore:
 
 @pytest.mark.parametrize("keeps", [True, False])
 @pytest.mark.timing_sensitive(reason="the lease deadlines are fractions of a second")
-async def test_who_holds_it_keeps_it_only_where_that_is_wanted(keeps: bool) -> None:
+async def test_leader_keeps_lease_on_full_store_only_if_configured(keeps: bool) -> None:
     store = FullStore()
     settings = ElectionSettings(lease_duration=0.3, renew_deadline=0.2, retry_period=0.05, keeps_when_full=keeps)
     elector = LeaderElector(store, namespace="n", name="x", identity="me", settings=settings)  # type: ignore[arg-type]
@@ -47,7 +47,7 @@ async def test_who_holds_it_keeps_it_only_where_that_is_wanted(keeps: bool) -> N
 
 
 @pytest.mark.timing_sensitive(reason="the lease deadlines are fractions of a second")
-async def test_nobody_takes_another_s_while_it_is_full() -> None:
+async def test_follower_cannot_acquire_lease_on_full_store() -> None:
     store = FullStore()
     store.lease["spec"] = {"holderIdentity": "other", "leaseDurationSeconds": 1}
     store.full = True
@@ -59,7 +59,7 @@ async def test_nobody_takes_another_s_while_it_is_full() -> None:
 
 
 class LateStore:
-    """Serves one Lease; the answer to its second write never comes."""
+    """Serves one Lease and never responds to its second write."""
 
     def __init__(self) -> None:
         self.lease: Object = {"metadata": {"name": "x", "resourceVersion": "0"}, "spec": {}}
@@ -81,7 +81,7 @@ class LateStore:
 
 @pytest.mark.parametrize(("meanwhile", "left"), [("me", ""), ("other", "other")])
 @pytest.mark.timing_sensitive(reason="the lease deadlines are fractions of a second")
-async def test_it_is_given_back_in_the_middle_of_a_renewal(meanwhile: str, left: str) -> None:
+async def test_lease_is_released_when_cancelled_during_renewal(meanwhile: str, left: str) -> None:
     store = LateStore()
     settings = ElectionSettings(lease_duration=30, renew_deadline=20, retry_period=0.01)
     elector = LeaderElector(store, namespace="n", name="x", identity="me", settings=settings)  # type: ignore[arg-type]

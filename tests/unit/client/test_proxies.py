@@ -1,4 +1,4 @@
-"""A client goes through the proxy that its configuration names, to servers that only the proxy knows."""
+"""The client uses its configured proxy to reach servers that only the proxy can resolve."""
 
 import datetime as dt
 import ssl
@@ -25,7 +25,7 @@ AUTHORITY = make_authority("ca", now=dt.datetime.now(dt.UTC))
 
 @pytest.fixture
 def tls(tmp_path: Path) -> ssl.SSLContext:
-    """Of a server called member.example, and of a proxy at 127.0.0.1."""
+    """Return a TLS context valid for both the server member.example and the proxy at 127.0.0.1."""
     content = CertificateContent(SERVER, dns_names=(SERVER,), ip_addresses=("127.0.0.1",), usages=(Usage.SERVER,))
     pair = issue_key_pair(AUTHORITY, content, now=dt.datetime.now(dt.UTC))
     (tmp_path / "pair").write_bytes(pair.certificate_pem + pair.key_pem)
@@ -47,7 +47,7 @@ def config(proxy: str, **more: str) -> ClientConfig:
 
 
 @pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
-async def test_each_kind_of_proxy_leads_to_the_server(scheme: str, member: FakeMember, tls: ssl.SSLContext) -> None:
+async def test_each_proxy_scheme_reaches_server(scheme: str, member: FakeMember, tls: ssl.SSLContext) -> None:
     target = member.url.removeprefix("https://")
     async with ProxyServer(target, tls=tls if scheme == "https" else None) as proxy:
         async with ApiClient(config(proxy.url(scheme))) as client:
@@ -55,7 +55,7 @@ async def test_each_kind_of_proxy_leads_to_the_server(scheme: str, member: FakeM
         assert proxy.asked == [f"{SERVER}:6443"]
 
 
-async def test_a_proxy_may_want_a_login_and_it_is_not_shown(member: FakeMember) -> None:
+async def test_proxy_credentials_are_used_and_not_shown(member: FakeMember) -> None:
     async with ProxyServer(member.url.removeprefix("https://"), login="me:hidden") as proxy:
         async with ApiClient(config(proxy.url())) as client:
             await client.get(resources.NAMESPACES, "kube-system")
@@ -68,7 +68,7 @@ async def test_a_proxy_may_want_a_login_and_it_is_not_shown(member: FakeMember) 
     assert "mistyped" not in str(told.value)
 
 
-async def test_a_proxy_that_is_not_there_is_named() -> None:
+async def test_unreachable_proxy_is_named_in_error() -> None:
     for scheme in ("http", "socks5"):
         async with ApiClient(config(f"{scheme}://127.0.0.1:1")) as client:
             with pytest.raises(ServiceUnavailable, match=rf"through the proxy {scheme}://127\.0\.0\.1:1.*NO_PROXY"):
@@ -76,7 +76,7 @@ async def test_a_proxy_that_is_not_there_is_named() -> None:
 
 
 @pytest.mark.parametrize("scheme", ["http", "https", "socks5"])
-async def test_other_protocols_go_through_it_too(
+async def test_other_protocols_use_proxy(
     scheme: str, member: FakeMember, tls: ssl.SSLContext, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     trusted = verifying_context(cadata=AUTHORITY.certificate_pem)
@@ -92,7 +92,7 @@ async def test_other_protocols_go_through_it_too(
 
 
 @pytest.mark.parametrize("url", ["proxy:3128", "ftp://proxy", "http://"])
-def test_what_is_no_proxy_is_refused(url: str) -> None:
+def test_invalid_proxy_url_is_rejected(url: str) -> None:
     text = f"""
 current-context: a
 contexts: [{{name: a, context: {{cluster: c}}}}]

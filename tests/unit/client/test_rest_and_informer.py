@@ -1,4 +1,4 @@
-"""The client against a real HTTP server on loopback that answers as the test says."""
+"""The API client and informers against a scripted HTTP server on loopback."""
 
 import asyncio
 import contextlib
@@ -47,7 +47,7 @@ def pod(name: str, version: int, uid: str = "") -> Object:
     return {"metadata": {"name": name, "namespace": "ns", "resourceVersion": str(version), "uid": uid or f"uid-{name}"}}
 
 
-async def test_an_error_is_raised_as_the_class_the_server_meant() -> None:
+async def test_error_response_raises_matching_class() -> None:
     async def handler(request: web.BaseRequest) -> web.Response:
         return answer(status(404, "NotFound", 'pods "web" not found'), 404)
 
@@ -56,7 +56,7 @@ async def test_an_error_is_raised_as_the_class_the_server_meant() -> None:
             await client.get(resources.PODS, "web", namespace="ns")
 
 
-async def test_a_dead_server_is_passed_over_for_reads_and_writes() -> None:
+async def test_reads_and_writes_fail_over_from_dead_server() -> None:
     seen: list[str] = []
 
     async def handler(request: web.BaseRequest) -> web.Response:
@@ -74,13 +74,13 @@ async def test_a_dead_server_is_passed_over_for_reads_and_writes() -> None:
     assert client.server == url
 
 
-async def test_no_server_at_all_is_service_unavailable_with_the_addresses_named() -> None:
+async def test_unreachable_servers_are_listed_in_service_unavailable() -> None:
     async with ApiClient(ClientConfig(servers=("http://127.0.0.1:1",))) as client:
         with pytest.raises(ServiceUnavailable, match=r"http://127\.0\.0\.1:1"):
             await client.get(resources.PODS, "web", namespace="ns")
 
 
-async def test_too_many_requests_is_tried_again_after_the_time_the_server_asks_for() -> None:
+async def test_too_many_requests_is_retried_after_retry_after() -> None:
     calls = 0
 
     async def handler(request: web.BaseRequest) -> web.Response:
@@ -96,7 +96,7 @@ async def test_too_many_requests_is_tried_again_after_the_time_the_server_asks_f
     assert calls == 3
 
 
-async def test_a_write_whose_answer_was_lost_is_not_sent_twice() -> None:
+async def test_write_with_lost_response_is_not_retried() -> None:
     calls = 0
 
     async def handler(request: web.BaseRequest) -> web.Response:
@@ -113,7 +113,7 @@ async def test_a_write_whose_answer_was_lost_is_not_sent_twice() -> None:
     assert calls == 1
 
 
-async def test_conflict_is_never_repeated() -> None:
+async def test_conflict_is_not_retried() -> None:
     async def handler(request: web.BaseRequest) -> web.Response:
         return answer(status(409, "Conflict", "modified"), 409)
 
@@ -164,7 +164,7 @@ async def informing(api: Api) -> AsyncIterator[tuple[Informer, list[str]]]:
                 await task
 
 
-async def test_pages_of_a_list_become_one_cache_and_the_watch_goes_on_from_there() -> None:
+async def test_paginated_list_fills_cache_and_watch_resumes_from_it() -> None:
     api = Api()
     api.lists = [
         {"metadata": {"resourceVersion": "5", "continue": "more"}, "items": [pod("a", 1)]},
@@ -188,7 +188,7 @@ async def test_pages_of_a_list_become_one_cache_and_the_watch_goes_on_from_there
         assert api.watched_from == ["5", "11"]
 
 
-async def test_a_compacted_version_is_listed_again_and_the_difference_is_told() -> None:
+async def test_compacted_version_causes_relist_and_notifies_differences() -> None:
     api = Api()
     api.lists = [
         {"metadata": {"resourceVersion": "5"}, "items": [pod("a", 1), pod("b", 2), pod("c", 3)]},
@@ -204,7 +204,7 @@ async def test_a_compacted_version_is_listed_again_and_the_difference_is_told() 
         assert {obj["kind"] for obj in informer.list("ns")} == {"Pod"}
 
 
-async def test_a_watch_that_goes_back_in_time_is_not_believed() -> None:
+async def test_watch_with_older_version_causes_relist() -> None:
     api = Api()
     api.lists = [
         {"metadata": {"resourceVersion": "5"}, "items": []},
@@ -219,7 +219,7 @@ async def test_a_watch_that_goes_back_in_time_is_not_believed() -> None:
 
 
 class Flaky(Api):
-    """Breaks every watch after a while that is long enough to be a success; and is away when told so."""
+    """Breaks each watch after it has been open long enough to count as stable. Unreachable while `away` is set."""
 
     def __init__(self, seconds: float) -> None:
         super().__init__()
@@ -242,16 +242,16 @@ class Flaky(Api):
         return response
 
 
-async def test_a_watch_that_held_for_a_while_is_taken_up_again_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_stable_watch_resets_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(informers, "FIRST_BACKOFF", 0.05)
     monkeypatch.setattr(informers, "SHORT_WATCH", 0.04)
     api = Flaky(0.05)
     async with informing(api):
-        # With a pause that doubles, the ninth try would come after 13 seconds.
+        # With exponential backoff, the ninth attempt would come after 13 seconds.
         await until(lambda: len(api.watched_from) > 8)
 
 
-async def test_an_informer_says_whether_it_hears_of_changes() -> None:
+async def test_is_watching_reflects_watch_state() -> None:
     api = Flaky(0.3)
     async with informing(api) as (informer, _):
         assert not informer.is_watching
@@ -263,7 +263,7 @@ async def test_an_informer_says_whether_it_hears_of_changes() -> None:
 
 
 @pytest.mark.timing_sensitive(reason="the informer must sync before its backoff ends")
-async def test_whoever_waits_for_a_server_goes_on_when_somebody_else_has_reached_it(
+async def test_backoff_ends_when_another_request_reaches_server(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(informers, "FIRST_BACKOFF", 0.01)
@@ -311,7 +311,7 @@ def _kubeconfig(*servers: str) -> str:
     ).decode()
 
 
-async def test_servers_that_come_into_the_kubeconfig_are_asked_when_the_known_ones_are_gone(
+async def test_kubeconfig_servers_are_reloaded_when_known_ones_fail(
     tmp_path: pathlib.Path,
 ) -> None:
     async def handler(request: web.BaseRequest) -> web.Response:

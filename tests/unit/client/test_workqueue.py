@@ -1,4 +1,4 @@
-"""Keys wait once, come back later, and are never worked on twice at once."""
+"""The work queue deduplicates keys, retries with backoff, and never processes a key concurrently."""
 
 import asyncio
 
@@ -8,7 +8,7 @@ from cluster.client.workqueue import ShutDown, WorkQueue
 from tests.waiting import TIMEOUT
 
 
-async def test_a_key_waits_only_once() -> None:
+async def test_key_is_queued_only_once() -> None:
     queue: WorkQueue[str] = WorkQueue()
     queue.add("a")
     queue.add("a")
@@ -17,7 +17,7 @@ async def test_a_key_waits_only_once() -> None:
     assert len(queue) == 0
 
 
-async def test_a_key_added_while_it_is_worked_on_comes_back_afterwards() -> None:
+async def test_key_added_during_processing_is_requeued() -> None:
     queue: WorkQueue[str] = WorkQueue()
     queue.add("a")
     await queue.get()
@@ -29,7 +29,7 @@ async def test_a_key_added_while_it_is_worked_on_comes_back_afterwards() -> None
     assert await queue.get() == "a"
 
 
-async def test_failures_wait_longer_each_time_until_forgotten() -> None:
+async def test_backoff_grows_until_forgotten() -> None:
     queue: WorkQueue[str] = WorkQueue(base_backoff=0.005)
     loop = asyncio.get_running_loop()
     started = loop.time()
@@ -44,7 +44,7 @@ async def test_failures_wait_longer_each_time_until_forgotten() -> None:
     assert queue.failures("a") == 0
 
 
-async def test_of_two_delays_the_earlier_counts() -> None:
+async def test_earlier_of_two_delays_wins() -> None:
     queue: WorkQueue[str] = WorkQueue()
     queue.add_after("a", 600)
     queue.add_after("a", 0.01)
@@ -53,7 +53,7 @@ async def test_of_two_delays_the_earlier_counts() -> None:
         assert await queue.get() == "a"
 
 
-async def test_a_cancelled_worker_hands_its_wake_up_on() -> None:
+async def test_cancelled_worker_passes_on_its_wakeup() -> None:
     queue: WorkQueue[str] = WorkQueue()
     first, second = asyncio.create_task(queue.get()), asyncio.create_task(queue.get())
     await asyncio.sleep(0)

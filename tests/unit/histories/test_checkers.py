@@ -1,4 +1,4 @@
-"""The checkers accept a true history and name what is wrong with each false one."""
+"""The checkers accept a correct history and detect each kind of violation."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.histories.operations import Event, History, Operation, Seen, Stored, WatchSession
-from tests.histories.run import judge
+from tests.histories.run import check_history
 from tests.histories.timeline import Timeline
 
 
@@ -33,7 +33,7 @@ def done(verb: str, name: str, begin: float, status: int, **what: object) -> Ope
 
 
 def true_history() -> History:
-    """Sequential: each operation begins when the one before has ended."""
+    """Return a correct sequential history: each operation starts after the previous one ends."""
     told = [
         Event("ADDED", shown(CREATED), 2, 1),
         Event("BOOKMARK", None, 2, 1, initial_end=True),
@@ -144,27 +144,27 @@ FAULTS = [
 ]  # fmt: skip
 
 
-def test_a_true_history_is_accepted() -> None:
-    assert judge(true_history()) == []
+def test_correct_history_is_accepted() -> None:
+    assert check_history(true_history()) == []
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.__name__)
-def test_a_false_history_is_not(fault: Callable[[History], None]) -> None:
+def test_history_with_violation_is_rejected(fault: Callable[[History], None]) -> None:
     history = true_history()
     fault(history)
-    assert judge(history)
+    assert check_history(history)
 
 
-def test_a_lost_answer_may_mean_either() -> None:
+def test_lost_response_allows_either_outcome() -> None:
     history = true_history()
     history.operations.append(done("update", "a", 11, 0, mark="u3"))
-    assert judge(history) == []
+    assert check_history(history) == []
     history.log.append(entry("a", 7, "u3"))
     history.watches.clear()
-    assert judge(history) == []
+    assert check_history(history) == []
 
 
-def test_the_state_of_a_revision_is_what_was_last_written_up_to_it() -> None:
+def test_state_at_revision_has_latest_writes() -> None:
     timeline = Timeline(true_history().log)
     assert {name: stored.revision for name, stored in timeline.state(5).items()} == {"a": 5, "b": 3}
     assert set(timeline.state(6)) == {"a"}

@@ -1,4 +1,4 @@
-"""What a creator owns: the quick walk says what the comparison with the kind's zero value says, of any object."""
+"""The fast path for a creator's managed fields matches the comparison with the kind's zero value."""
 
 from typing import Any
 
@@ -19,7 +19,7 @@ _SCALARS = st.one_of(_WORDS, st.integers(-1, 3), st.booleans(), st.none())
 
 @st.composite
 def values(draw: st.DrawFn, shape: Shape, depth: int) -> Any:
-    """A value of the shape, now and then another one; small, so that empty and equal ones are common."""
+    """Generate a value that usually matches the shape. Values are small, so empty and equal ones are common."""
     if depth <= 0 or draw(st.integers(0, 9)) == 0:
         return draw(_SCALARS)
     if shape.kind == "object":
@@ -48,7 +48,7 @@ def objects(draw: st.DrawFn) -> tuple[str, dict[str, Any]]:
 
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
 @given(objects())
-def test_the_quick_walk_agrees_with_the_comparison(drawn: tuple[str, dict[str, Any]]) -> None:
+def test_fast_path_matches_comparison(drawn: tuple[str, dict[str, Any]]) -> None:
     name, obj = drawn
     resource = resources.named(name)
     ignored, left_out = managed_fields._reset_fields(resource, ""), managed_fields._STRIPPED

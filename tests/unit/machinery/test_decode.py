@@ -1,4 +1,4 @@
-"""The decode door: what comes in, what is refused, and in which words."""
+"""Request body decoding: accepted inputs, rejected inputs and error messages."""
 
 import json
 import random
@@ -18,25 +18,25 @@ JSON_VALUES = st.recursive(
 )
 
 
-def refusal(data: bytes, content_type: str = "application/json") -> str:
+def rejection_message(data: bytes, content_type: str = "application/json") -> str:
     with pytest.raises(BadRequest) as refused:
         decode.decode_body(data, content_type, "ConfigMap")
     return refused.value.message
 
 
-def test_syntax_fault_is_told_as_go_tells_it() -> None:
-    assert refusal(b"{not json") == (
+def test_syntax_error_matches_go() -> None:
+    assert rejection_message(b"{not json") == (
         "the object provided is unrecognized (must be of type ConfigMap): couldn't get version/kind; json parse error: "
         "invalid character 'n' looking for beginning of object key string ({not json)"
     )
 
 
-def test_body_that_is_no_object_is_refused() -> None:
-    assert "cannot unmarshal array into Go value of type struct" in refusal(b"[1]")
+def test_non_object_body_is_rejected() -> None:
+    assert "cannot unmarshal array into Go value of type struct" in rejection_message(b"[1]")
 
 
 def test_empty_body_is_refused() -> None:
-    assert refusal(b"").endswith("unexpected end of JSON input (<empty>)")
+    assert rejection_message(b"").endswith("unexpected end of JSON input (<empty>)")
 
 
 def test_unknown_media_type_names_the_known_ones() -> None:
@@ -78,7 +78,7 @@ def test_no_spelling_hides_a_duplicate(text: str) -> None:
     assert decode.decode_json(text.encode())[1] == ['duplicate field "b"']
 
 
-def test_faults_are_told_in_the_order_of_the_text() -> None:
+def test_strict_errors_are_in_input_order() -> None:
     text = b'{"spec":{"odd":"x","replicas":2,"list":[{"a":1,"a":2,"far":3}],"replicas":3},"last":1}'
     faults = ['duplicate field "spec.replicas"', 'duplicate field "spec.list[0].a"']
     faults += ['unknown field "last"', 'unknown field "spec.odd"', 'unknown field "spec.list[0].far"']
@@ -92,7 +92,7 @@ def test_faults_are_told_in_the_order_of_the_text() -> None:
 
 
 @given(JSON_VALUES)
-def test_json_without_duplicates_has_none_and_survives(value: object) -> None:
+def test_json_without_duplicates_round_trips(value: object) -> None:
     for text in (json.dumps(value), json.dumps(value, indent=1), orjson.dumps(value).decode()):
         assert decode.decode_json(text.encode()) == (value, [])
 
@@ -126,13 +126,13 @@ def test_go_scanner_agrees_with_the_parser_on_what_is_json(value: object, at: in
         ("[1,", "unexpected end of JSON input"),
     ],
 )
-def test_syntax_errors_are_gos(text: str, why: str) -> None:
+def test_syntax_error_messages_match_go(text: str, why: str) -> None:
     assert go_json.syntax_error(text.encode()) == why
 
 
 @pytest.mark.parametrize("data", [b'{"a":"\\ud800"}', b'{"a":"\xff"}', b'{"a":Infinity}'])
-def test_what_cannot_be_stored_is_refused(data: bytes) -> None:
-    refusal(data)
+def test_unstorable_json_is_rejected(data: bytes) -> None:
+    rejection_message(data)
 
 
 @pytest.mark.parametrize("content_type", ["application/json", "application/yaml"])
@@ -140,8 +140,8 @@ def test_what_cannot_be_stored_is_refused(data: bytes) -> None:
 def test_deep_nesting_is_refused_quickly(content_type: str, depth: int) -> None:
     began = time.process_time()
 
-    refusal(b"[" * depth, content_type)
-    refusal(b'{"a":' * depth + b"1" + b"}" * depth, content_type)
+    rejection_message(b"[" * depth, content_type)
+    rejection_message(b'{"a":' * depth + b"1" + b"}" * depth, content_type)
 
     assert time.process_time() - began < 1.5
 
@@ -150,7 +150,7 @@ def test_nesting_up_to_the_limit_is_fine() -> None:
     depth = json_document.DEPTH_LIMIT
 
     decode.decode_body(b'{"a":' * depth + b"1" + b"}" * depth, "application/json")
-    assert "exceeded max depth" in refusal(b'{"a":' * (depth + 2) + b"1" + b"}" * (depth + 2))
+    assert "exceeded max depth" in rejection_message(b'{"a":' * (depth + 2) + b"1" + b"}" * (depth + 2))
 
 
 def yaml(text: str) -> object:
@@ -209,26 +209,26 @@ def test_alias_bomb_is_refused() -> None:
     lines = ["a0: &a0 [1,1,1,1,1,1,1,1,1]"]
     lines += [f"a{n}: &a{n} [{','.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 9)]
 
-    assert "excessive aliasing" in refusal("\n".join(lines).encode(), "application/yaml")
+    assert "excessive aliasing" in rejection_message("\n".join(lines).encode(), "application/yaml")
 
 
-def test_long_yaml_is_refused_before_it_costs_seconds() -> None:
+def test_oversized_yaml_is_rejected_quickly() -> None:
     began = time.process_time()
 
-    assert "excessive" in refusal(b"- a\n" * 700_000, "application/yaml")
+    assert "excessive" in rejection_message(b"- a\n" * 700_000, "application/yaml")
 
     assert time.process_time() - began < 2
 
 
-def test_yaml_fault_has_its_line() -> None:
-    assert "yaml: line 2: " in refusal(b"a: b\nc: d: e\n", "application/yaml")
+def test_yaml_error_includes_line() -> None:
+    assert "yaml: line 2: " in rejection_message(b"a: b\nc: d: e\n", "application/yaml")
 
 
-def test_infinity_in_yaml_has_no_json() -> None:
-    assert "unsupported value" in refusal(b"a: .inf", "application/yaml")
+def test_yaml_infinity_is_rejected() -> None:
+    assert "unsupported value" in rejection_message(b"a: .inf", "application/yaml")
 
 
-def test_random_bytes_are_a_bad_request_and_nothing_else() -> None:
+def test_random_bytes_raise_only_bad_request() -> None:
     dice = random.Random(7)
     for _ in range(300):
         data = dice.randbytes(dice.randrange(60))
@@ -243,9 +243,9 @@ AMBIGUOUS = st.sampled_from(["y", "N", "1e3", "0o14", "1_0", "0X1f", "+.5", "<<"
 
 
 @given(JSON_VALUES | st.dictionaries(AMBIGUOUS, AMBIGUOUS | st.text("01e.+-_xon \n\t#:", max_size=5)))
-def test_yaml_that_is_written_is_read_as_the_same(value: object) -> None:
+def test_yaml_dump_round_trips(value: object) -> None:
     assert yaml_document.load(yaml_document.dump(value).encode(), 100) == (value, [])
 
 
-def test_yaml_has_texts_of_several_lines_as_blocks() -> None:
+def test_yaml_dump_uses_blocks_for_multiline_strings() -> None:
     assert yaml_document.dump({"b": "one\ntwo\n", "a": "y"}) == 'a: "y"\nb: |\n  one\n  two\n'

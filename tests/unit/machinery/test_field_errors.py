@@ -24,7 +24,7 @@ from cluster.machinery.field_errors import FieldError
         (field_errors.internal("a", "broken"), "a: Internal error: broken"),
     ],
 )
-def test_each_fault_has_its_words(error: FieldError, text: str) -> None:
+def test_error_messages(error: FieldError, text: str) -> None:
     assert str(error) == text
 
 

@@ -6,14 +6,14 @@ from cluster.machinery.field_selectors import FieldSelector
 from cluster.machinery.status_errors import BadRequest
 
 
-def test_terms_must_all_hold() -> None:
+def test_all_terms_must_match() -> None:
     selector = FieldSelector.parse("status.phase=Running,spec.nodeName!=n1")
 
     assert selector.matches({"status.phase": "Running", "spec.nodeName": "n2"})
     assert not selector.matches({"status.phase": "Running", "spec.nodeName": "n1"})
 
 
-def test_missing_field_is_the_empty_text() -> None:
+def test_missing_field_is_empty_string() -> None:
     assert FieldSelector.parse("spec.nodeName=").matches({})
 
 

@@ -1,4 +1,4 @@
-"""Whatever a client sends, the answer is an object or an API error, never an exception of ours."""
+"""Any client input produces an object or an API error, never an unhandled exception."""
 
 import random
 from typing import Any

@@ -1,4 +1,4 @@
-"""JSON patch and JSON merge patch, with the jsonpatch package as second opinion."""
+"""JSON patch and JSON merge patch, compared with the jsonpatch package."""
 
 import copy
 from typing import Any
@@ -32,7 +32,7 @@ OPERATIONS = st.fixed_dictionaries(
 
 @settings(max_examples=400)
 @given(OBJECTS, st.lists(OPERATIONS, max_size=3))
-def test_patch_does_what_the_reference_does(doc: dict[str, Any], ops: list[dict[str, Any]]) -> None:
+def test_patch_matches_reference_implementation(doc: dict[str, Any], ops: list[dict[str, Any]]) -> None:
     before = copy.deepcopy(doc)
     try:
         expected = jsonpatch.apply_patch(doc, ops)
@@ -47,7 +47,7 @@ def test_patch_does_what_the_reference_does(doc: dict[str, Any], ops: list[dict[
     if expected is not None and found is not None:
         assert found == expected
     elif expected is not None:
-        # Where we refuse and the reference does not: it lets a move or copy into its own child pass, and types mix.
+        # The reference is more lenient: it allows a move or copy into its own child, and mixes types.
         assert any(op["op"] in ("move", "test", "copy") or "-" in op["path"] for op in ops)
     elif found is not None:
         assert any(op["op"] in ("test", "move") for op in ops)
@@ -69,7 +69,7 @@ def test_operations(ops: list[dict[str, Any]], expected: dict[str, Any]) -> None
     assert json_patch.apply({"l": [1, 2], "m": {"k": "v"}}, ops) == expected
 
 
-def test_a_replaced_key_may_be_missing_unless_the_rfc_is_wanted():
+def test_replace_allows_missing_key_unless_strict():
     operations = [{"op": "replace", "path": "/gone", "value": 1}]
 
     assert json_patch.apply({}, operations) == {"gone": 1}
@@ -95,7 +95,7 @@ def test_a_replaced_key_may_be_missing_unless_the_rfc_is_wanted():
         {"op": "move", "path": "/a"},
     ],
 )
-def test_what_does_not_apply_is_unprocessable_without_telling_why(operation: dict[str, Any]) -> None:
+def test_inapplicable_operation_is_422_without_details(operation: dict[str, Any]) -> None:
     with pytest.raises(Invalid) as refused:
         json_patch.apply({"a": 1, "l": []}, [operation])
 
@@ -103,7 +103,7 @@ def test_what_does_not_apply_is_unprocessable_without_telling_why(operation: dic
     assert refused.value.status["details"] == {}
 
 
-def test_patch_that_is_no_list_is_refused() -> None:
+def test_non_list_patch_is_rejected() -> None:
     with pytest.raises(BadRequest) as refused:
         json_patch.apply({}, {"not": "a list"})
 
@@ -117,7 +117,7 @@ def test_too_many_operations_are_too_large() -> None:
         json_patch.apply({}, [{"op": "test", "path": "/a"}] * 10_001)
 
 
-def test_copies_do_not_multiply_without_end() -> None:
+def test_copy_operations_are_size_limited() -> None:
     ops = [{"op": "copy", "from": "/a", "path": f"/a/{n}"} for n in range(40)]
 
     with pytest.raises(Invalid):
@@ -150,7 +150,7 @@ def test_merge_patch_must_be_a_map(patch: object) -> None:
         merge_patch.apply({}, patch)
 
 
-def test_patches_cannot_nest_an_object_without_end() -> None:
+def test_patched_object_depth_is_limited() -> None:
     doc: dict[str, Any] = {}
     nested: dict[str, Any] = {}
     for _ in range(90):

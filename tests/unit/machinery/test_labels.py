@@ -31,7 +31,7 @@ WORD = st.text(string.ascii_lowercase + string.digits, min_size=1, max_size=4)
         ("example.com/a=b,!c", {"example.com/a": "b"}, {"example.com/a": "b", "c": "d"}),
     ],
 )
-def test_selector_matches_what_it_says(text: str, matching: dict[str, str], other: dict[str, str]) -> None:
+def test_selector_matching(text: str, matching: dict[str, str], other: dict[str, str]) -> None:
     selector = Selector.parse(text)
 
     assert selector.matches(matching)
@@ -60,7 +60,7 @@ def test_two_values_for_one_label_match_nothing() -> None:
         ),
     ],
 )
-def test_faulty_selector_is_refused_in_upstreams_words(text: str, message: str) -> None:
+def test_invalid_selector_has_upstream_message(text: str, message: str) -> None:
     with pytest.raises(BadRequest) as refused:
         Selector.parse(text)
 
@@ -75,7 +75,7 @@ def test_equality_selector_is_the_subset_relation(wanted: dict[str, str], labels
 
 
 @given(st.text(alphabet="ab=!,()<> \tin", max_size=20))
-def test_any_text_is_a_selector_or_a_bad_request(text: str) -> None:
+def test_any_string_parses_or_raises_bad_request(text: str) -> None:
     try:
         selector = Selector.parse(text)
     except BadRequest:
@@ -100,12 +100,12 @@ def test_label_selector_object_combines_labels_and_expressions() -> None:
     assert not selector.matches({"b": "1"})
 
 
-def test_label_selector_with_an_odd_operator_is_refused() -> None:
+def test_label_selector_with_unknown_operator_is_rejected() -> None:
     with pytest.raises(ValueError, match='"Odd" is not a valid label selector operator'):
         selector_of({"matchExpressions": [{"key": "a", "operator": "Odd"}]})
 
 
-def test_label_faults_name_the_wrong_key_and_value() -> None:
+def test_label_errors_name_invalid_key_and_value() -> None:
     faults = labels.validate_labels({"bad key!": "v", "k": "v" * 64}, "metadata.labels")
 
     assert [fault.message.split(":")[0] for fault in faults] == ["Invalid value", "Invalid value"]
@@ -121,7 +121,7 @@ def test_expression_without_values_is_a_required_value() -> None:
     )
 
 
-def test_annotations_are_limited_altogether() -> None:
+def test_annotations_have_total_size_limit() -> None:
     faults = labels.validate_annotations({"a": "x" * (256 * 1024)}, "metadata.annotations")
 
     assert [fault.reason for fault in faults] == ["FieldValueTooLong"]

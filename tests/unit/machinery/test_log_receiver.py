@@ -17,7 +17,7 @@ from cluster.machinery.log_receiver import ReceiverError, read_receiver
         ("http://collector/in?source=prod", "http", "http", (("collector", 80),), "in?source=prod"),
     ],
 )
-def test_an_address_names_kind_way_and_place(
+def test_url_specifies_type_transport_servers_and_path(
     address: str, kind: str, way: str, servers: tuple[tuple[str, int], ...], path: str
 ) -> None:
     found = read_receiver(address)
@@ -39,6 +39,6 @@ def test_an_address_names_kind_way_and_place(
         ("opensearch://s/index?pipeline=x", "nothing after a question mark"),
     ],
 )
-def test_others_are_refused_with_their_reason(address: str, said: str) -> None:
+def test_invalid_url_is_rejected_with_reason(address: str, said: str) -> None:
     with pytest.raises(ReceiverError, match=said):
         read_receiver(address)

@@ -1,4 +1,4 @@
-"""Field ownership and server-side apply: a scenario a file, and the rules around them."""
+"""Field ownership and server-side apply, from scenario files and targeted tests."""
 
 import copy
 import pathlib
@@ -74,7 +74,7 @@ def test_creator_owns_what_it_wrote_and_nothing_the_server_adds() -> None:
     ]
 
 
-def test_structs_of_gos_zero_value_are_no_ones_work() -> None:
+def test_zero_value_structs_are_not_owned() -> None:
     template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
     deployment = {"spec": {"template": copy.deepcopy(template)}, "metadata": {}}
     controller = {"spec": {"template": template}, "metadata": {}}
@@ -99,7 +99,7 @@ def test_update_that_changes_nothing_changes_no_entry() -> None:
     assert again == live
 
 
-def test_last_owner_of_nothing_disappears() -> None:
+def test_manager_without_fields_is_removed() -> None:
     live = config_map(k="v")
     managed_fields.on_update(CONFIG_MAPS, None, live, "a", NOW)
     emptied = copy.deepcopy(live)
@@ -128,7 +128,7 @@ def test_client_may_reset_ownership(reset: list[Any]) -> None:
 
 
 @pytest.mark.parametrize("garbage", [None, [{"operation": "Odd"}], "text", [{"operation": "Update", "fieldsV1": 5}]])
-def test_client_that_forgets_or_breaks_ownership_does_not_change_it(garbage: Any) -> None:
+def test_missing_or_invalid_managed_fields_keep_ownership(garbage: Any) -> None:
     live = config_map(k="v")
     managed_fields.on_update(CONFIG_MAPS, None, live, "a", NOW)
     changed = copy.deepcopy(live)
@@ -138,7 +138,7 @@ def test_client_that_forgets_or_breaks_ownership_does_not_change_it(garbage: Any
     assert owners(changed) == {"a": [".data", ".data.k"]}
 
 
-def test_status_belongs_to_the_status_door_only() -> None:
+def test_status_is_owned_only_through_status_subresource() -> None:
     live: dict[str, Any] = {"metadata": {"name": "p", "uid": "u"}, "spec": {"nodeName": "n"}, "status": {}}
     managed_fields.on_update(resources.PODS, None, live, "a", NOW)
     by_front, by_status = copy.deepcopy(live), copy.deepcopy(live)
@@ -176,7 +176,7 @@ def test_old_updaters_become_one_entry() -> None:
         ({"apiVersion": "v2"}, "invalid object type: v2, Kind=ConfigMap"),
     ],
 )
-def test_configuration_for_something_else_is_refused(applied: dict[str, Any], why: str) -> None:
+def test_configuration_of_other_kind_is_rejected(applied: dict[str, Any], why: str) -> None:
     with pytest.raises(BadRequest, match=why):
         managed_fields.apply(CONFIG_MAPS, None, {**config_map(), **applied}, "a", False, NOW)
 
@@ -206,7 +206,7 @@ def test_configuration_that_does_not_fit_the_schema_is_refused(spec: dict[str, A
 
 
 @pytest.mark.parametrize("metadata", ["x", 1, [], True])
-def test_metadata_that_is_no_map_is_refused(metadata: Any) -> None:
+def test_non_map_metadata_is_rejected(metadata: Any) -> None:
     with pytest.raises(ApiError, match=r"\.metadata: expected map"):
         managed_fields.apply(CONFIG_MAPS, None, config_map() | {"metadata": metadata}, "a", True, NOW)
 
@@ -252,7 +252,7 @@ def test_field_sets_are_sets(left: dict[str, Any], right: dict[str, Any]) -> Non
     st.dictionaries(st.sampled_from("abc"), st.sampled_from(["1", "2"])),
     st.dictionaries(st.sampled_from("abc"), st.sampled_from(["1", "2"])),
 )
-def test_forced_apply_always_wins_and_takes_back_only_its_own(
+def test_forced_apply_wins_and_prunes_only_own_fields(
     first: dict[str, str], theirs: dict[str, str], second: dict[str, str]
 ) -> None:
     def applied(data: dict[str, str]) -> dict[str, Any]:
@@ -266,14 +266,14 @@ def test_forced_apply_always_wins_and_takes_back_only_its_own(
 
 
 @given(st.text(max_size=6))
-def test_items_have_the_key_that_json_gives_them(name: str) -> None:
+def test_item_key_fast_path_matches_json_encoding(name: str) -> None:
     containers = resources.PODS.shape.child("spec").child("containers")
     item = {"name": name}
 
     assert field_sets.items_by_key(containers, [item]) == {field_sets.item_key(containers, item): item}
 
 
-def test_nobody_owns_an_object_whose_items_have_no_key() -> None:
+def test_object_with_unkeyed_items_has_no_owners() -> None:
     account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "s"}, "secrets": [{"name": "a"}]}
     live = copy.deepcopy(account)
     managed_fields.on_update(resources.SERVICE_ACCOUNTS, None, live, "a", NOW)
@@ -293,7 +293,7 @@ def test_nobody_owns_an_object_whose_items_have_no_key() -> None:
     )
 
 
-def test_drivers_apply_devices_without_the_key_that_few_have() -> None:
+def test_device_status_can_be_applied_without_optional_key() -> None:
     claims = resources.named("resourceclaims.resource.k8s.io")
     kind = {"apiVersion": claims.api_version, "kind": claims.kind, "metadata": {"name": "c"}}
     device = {"driver": "a.example.com", "pool": "p", "device": "d"}
@@ -303,7 +303,7 @@ def test_drivers_apply_devices_without_the_key_that_few_have() -> None:
     assert live["status"]["devices"] == [device]
 
 
-def test_who_applies_a_scale_meets_owners_of_a_scale() -> None:
+def test_scale_apply_conflicts_are_reported_as_scale_fields() -> None:
     live = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d"}, "spec": {"replicas": 1}}
     managed_fields.on_update(resources.DEPLOYMENTS, None, live, "helm", NOW)
 
@@ -319,7 +319,7 @@ def test_who_applies_a_scale_meets_owners_of_a_scale() -> None:
         )
 
 
-def test_kubectls_apply_keeps_its_note_of_the_last_configuration() -> None:
+def test_kubectl_apply_updates_last_applied_annotation() -> None:
     note = managed_fields.CLIENT_SIDE_APPLY
     live = config_map(k="1")
     live["metadata"]["annotations"] = {note: "{}", "other": "x"}

@@ -1,4 +1,4 @@
-"""Manifests as people write them, and what is said of those that cannot be applied."""
+"""Manifest parsing and its error messages."""
 
 import pytest
 
@@ -43,6 +43,6 @@ items:
         ("\x00", "zero byte"),
     ],
 )
-def test_what_cannot_be_applied_is_refused_with_its_reason(text: str, said: str) -> None:
+def test_invalid_manifest_is_rejected_with_reason(text: str, said: str) -> None:
     with pytest.raises(ManifestError, match=said):
         read_manifests(text.encode())

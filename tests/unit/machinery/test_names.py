@@ -1,4 +1,4 @@
-"""Names, and the times next to them."""
+"""Name validation and timestamps."""
 
 import datetime
 
@@ -8,20 +8,20 @@ from cluster.machinery import names, timestamps
 
 
 @pytest.mark.parametrize("name", ["a", "a-b", "0", "a" * 63])
-def test_good_labels_have_no_fault(name: str) -> None:
+def test_valid_labels_have_no_error(name: str) -> None:
     assert names.dns_label(name) == []
 
 
 @pytest.mark.parametrize("name", ["", "-a", "a-", "A", "a_b", "a" * 64])
-def test_bad_labels_have_one(name: str) -> None:
+def test_invalid_labels_have_one_error(name: str) -> None:
     assert len(names.dns_label(name)) == 1
 
 
-def test_dot_in_a_label_is_called_by_name() -> None:
+def test_dot_in_label_has_specific_message() -> None:
     assert names.dns_label("a.b") == ["must not contain dots"]
 
 
-def test_subdomain_fault_has_upstreams_text() -> None:
+def test_subdomain_error_matches_upstream() -> None:
     assert names.dns_subdomain("example.com/p") == [
         "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start "
         "and end with an alphanumeric character (e.g. 'example.com', regex used for validation is "
@@ -56,7 +56,7 @@ def test_path_segments_may_be_anything_that_fits_a_path() -> None:
     assert names.path_segment("a/b%") == ["may not contain '/'", "may not contain '%'"]
 
 
-def test_times_are_utc_and_whole_seconds() -> None:
+def test_times_are_utc_with_second_precision() -> None:
     parsed = timestamps.parse_time("2026-01-02T03:04:05.678+01:00")
 
     assert timestamps.format_time(parsed) == "2026-01-02T02:04:05Z"
@@ -73,7 +73,7 @@ def test_times_are_utc_and_whole_seconds() -> None:
         ("2026-02-30T00:00:00Z", "day out of range"),
     ],
 )
-def test_wrong_time_says_where(text: str, why: str) -> None:
+def test_invalid_time_error_shows_position(text: str, why: str) -> None:
     with pytest.raises(ValueError, match="parsing time") as refused:
         timestamps.parse_time(text)
 

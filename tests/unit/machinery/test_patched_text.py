@@ -1,4 +1,4 @@
-"""How an object is printed that a patch has made invalid."""
+"""Key order in the error message for an object that a patch made invalid."""
 
 from cluster.api import resources
 from cluster.machinery.patches import patched_text

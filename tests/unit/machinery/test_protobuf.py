@@ -1,4 +1,4 @@
-"""Protobuf bodies mean the same as the JSON that their senders could have sent."""
+"""Protobuf bodies decode to the same objects as their JSON equivalents."""
 
 import pathlib
 import random
@@ -56,14 +56,14 @@ POD = {
 
 
 @pytest.mark.parametrize("case", BODIES, ids=[case["command"] for case in BODIES])
-def test_what_kubectl_sends_is_understood(case: dict[str, Any]) -> None:
+def test_kubectl_bodies_are_decoded(case: dict[str, Any]) -> None:
     decoded = decode_body(bytes.fromhex(case["body"]), PROTOBUF)
 
     assert decoded.obj == case["object"]
 
 
 @pytest.mark.parametrize("case", BODIES, ids=[case["command"] for case in BODIES])
-def test_what_kubectl_sends_fits_its_kind(case: dict[str, Any]) -> None:
+def test_kubectl_bodies_match_their_schema(case: dict[str, Any]) -> None:
     obj = decode_body(bytes.fromhex(case["body"]), PROTOBUF).obj
 
     assert schema.schemas().normalize(TypeMeta(obj["apiVersion"], obj["kind"]), obj) == []
@@ -75,7 +75,7 @@ class TypeMeta:
         self.kind = kind
 
 
-def test_pointers_keep_their_zero_and_others_do_not_invent_one() -> None:
+def test_zero_values_are_kept_only_for_pointers() -> None:
     decoded = protobuf.decode_envelope(encoder.envelope(POD))
 
     assert schema.schemas().normalize(PODS, decoded) == []
@@ -149,7 +149,7 @@ def test_broken_body_is_a_bad_request(body: bytes, why: str) -> None:
     assert why in refused.value.message
 
 
-def test_flipped_bits_never_do_worse_than_a_bad_request() -> None:
+def test_flipped_bits_raise_only_bad_request() -> None:
     dice = random.Random(3)
     body = encoder.envelope(POD)
     for _ in range(1500):
@@ -176,7 +176,7 @@ def _nested_not(depth: int) -> bytes:
     return content
 
 
-def test_random_objects_of_the_table_survive_the_way_there_and_back() -> None:
+def test_random_messages_round_trip() -> None:
     dice = random.Random(11)
     for message in ("core.v1.PodSpec", "apps.v1.DeploymentSpec", "core.v1.NodeStatus", "rbac.v1.ClusterRole"):
         shape = schema.schemas().type_shape(message)
@@ -221,7 +221,7 @@ def _maker(dice: random.Random, kind: str, depth: int) -> Any:
 
 
 def _without_zeros(message: str, obj: dict[str, Any]) -> dict[str, Any]:
-    """What Go would write in JSON, and structs, which it writes always."""
+    """Return the object as Go would serialize it to JSON: without zero scalars, but with all structs."""
     found: dict[str, Any] = {}
     for name, field in messages.flattened(message).items():
         is_struct = messages.is_known(field.type) and field.type not in ("Quantity", "IntOrString", "meta.v1.Time")

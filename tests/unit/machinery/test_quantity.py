@@ -1,4 +1,4 @@
-"""Quantities are exact and have one canonical text."""
+"""Quantities are exact and have one canonical form."""
 
 from decimal import Decimal
 
@@ -45,7 +45,7 @@ def test_malformed_quantity_is_refused(text: str) -> None:
 
 
 @given(st.integers(-(10**12), 10**12), st.integers(0, 999), st.sampled_from(SUFFIXES))
-def test_canonical_text_means_the_same_amount(whole: int, fraction: int, suffix: str) -> None:
+def test_canonical_form_preserves_amount(whole: int, fraction: int, suffix: str) -> None:
     parsed = Quantity.parse(f"{whole}.{fraction:03d}{suffix}")
 
     assert Quantity.parse(str(parsed)) == parsed
@@ -53,7 +53,7 @@ def test_canonical_text_means_the_same_amount(whole: int, fraction: int, suffix:
 
 
 @given(st.integers(0, 10**9), st.integers(0, 10**9))
-def test_arithmetic_is_that_of_the_amounts(left: int, right: int) -> None:
+def test_arithmetic_is_exact(left: int, right: int) -> None:
     a, b = Quantity.parse(f"{left}m"), Quantity.parse(f"{right}m")
 
     assert (a + b).milli == left + right
@@ -65,7 +65,7 @@ def test_sum_keeps_the_form_of_the_left_side() -> None:
     assert str(Quantity.parse("0") + Quantity.parse("512Mi") + Quantity.parse("512Mi")) == "1Gi"
 
 
-def test_whole_units_are_rounded_up() -> None:
+def test_value_and_milli_are_rounded_up() -> None:
     assert Quantity.parse("1.2").value == 2
     assert Quantity.parse("1001u").milli == 2
 

@@ -1,4 +1,4 @@
-"""Who scales owns the replicas."""
+"""Field ownership through the scale subresource."""
 
 from typing import Any
 
@@ -19,7 +19,7 @@ def entry(manager: str, fields: dict[str, Any], **more: str) -> dict[str, Any]:
 PARENT = [entry("a", {"f:spec": {"f:paused": {}, "f:replicas": {}}}, time=NOW), entry("b", {"f:spec": {"f:x": {}}})]
 
 
-def test_scale_shows_only_who_owns_the_replicas() -> None:
+def test_scale_shows_only_owners_of_replicas() -> None:
     (owner,) = scale_ownership.to_scale(PARENT)
 
     assert (owner["manager"], owner["apiVersion"]) == ("a", "autoscaling/v1")
@@ -44,7 +44,7 @@ def test_forced_apply_of_a_scale_takes_the_replicas_from_the_parents_owner() -> 
     assert (taken["subresource"], taken["apiVersion"], "time" in taken) == ("scale", "apps/v1", False)
 
 
-def test_owner_that_scales_to_the_same_keeps_its_entry() -> None:
+def test_unchanged_scale_keeps_parent_entries() -> None:
     assert scale_ownership.to_parent(PARENT, scale_ownership.to_scale(PARENT), "apps/v1") == sorted(
         PARENT, key=lambda e: (e.get("time", ""), e["manager"])
     )

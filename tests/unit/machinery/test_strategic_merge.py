@@ -1,4 +1,4 @@
-"""Strategic merge patches, a scenario a file."""
+"""Strategic merge patches, with one scenario per file."""
 
 import copy
 import pathlib
@@ -28,7 +28,7 @@ def test_strategic_merge(path: pathlib.Path) -> None:
 
 
 @pytest.mark.parametrize("patch", [[], "x", None, 1])
-def test_patch_that_is_no_map_is_refused(patch: object) -> None:
+def test_non_map_patch_is_rejected(patch: object) -> None:
     with pytest.raises(BadRequest, match=r"into Go value of type map\[string\]interface {}"):
         strategic_merge.apply(resources.PODS, {}, patch)
 

@@ -1,4 +1,4 @@
-"""Tolerations and taints as a table, after the API reference of PodSpec.tolerations."""
+"""Toleration matching, based on the API reference for PodSpec.tolerations."""
 
 import pytest
 
@@ -20,7 +20,7 @@ TAINT = {"key": "k", "value": "v", "effect": "NoSchedule"}
         ({"key": "k", "value": "v", "operator": "In"}, False),
     ],
 )
-def test_a_toleration_covers_what_it_names(toleration: dict[str, str], covers: bool) -> None:
+def test_toleration_matches_taint(toleration: dict[str, str], covers: bool) -> None:
     assert tolerates(toleration, TAINT) is covers
 
 
@@ -28,7 +28,7 @@ def test_an_absent_value_equals_the_empty_one() -> None:
     assert tolerates({"key": "k"}, {"key": "k", "effect": "NoExecute"})
 
 
-def test_only_taints_of_the_asked_effects_count() -> None:
+def test_only_taints_with_given_effects_count() -> None:
     other = {"key": "x", "effect": "PreferNoSchedule"}
     assert first_untolerated([], [other, TAINT], ("NoSchedule", "NoExecute")) is TAINT
     assert first_untolerated([{"key": "k", "operator": "Exists"}], [other, TAINT], ("NoSchedule",)) is None

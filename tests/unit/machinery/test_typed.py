@@ -1,4 +1,4 @@
-"""Bodies become what Go would hold: wrong types refused in Go's words, the rest canonical."""
+"""Normalization of request bodies: wrong types are rejected with Go's messages, and values are canonicalized."""
 
 import copy
 from typing import Any
@@ -17,7 +17,7 @@ def pod(**spec: Any) -> dict[str, Any]:
     return {"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c"}], **spec}}
 
 
-def refusal(resource: Resource, obj: dict[str, Any]) -> str:
+def rejection_message(resource: Resource, obj: dict[str, Any]) -> str:
     with pytest.raises(BadRequest) as refused:
         schemas().normalize(resource, obj)
     return refused.value.message
@@ -55,42 +55,44 @@ def refusal(resource: Resource, obj: dict[str, Any]) -> str:
         ({"overhead": {"cpu": True}}, "quantities must match the regular expression"),
     ],
 )
-def test_wrong_type_is_told_as_go_tells_it(spec: dict[str, Any], why: str) -> None:
-    message = refusal(resources.PODS, pod(**spec))
+def test_wrong_type_has_go_message(spec: dict[str, Any], why: str) -> None:
+    message = rejection_message(resources.PODS, pod(**spec))
 
     assert message.startswith('Pod in version "v1" cannot be handled as a Pod: ')
     assert why in message
 
 
 def test_wrong_metadata_names_the_metadata_type() -> None:
-    assert refusal(resources.CONFIG_MAPS, {"metadata": {"name": True}}).endswith(
+    assert rejection_message(resources.CONFIG_MAPS, {"metadata": {"name": True}}).endswith(
         "json: cannot unmarshal bool into Go struct field ObjectMeta.metadata.name of type string"
     )
 
 
 @pytest.mark.parametrize(("data", "byte"), [("v", 0), ("a===", 1), ("YWJj!A==", 4), ("YWJjZA", 4), ("YQ=a", 3)])
 def test_wrong_base64_names_its_byte(data: str, byte: int) -> None:
-    message = refusal(resources.SECRETS, {"metadata": {"name": "s"}, "data": {"k": data}})
+    message = rejection_message(resources.SECRETS, {"metadata": {"name": "s"}, "data": {"k": data}})
 
     assert message.endswith(f"illegal base64 data at input byte {byte}")
 
 
 def test_wrong_time_is_refused() -> None:
-    assert 'parsing time "yesterday"' in refusal(resources.PODS, pod() | {"status": {"startTime": "yesterday"}})
+    assert 'parsing time "yesterday"' in rejection_message(
+        resources.PODS, pod() | {"status": {"startTime": "yesterday"}}
+    )
 
 
 def test_kind_of_another_resource_is_refused_after_it_was_read() -> None:
-    assert refusal(resources.CONFIG_MAPS, {"apiVersion": "v1", "kind": "Secret", "data": {"k": "v"}}) == (
+    assert rejection_message(resources.CONFIG_MAPS, {"apiVersion": "v1", "kind": "Secret", "data": {"k": "v"}}) == (
         'Secret in version "v1" cannot be handled as a ConfigMap: illegal base64 data at input byte 0'
     )
-    assert refusal(resources.CONFIG_MAPS, {"apiVersion": "v1", "kind": "Secret"}) == (
+    assert rejection_message(resources.CONFIG_MAPS, {"apiVersion": "v1", "kind": "Secret"}) == (
         'Secret in version "v1" cannot be handled as a ConfigMap: converting (v1.Secret) to (core.ConfigMap): '
         "unknown conversion"
     )
 
 
 def test_unknown_version_is_refused() -> None:
-    assert refusal(resources.CONFIG_MAPS, {"apiVersion": "v2", "kind": "ConfigMap"}) == (
+    assert rejection_message(resources.CONFIG_MAPS, {"apiVersion": "v2", "kind": "ConfigMap"}) == (
         'ConfigMap in version "v2" cannot be handled as a ConfigMap: no kind "ConfigMap" is registered for '
         'version "v2" in scheme "pkg/api/legacyscheme/scheme.go:30"'
     )
@@ -100,12 +102,12 @@ def test_other_version_of_the_same_kind_is_refused() -> None:
     scaler = resources.by_path("autoscaling", "v2", "horizontalpodautoscalers")
     assert scaler is not None
 
-    assert refusal(scaler, {"apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler"}) == (
+    assert rejection_message(scaler, {"apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler"}) == (
         "the API version in the data (autoscaling/v1) does not match the expected API version (autoscaling/v2)"
     )
 
 
-def test_cause_is_kept_apart_for_patches() -> None:
+def test_cause_is_available_separately_for_patches() -> None:
     with pytest.raises(Undecodable) as refused:
         schemas().normalize(resources.PODS, pod(hostNetwork="yes"))
 
@@ -159,7 +161,7 @@ def test_structs_are_written_even_when_empty() -> None:
     assert obj["spec"]["template"]["spec"]["containers"][0]["resources"] == {}
 
 
-def test_texts_become_canonical() -> None:
+def test_quantities_and_times_are_canonicalized() -> None:
     obj = pod(containers=[{"name": "c", "resources": {"limits": {"cpu": 0.5, "memory": "1024Mi"}}}])
     obj["metadata"]["creationTimestamp"] = "2026-01-02T03:04:05.9+01:00"
     schemas().normalize(resources.PODS, obj)
@@ -197,7 +199,7 @@ JSON = st.recursive(
 
 
 @given(st.sampled_from(resources.ALL), st.dictionaries(st.sampled_from(["spec", "metadata", "status", "data"]), JSON))
-def test_any_body_is_normalized_once_for_all_or_refused(resource: Resource, obj: dict[str, Any]) -> None:
+def test_normalization_is_idempotent_or_rejects(resource: Resource, obj: dict[str, Any]) -> None:
     try:
         schemas().normalize(resource, obj)
     except BadRequest:
@@ -259,7 +261,7 @@ def test_custom_resource_keeps_wrong_types_for_validation_and_drops_unknown_fiel
     assert not schemas().is_known("g.example.com/v1", "Ship")
 
 
-def test_what_was_given_empty_can_be_put_back() -> None:
+def test_explicitly_empty_values_can_be_restored() -> None:
     empty: list[GivenEmpty] = []
     obj = pod(volumes=[], tolerations=None, containers=[{"name": "c", "ports": [], "resources": {"limits": {}}}])
     role: dict[str, Any] = {"metadata": {"name": "r"}, "rules": []}
@@ -277,7 +279,7 @@ def test_what_was_given_empty_can_be_put_back() -> None:
     assert empty == [GivenEmpty(("rules",), [], written=True)]
 
 
-def test_what_has_come_in_its_place_stays() -> None:
+def test_restoring_empty_values_keeps_newer_values() -> None:
     obj: dict[str, Any] = {"a": {"b": [1]}, "list": []}
 
     put_back(obj, [GivenEmpty(("a", "b"), [], False), GivenEmpty(("list", 3, "c"), {}, False)])
@@ -285,9 +287,9 @@ def test_what_has_come_in_its_place_stays() -> None:
     assert obj == {"a": {"b": [1]}, "list": []}
 
 
-def test_a_fraction_is_no_number_of_pods() -> None:
+def test_fractional_int_or_string_is_rejected() -> None:
     budget = {"metadata": {"name": "b"}, "spec": {"maxUnavailable": 1.5}}
 
-    assert refusal(resources.named("poddisruptionbudgets.policy"), budget).endswith(
+    assert rejection_message(resources.named("poddisruptionbudgets.policy"), budget).endswith(
         "cannot unmarshal number 1.5 into Go struct field PodDisruptionBudgetSpec.spec.maxUnavailable of type int32"
     )

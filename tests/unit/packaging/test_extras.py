@@ -1,4 +1,4 @@
-"""What a base installation lacks is told in one line, and the builds' requirements agree with the developers'."""
+"""Missing extras are reported in one line, and the build requirements match the development requirements."""
 
 import importlib.metadata
 import pathlib
@@ -24,22 +24,22 @@ def test_packages_of_an_extra_that_are_not_installed_are_named(monkeypatch: pyte
         extras.require_extra("operator", "provision")
 
 
-def test_without_an_installation_nothing_is_asked_for() -> None:
-    """As hosts have it: our packages in a folder, without their metadata."""
+def test_no_extras_are_required_without_package_metadata() -> None:
+    """As on hosts, where Hanse's packages are in a directory without metadata."""
     script = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from cluster.cli_support.extras import *; print(missing_packages('dev'))"
     done = subprocess.run([sys.executable, "-IS", "-c", script], capture_output=True, text=True, check=True)
     assert done.stdout == "[]\n"
 
 
 @pytest.mark.parametrize("program", ["provision", "federate"])
-def test_programs_import_nothing_of_an_extra_before_they_ask_for_it(program: str) -> None:
+def test_programs_check_for_extra_before_importing_it(program: str) -> None:
     module = PROJECT["project"]["scripts"][program].partition(":")[0]
     script = f"import sys, {module}; print([name for name in ('click', 'rich', 'yaml') if name in sys.modules])"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True, cwd=ROOT)
     assert done.stdout == "[]\n"
 
 
-def test_what_builds_need_is_what_developers_have() -> None:
+def test_build_requirements_are_in_dev_requirements() -> None:
     assert set(PROJECT["build-system"]["requires"]) <= {
         *PROJECT["project"]["dependencies"],
         *PROJECT["project"]["optional-dependencies"]["dev"],

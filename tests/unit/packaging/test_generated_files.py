@@ -1,4 +1,4 @@
-"""Source that was copied instead of installed is told as such, by who needs what a build makes."""
+"""Running from a copied source tree without generated files produces a clear error."""
 
 import pathlib
 import shutil
@@ -16,23 +16,23 @@ ROOT = pathlib.Path(__file__).parents[3]
 
 @pytest.fixture
 def copied(tmp_path: pathlib.Path) -> pathlib.Path:
-    """The package as git has it."""
+    """Copy the package without its generated files."""
     shutil.copytree(ROOT / "cluster", tmp_path / "cluster", ignore=shutil.ignore_patterns("generated", "__pycache__"))
     return tmp_path / "cluster"
 
 
-def test_each_generator_has_made_something() -> None:
+def test_every_generator_has_output() -> None:
     assert missing_generated() == []
 
 
-def test_a_folder_that_holds_only_an_empty_module_counts_as_missing(copied: pathlib.Path) -> None:
+def test_directory_with_only_empty_module_counts_as_missing(copied: pathlib.Path) -> None:
     (copied / "store" / "generated").mkdir()
     (copied / "store" / "generated" / "__init__.py").touch()
 
     assert [folder.parent.name for folder in missing_generated(copied)] == ["api", "printers", "kubelet", "store"]
 
 
-def test_a_control_plane_says_what_is_missing_and_what_to_do(copied: pathlib.Path) -> None:
+def test_control_plane_reports_missing_files_and_fix(copied: pathlib.Path) -> None:
     argv = [sys.executable, "-m", "cluster", "--secure-port=0"]
     done = subprocess.run(argv, cwd=copied.parent, capture_output=True, text=True, timeout=20)
 
@@ -42,7 +42,7 @@ def test_a_control_plane_says_what_is_missing_and_what_to_do(copied: pathlib.Pat
     assert "pip install" in line
 
 
-def test_no_bundle_is_built_without_them(copied: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bundle_is_not_built_without_generated_files(copied: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(build, "_own_packages", lambda: [copied])
 
     with pytest.raises(BundleBuildError, match=r"api/generated is missing.*pip install"):

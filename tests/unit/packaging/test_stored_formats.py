@@ -1,6 +1,6 @@
 """
-What is stored says its format. Files without one are as the first release wrote them; a newer one is refused by the
-name of a version that reads it, and never called damaged.
+State files record their format. A file without one has format 1. A newer file is rejected with the version that can
+read it, and is never reported as corrupt.
 """
 
 import json
@@ -44,7 +44,7 @@ def home(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> ClusterHome
 
 
 def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:
-    """File, relative to $HANSE_HOME -> what reads it again. Each of them is there then."""
+    """Write every state file, and return a reader for each by its path relative to $HANSE_HOME."""
     bundle = Bundle("d" * 16, home.path / "no-archive", 0, "")
     keep_release(home, bundle)
     pending_change.write_pending(home, pending_change.PendingChange("provision x", ("a",), (), (), RECORD))
@@ -67,7 +67,7 @@ def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:
     }
 
 
-def test_every_file_says_its_format_and_who_wrote_it(home: ClusterHome, tmp_path: pathlib.Path) -> None:
+def test_every_file_records_format_and_writer_version(home: ClusterHome, tmp_path: pathlib.Path) -> None:
     files = {*write_all(home), "clusters/dev/joining.json"}
     for name in files:
         text = (tmp_path / name).read_text()
@@ -78,7 +78,7 @@ def test_every_file_says_its_format_and_who_wrote_it(home: ClusterHome, tmp_path
     assert written == files
 
 
-def test_a_newer_format_is_refused_by_the_name_of_who_reads_it(home: ClusterHome, tmp_path: pathlib.Path) -> None:
+def test_newer_format_error_names_required_version(home: ClusterHome, tmp_path: pathlib.Path) -> None:
     for name, read in write_all(home).items():
         path = tmp_path / name
         before = path.read_text()
@@ -91,7 +91,7 @@ def test_a_newer_format_is_refused_by_the_name_of_who_reads_it(home: ClusterHome
         read()
 
 
-def test_a_field_that_only_a_newer_version_knows_is_no_damage(home: ClusterHome) -> None:
+def test_unknown_field_from_newer_version_is_not_corruption(home: ClusterHome) -> None:
     path = home.path / "cluster.json"
     told = json.loads(path.read_text()) | {"colour": "blue"}
 
@@ -104,12 +104,12 @@ def test_a_field_that_only_a_newer_version_knows_is_no_damage(home: ClusterHome)
         home.read_record()
 
 
-def test_without_the_name_of_a_version_the_advice_is_still_right() -> None:
+def test_newer_format_error_without_writer_version() -> None:
     with pytest.raises(NewerFormatError, match="Use the version that wrote it, or a newer one"):
         stored_formats.migrate_to_current(stored_formats.CLUSTER, {"format": 2}, "x")
 
 
-def test_an_older_format_goes_through_each_migration_after_it() -> None:
+def test_older_format_passes_through_all_later_migrations() -> None:
     third = stored_formats.Format("x", (lambda old: {"two": old["one"]}, lambda old: {"three": old["two"]}))
 
     assert stored_formats.migrate_to_current(third, {"one": 1}, "x") == {"three": 1}
@@ -117,7 +117,7 @@ def test_an_older_format_goes_through_each_migration_after_it() -> None:
     assert stored_formats.migrate_to_current(third, stored_formats.marked(third, {"three": 3}), "x") == {"three": 3}
 
 
-def test_lines_have_the_format_of_the_mark_above_them(tmp_path: pathlib.Path) -> None:
+def test_lines_use_format_of_preceding_header(tmp_path: pathlib.Path) -> None:
     second = stored_formats.Format("x", (lambda old: {"two": old["one"]},))
     path = tmp_path / "lines"
     path.write_text('{"one": 1}\n{"one": ')
@@ -128,20 +128,20 @@ def test_lines_have_the_format_of_the_mark_above_them(tmp_path: pathlib.Path) ->
     assert stored_formats.missing_mark(second, path) == ""
 
 
-def test_hosts_called_as_the_marks_are_stay_hosts(home: ClusterHome) -> None:
-    """In the first format their names were the file's own keys."""
+def test_hosts_named_like_version_keys_are_preserved(home: ClusterHome) -> None:
+    """In format 1, host names were the file's top-level keys."""
     (home.path / "laid_down.json").write_text('{"format": ["a", "b"], "hanse": ["c", "d"]}')
     assert read_recorded(home) == {"format": ("a", "b"), "hanse": ("c", "d")}
 
 
-def test_what_is_made_after_a_crash_is_not_lost_in_the_line_that_it_cut_short(home: ClusterHome) -> None:
+def test_entry_appended_after_truncated_line_is_not_lost(home: ClusterHome) -> None:
     home.journal.write_text('{"kind": "bridge", "name": "b0", "before": ""}\n{"kind": "nft_t')
     Journal(home.journal).will_make("machine", "m1")
     assert Journal(home.journal).entries() == [Made("bridge", "b0"), Made("machine", "m1")]
 
 
-def test_a_release_on_a_host_knows_its_version(tmp_path: pathlib.Path) -> None:
-    """Snapshots are labelled there, where no package is installed."""
+def test_version_is_read_from_release_on_host(tmp_path: pathlib.Path) -> None:
+    """Hosts label snapshots with the version, although Hanse is not installed there as a package."""
     package = tmp_path / "site-packages" / "cluster"
     package.mkdir(parents=True)
     shutil.copy(version.__file__, package / "version.py")
@@ -154,7 +154,7 @@ def test_a_release_on_a_host_knows_its_version(tmp_path: pathlib.Path) -> None:
     assert subprocess.run(argv, capture_output=True, text=True, check=True).stdout == "1.2.3\n"
 
 
-def test_records_on_hosts_have_the_format_that_is_asked_for() -> None:
+def test_host_file_records_use_current_format() -> None:
     assert stored_formats.HOST_FILES.number == hanse_files.FORMAT
     assert json.loads(hanse_files.record_bytes(["/a"], {}))["format"] == hanse_files.FORMAT
 

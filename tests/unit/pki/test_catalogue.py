@@ -1,4 +1,4 @@
-"""The table of certificates: what each host gets, and what it says."""
+"""The certificate catalogue: which certificates each host gets, and their content."""
 
 import datetime as dt
 
@@ -31,7 +31,7 @@ def authority() -> Authority:
     return make_authority("kubernetes", now=NOW)
 
 
-def test_every_leaf_names_a_known_authority_and_a_path_of_its_own() -> None:
+def test_every_leaf_has_known_authority_and_unique_path() -> None:
     paths = [entry.path for entry in CERTIFICATES if entry.path] + [a.path for a in AUTHORITIES]
 
     assert {entry.authority for entry in CERTIFICATES} <= {a.name for a in AUTHORITIES}
@@ -42,7 +42,7 @@ def test_a_node_gets_four_certificates_and_no_control_plane_ones() -> None:
     assert {e.name for e in certificates_for(NODE)} == {"kubelet-client", "kubelet-server", "kube-proxy", "cluster-dns"}
 
 
-def test_a_host_of_a_federation_gets_what_its_services_need_and_nothing_of_a_cluster() -> None:
+def test_federation_host_gets_only_federation_certificates() -> None:
     alone = HostFacts("f1", ("192.0.2.31",), is_federation=True)
     own = {"federation-controller-manager", "federation-controller-manager-server", "federation-dns", "api-address"}
     served = {"apiserver", "front-proxy-client"}
@@ -55,7 +55,7 @@ def test_a_host_of_a_federation_gets_what_its_services_need_and_nothing_of_a_clu
     assert not authority_named("etcd-ca").key_hosts(quorum)
 
 
-def test_only_masters_hold_the_key_of_the_cluster_ca_and_nobody_that_of_the_others() -> None:
+def test_only_masters_get_cluster_ca_key_and_no_host_gets_others() -> None:
     assert authority_named("ca").key_hosts(MASTER)
     assert not authority_named("ca").key_hosts(NODE)
     assert not authority_named("etcd-ca").key_hosts(MASTER)
@@ -76,7 +76,7 @@ def test_apiserver_certificate_has_every_name_clients_use() -> None:
 
 
 @pytest.mark.parametrize("entry", CERTIFICATES, ids=lambda e: e.name)
-def test_what_is_issued_says_what_the_table_says(entry, authority) -> None:  # type: ignore[no-untyped-def]
+def test_issued_certificate_matches_catalogue(entry, authority) -> None:  # type: ignore[no-untyped-def]
     wanted = entry.content(MASTER, ClusterFacts())
 
     pair = issue_key_pair(authority, wanted, now=NOW, lifetime=entry.lifetime)
@@ -90,7 +90,7 @@ def test_what_is_issued_says_what_the_table_says(entry, authority) -> None:  # t
     assert "PRIVATE" not in repr(pair)
 
 
-def test_the_kubelet_is_known_by_name_and_group() -> None:
+def test_kubelet_certificate_has_node_name_and_group() -> None:
     content = next(e for e in CERTIFICATES if e.name == "kubelet-client").content(NODE, ClusterFacts())
 
     assert (content.common_name, content.organizations) == ("system:node:n1", ("system:nodes",))
@@ -143,12 +143,12 @@ def test_a_leaf_never_outlives_its_ca() -> None:
         )
 
 
-def test_an_authority_survives_the_disk(authority: Authority) -> None:
+def test_authority_round_trips_through_pem(authority: Authority) -> None:
     assert load_authority(authority.certificate_pem, authority.key_pem).certificate == authority.certificate
     assert "PRIVATE" not in repr(authority)
 
 
-def test_a_ca_with_a_foreign_key_or_no_ca_at_all_is_refused(authority: Authority) -> None:
+def test_mismatched_key_or_non_ca_certificate_is_rejected(authority: Authority) -> None:
     other = make_authority("kubernetes", now=NOW)
     leaf = issue_key_pair(authority, CertificateContent("x"), now=NOW)
 
@@ -160,7 +160,7 @@ def test_a_ca_with_a_foreign_key_or_no_ca_at_all_is_refused(authority: Authority
         load_authority(b"", b"")
 
 
-def test_a_request_comes_back_as_it_was_made(authority: Authority) -> None:
+def test_signing_request_round_trips(authority: Authority) -> None:
     content = CertificateContent("system:node:n1", ("system:nodes",), ("n1",), ("192.0.2.21",))
     key = make_private_key()
 

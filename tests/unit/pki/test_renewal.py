@@ -1,4 +1,4 @@
-"""When a certificate is to be renewed, and how the next one takes its place."""
+"""The certificate renewal schedule and the replacement of key pairs on disk."""
 
 import datetime as dt
 import pathlib
@@ -33,15 +33,15 @@ def put(authority: Authority, stem: pathlib.Path, content: CertificateContent = 
     return pair.certificate_pem
 
 
-def test_the_dates_are_read_as_the_library_reads_them(authority: Authority) -> None:
-    far = make_authority("x" * 60, now=NOW, lifetime=30_000 * DAY)  # ends after 2049, which is written otherwise
+def test_validity_parser_matches_cryptography_library(authority: Authority) -> None:
+    far = make_authority("x" * 60, now=NOW, lifetime=30_000 * DAY)  # dates after 2049 use GeneralizedTime
 
     for pem in (issue_key_pair(authority, CONTENT, now=NOW).certificate_pem, far.certificate_pem):
         assert read_validity(pem) == inspect_certificate(pem).validity
 
 
 @pytest.mark.parametrize("cut", [0, 40, 200, 500])
-def test_what_is_damaged_has_no_dates(authority: Authority, cut: int) -> None:
+def test_corrupt_certificate_raises_value_error(authority: Authority, cut: int) -> None:
     lines = issue_key_pair(authority, CONTENT, now=NOW).certificate_pem.decode().splitlines()
     short = "\n".join([lines[0], "".join(lines[1:-1])[:cut], lines[-1]])
 
@@ -52,7 +52,7 @@ def test_what_is_damaged_has_no_dates(authority: Authority, cut: int) -> None:
 
 
 @pytest.mark.parametrize("serial", [0, 1, 504, 1008, 2**159])
-def test_it_is_renewed_at_about_two_thirds_and_before_the_operator_would(serial: int) -> None:
+def test_renewal_is_at_two_thirds_of_lifetime_and_before_due_time(serial: int) -> None:
     life = Validity(NOW - dt.timedelta(minutes=5), NOW + 90 * DAY, serial)
 
     assert NOW + 54 * DAY <= life.renew_at <= NOW + 59.4 * DAY
@@ -62,15 +62,13 @@ def test_it_is_renewed_at_about_two_thirds_and_before_the_operator_would(serial:
 @pytest.mark.parametrize(
     ("day", "warning"), [(0, 0), (59, 0), (60.5, 0), (61.5, 30), (75, 30), (77, 14), (84, 7), (91, 7)]
 )
-def test_people_are_told_when_it_was_not_renewed(day: float, warning: int) -> None:
+def test_warning_thresholds_for_unrenewed_certificate(day: float, warning: int) -> None:
     life = Validity(NOW - dt.timedelta(minutes=5), NOW + 90 * DAY, 1)
 
     assert life.warning(NOW + day * DAY) == warning
 
 
-def test_the_next_pair_takes_the_place_of_the_one_that_it_follows_and_of_no_other(
-    authority: Authority, tmp_path: pathlib.Path
-) -> None:
+def test_install_replaces_only_the_expected_certificate(authority: Authority, tmp_path: pathlib.Path) -> None:
     former = put(authority, tmp_path / "a")
     files = PairFiles.at(tmp_path / "a")
     first, second = (issue_key_pair(authority, CONTENT, now=NOW) for _ in range(2))
@@ -83,7 +81,7 @@ def test_the_next_pair_takes_the_place_of_the_one_that_it_follows_and_of_no_othe
     assert sorted(path.name for path in tmp_path.iterdir()) == ["a.crt", "a.key"]
 
 
-def test_a_host_that_died_between_the_two_files_gets_its_key(
+def test_interrupted_install_is_completed(
     authority: Authority, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     former = put(authority, tmp_path / "a")
@@ -109,7 +107,7 @@ def test_a_host_that_died_between_the_two_files_gets_its_key(
 
 
 def master(pki: pathlib.Path, authority: Authority, **life: dt.timedelta) -> dict[str, bytes]:
-    """Its folder; name -> certificate of all that the cluster's CA has signed there."""
+    """Write a master's PKI directory, and return the certificates signed by the cluster CA, by name."""
     facts = HostFacts("m1", ("192.0.2.11",), is_control_plane=True)
     (pki / "ca.crt").write_bytes(authority.certificate_pem)
     (pki / "ca.key").write_bytes(authority.key_pem)
@@ -120,9 +118,7 @@ def master(pki: pathlib.Path, authority: Authority, **life: dt.timedelta) -> dic
     }
 
 
-def test_a_master_signs_its_own_anew_and_nothing_else_400_days_long(
-    authority: Authority, tmp_path: pathlib.Path
-) -> None:
+def test_master_renews_only_its_own_certificates_for_400_days(authority: Authority, tmp_path: pathlib.Path) -> None:
     former = master(tmp_path, authority)
     names = {entry.name: entry for entry in CERTIFICATES}
     own = {name for name in former if names[name].renewal is Renewal.HOST}
@@ -144,7 +140,7 @@ def test_a_master_signs_its_own_anew_and_nothing_else_400_days_long(
         assert inspect_certificate(now_there).content == inspect_certificate(pem).content
 
 
-def test_what_has_ended_is_left_to_the_operator(authority: Authority, tmp_path: pathlib.Path) -> None:
+def test_expired_certificate_is_left_to_operator(authority: Authority, tmp_path: pathlib.Path) -> None:
     former = master(tmp_path, authority)
 
     renewed, faults = renew_due(tmp_path, NOW + 91 * DAY)

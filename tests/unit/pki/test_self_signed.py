@@ -1,4 +1,4 @@
-"""Whoever takes a self-signed pair's certificate as their CA can verify the service, by name and by address."""
+"""A client that uses the self-signed certificate file as its CA can verify the service by name and by address."""
 
 import ssl
 from pathlib import Path
@@ -10,7 +10,7 @@ from cluster.pki.self_signed import make_self_signed
 LONG = f"{'rack.' * 20}example.com"
 
 
-def shake_hands(certificate: Path, key: Path, name: str) -> None:
+def handshake(certificate: Path, key: Path, name: str) -> None:
     """Raises ssl.SSLError where the client does not trust the server."""
     server_side = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server_side.load_cert_chain(certificate, key)
@@ -25,10 +25,10 @@ def shake_hands(certificate: Path, key: Path, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["localhost", "192.0.2.7", "2001:db8::7", LONG])
-def test_it_is_trusted_by_name_and_address(tmp_path: Path, name: str) -> None:
+def test_certificate_is_trusted_by_name_and_address(tmp_path: Path, name: str) -> None:
     certificate, key = tmp_path / "pki" / "a.crt", tmp_path / "pki" / "a.key"
     make_self_signed(certificate, key, (LONG, "localhost"), ("192.0.2.7", "2001:db8::7"))
-    shake_hands(certificate, key, name)
+    handshake(certificate, key, name)
     with pytest.raises(ssl.SSLCertVerificationError):
-        shake_hands(certificate, key, "other.example.com")
+        handshake(certificate, key, "other.example.com")
     assert (key.stat().st_mode & 0o777, certificate.stat().st_mode & 0o777) == (0o600, 0o644)

@@ -1,4 +1,4 @@
-"""A task that was cancelled ends, even when what it waited for came at the same moment."""
+"""A cancelled task ends even if its result arrived at the same time."""
 
 import asyncio
 
@@ -8,7 +8,7 @@ from cluster.process.cancellation import remember_cancelling
 
 
 @pytest.mark.parametrize("fails", [False, True])
-async def test_a_cancelled_task_ends_though_its_result_is_there(fails: bool) -> None:
+async def test_cancellation_wins_over_simultaneous_result(fails: bool) -> None:
     coming: asyncio.Future[str] = asyncio.get_running_loop().create_future()
     task = asyncio.create_task(remember_cancelling(asyncio.wait_for(coming, 5)))
     await asyncio.sleep(0.01)
@@ -22,7 +22,7 @@ async def test_a_cancelled_task_ends_though_its_result_is_there(fails: bool) -> 
         await task
 
 
-async def test_what_is_not_cancelled_has_its_result() -> None:
+async def test_uncancelled_task_returns_result() -> None:
     assert await remember_cancelling(asyncio.sleep(0, "here")) == "here"
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.01):

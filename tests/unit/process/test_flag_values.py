@@ -1,4 +1,4 @@
-"""Flags that every service has: what would be served elsewhere, or nowhere, is refused by the flag's name."""
+"""Invalid port and address flags are rejected with the flag's name."""
 
 import pathlib
 import shlex
@@ -27,7 +27,7 @@ PROGRAMS = {
 
 @pytest.mark.parametrize("number", ["65536", "99999", "-1", "http", ""])
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_what_is_no_port_is_refused_by_its_flag(program: str, number: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_port_error_names_flag(program: str, number: str, capsys: pytest.CaptureFixture[str]) -> None:
     parse, flag = PROGRAMS[program]
 
     with pytest.raises(SystemExit):
@@ -36,7 +36,7 @@ def test_what_is_no_port_is_refused_by_its_flag(program: str, number: str, capsy
     assert f"argument {flag.partition('=')[0]}: {number!r} is no port" in capsys.readouterr().err
 
 
-def test_ports_of_components_and_the_kubelets_file_are_ports_too(capsys: pytest.CaptureFixture[str]) -> None:
+def test_component_flags_and_kubelet_config_validate_ports(capsys: pytest.CaptureFixture[str]) -> None:
     import argparse
 
     parser = argparse.ArgumentParser()
@@ -49,7 +49,7 @@ def test_ports_of_components_and_the_kubelets_file_are_ports_too(capsys: pytest.
         from_configuration({"kind": "KubeletConfiguration", "healthzPort": 70000})
 
 
-def test_a_name_where_an_address_belongs_is_told_with_the_flag(capsys: pytest.CaptureFixture[str]) -> None:
+def test_host_name_as_bind_address_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         single_process.parse(["--bind-address", "localhost"])
 
@@ -67,6 +67,6 @@ def test_a_key_file_with_a_comma_in_its_name_is_one_file(tmp_path: pathlib.Path)
 
 
 @pytest.mark.parametrize("path", ["/srv/my data/it's 100% ${HOME}", "/srv/plain", "/srv/a\nb", "/srv/Grüße"])
-def test_what_is_printed_to_be_pasted_says_the_same_to_a_shell(path: str) -> None:
+def test_printed_commands_are_shell_quoted(path: str) -> None:
     assert shlex.split(exported("KUBECONFIG", path)) == ["export", f"KUBECONFIG={path}"]
     assert shlex.split(pasted("chmod", 600, path)) == ["chmod", "600", path]

@@ -1,4 +1,4 @@
-"""A process that was told to stop ends, and says what kept it."""
+"""A process exits after a shutdown request and reports what blocked it."""
 
 import signal
 import subprocess
@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-DEAF = """
+STUCK_SERVICE = """
 import asyncio, sys, threading
 from cluster.process import service, stopping
 
@@ -33,9 +33,9 @@ service.run_service(service.work_until_told_to_stop({}(), "work"))
     ("work", "code", "said"),
     [("lose_the_first_word", 0, "still there: work at"), ("wait_in_a_thread", 1, "Thread 0x")],
 )
-def test_what_does_not_hear_is_told_again_and_named(work: str, code: int, said: str) -> None:
+def test_stuck_task_is_cancelled_again_and_reported(work: str, code: int, said: str) -> None:
     process = subprocess.Popen(
-        [sys.executable, "-c", DEAF.format(work)], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        [sys.executable, "-c", STUCK_SERVICE.format(work)], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     )
     assert process.stdout
     assert process.stdout.readline() == "ready\n"

@@ -1,4 +1,4 @@
-"""The parts of a control plane in one process fail alone."""
+"""The components of a single-process control plane fail independently."""
 
 import asyncio
 
@@ -8,7 +8,7 @@ from cluster.single_process import control_plane
 from tests.waiting import TIMEOUT
 
 
-async def test_a_part_that_fails_begins_anew(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+async def test_failed_component_is_restarted(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     monkeypatch.setattr(control_plane, "RESTART_SECONDS", 0.0)
     starts = 0
     running = asyncio.Event()

@@ -1,5 +1,7 @@
-"""The embedded store's own affairs: its file, its lock, its limits. What it has in common with etcd is in
-tests/integration/test_store_contract.py."""
+"""
+The embedded store's file, lock and limits. Behavior shared with etcd is tested in
+tests/integration/test_store_contract.py.
+"""
 
 import asyncio
 import contextlib
@@ -29,7 +31,7 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "store.db"
 
 
-async def test_what_was_written_is_there_after_a_second_opening(path: Path) -> None:
+async def test_data_survives_reopening(path: Path) -> None:
     store = EmbeddedStore(Address(path))
     lease = await store.grant_lease(60)
     await put(store, b"/a", b"1")
@@ -42,7 +44,7 @@ async def test_what_was_written_is_there_after_a_second_opening(path: Path) -> N
     await store.close()
 
 
-async def test_a_lease_that_was_running_ends_after_a_second_opening(path: Path) -> None:
+async def test_lease_expires_after_reopening(path: Path) -> None:
     store = EmbeddedStore(Address(path))
     await put(store, b"/a", b"1", await store.grant_lease(1))
     await store.close()
@@ -55,7 +57,7 @@ async def test_a_lease_that_was_running_ends_after_a_second_opening(path: Path) 
     await store.close()
 
 
-async def test_a_file_is_open_once(path: Path) -> None:
+async def test_file_cannot_be_opened_twice(path: Path) -> None:
     store = EmbeddedStore(Address(path))
     with pytest.raises(StoreFileError, match="is in use by another process"):
         EmbeddedStore(Address(path))
@@ -73,7 +75,7 @@ async def test_only_the_owner_may_read_the_files(path: Path) -> None:
     await store.close()
 
 
-def test_a_file_of_something_else_is_refused_and_kept(path: Path) -> None:
+def test_non_sqlite_file_is_rejected_and_kept(path: Path) -> None:
     path.write_bytes(b"these are notes, no database\n" * 100)
     with pytest.raises(StoreFileError, match="is no SQLite file"):
         EmbeddedStore(Address(path))
@@ -99,10 +101,10 @@ async def test_a_newer_format_is_refused(path: Path) -> None:
 
 
 def damage(path: Path, where: float) -> None:
-    """Two pages at this part of the file."""
-    whole = path.read_bytes()
-    at = int(len(whole) * where) // 4096 * 4096
-    path.write_bytes(whole[:at] + b"\xa5" * 8192 + whole[at + 8192 :])
+    """Overwrite two pages at this fraction of the file."""
+    content = path.read_bytes()
+    at = int(len(content) * where) // 4096 * 4096
+    path.write_bytes(content[:at] + b"\xa5" * 8192 + content[at + 8192 :])
 
 
 @pytest.mark.parametrize("where", [0.3, 0.7])
@@ -116,7 +118,7 @@ async def test_a_damaged_file_is_refused(path: Path, where: float) -> None:
         EmbeddedStore(Address(path))
 
 
-def test_a_folder_that_is_missing_is_named(tmp_path: Path) -> None:
+def test_missing_directory_is_reported(tmp_path: Path) -> None:
     with pytest.raises(StoreFileError, match="the folder must exist"):
         EmbeddedStore(Address(tmp_path / "missing" / "store.db"))
     with pytest.raises(StoreFileError, match="is no file"):
@@ -134,12 +136,12 @@ def test_a_folder_that_is_missing_is_named(tmp_path: Path) -> None:
         ("embedded:///a.db?speed=1", "speed is no setting"),
     ],
 )
-def test_a_wrong_address_is_explained(text: str, complaint: str) -> None:
+def test_invalid_url_is_explained(text: str, complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         parse_address(text)
 
 
-def test_an_address_says_where_and_how() -> None:
+def test_url_specifies_path_and_options() -> None:
     assert parse_address("embedded:///x/a%20b.db?synchronous=normal&quota=4096") == Address(
         Path("/x/a b.db"), "normal", 4096
     )
@@ -152,7 +154,7 @@ def test_an_embedded_store_has_no_members() -> None:
 
 
 async def fill(store: EmbeddedStore, name: str) -> list[bytes]:
-    """Put until the store is full; `name` gets a number. The keys that were taken."""
+    """Write numbered keys until the store is full, and return the accepted keys."""
     taken: list[bytes] = []
     refused: StoreError | None = None
     while refused is None:
@@ -167,33 +169,33 @@ async def fill(store: EmbeddedStore, name: str) -> list[bytes]:
     return taken
 
 
-async def takes(store: EmbeddedStore) -> bool:
+async def accepts_writes(store: EmbeddedStore) -> bool:
     with contextlib.suppress(StoreError):
         await put(store, b"/new")
         return True
     return False
 
 
-async def test_a_full_store_takes_deletes_and_then_writes_again(path: Path) -> None:
+async def test_full_store_accepts_deletes_and_then_writes(path: Path) -> None:
     store = EmbeddedStore(Address(path, quota=400_000))
     taken = await fill(store, "/%05d")
     assert len((await store.range(b"/", b"0")).kvs) == len(taken) > 50
     for key in taken[:40]:
         assert (await store.txn([backend.compare_version(key, 1)], [backend.delete(key)])).succeeded
     await store.compact(await store.current_revision())
-    await until(lambda: takes(store))
+    await until(lambda: accepts_writes(store))
     await store.close()
 
 
-async def test_a_full_store_gives_up_its_history_by_itself(path: Path) -> None:
+async def test_full_store_compacts_history_automatically(path: Path) -> None:
     store = EmbeddedStore(Address(path, quota=400_000))
     assert len(await fill(store, "/same")) > 50
-    await until(lambda: takes(store))
+    await until(lambda: accepts_writes(store))
     await store.close()
 
 
-async def test_the_reserve_is_given_up_when_the_disk_is_full(path: Path) -> None:
-    """The largest number of pages stands for the end of the disk: SQLite says the same."""
+async def test_reserve_is_released_when_disk_is_full(path: Path) -> None:
+    """A page count limit simulates a full disk: SQLite returns the same error."""
     store = EmbeddedStore(Address(path))
     connection = store._database._connection
     await store._call(lambda _: connection.execute("PRAGMA max_page_count = 80").fetchall())
@@ -207,13 +209,13 @@ async def test_the_reserve_is_given_up_when_the_disk_is_full(path: Path) -> None
     await store.close()
 
 
-def test_a_reserve_that_finds_no_room_does_not_stand(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reserve_is_not_intact_without_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Reserve, "SIZE", 1 << 60)
     assert not Reserve(tmp_path / "store.db").intact
     assert list(tmp_path.iterdir()) == []
 
 
-async def test_compaction_forgets_rows_of_the_past_and_no_others(path: Path) -> None:
+async def test_compaction_deletes_only_obsolete_rows(path: Path) -> None:
     store = EmbeddedStore(Address(path))
     for number in range(30):
         await put(store, b"/a", b"%d" % number)
@@ -231,9 +233,7 @@ async def test_compaction_forgets_rows_of_the_past_and_no_others(path: Path) -> 
     await store.close()
 
 
-async def test_what_was_deleted_stays_so_when_a_compaction_is_disturbed(
-    path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_interrupted_compaction_does_not_resurrect_keys(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(database, "_PURGE_ROWS", 5)
     store = EmbeddedStore(Address(path))
     for number in range(20):
@@ -250,13 +250,13 @@ async def test_what_was_deleted_stays_so_when_a_compaction_is_disturbed(
     monkeypatch.setattr(store._database, "commit", failing)
     await store.compact(last)
     await until(lambda: asyncio.sleep(0, not faults))
-    await store.close()  # does what is left to do
+    await store.close()  # finishes the pending work
     store = EmbeddedStore(Address(path))
     assert [kv.key for kv in (await store.range(b"/", b"0")).kvs] == [b"/last"]
     await store.close()
 
 
-async def test_a_watch_that_is_not_read_falls_back_to_the_history(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_slow_watch_falls_back_to_history(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(embedded, "_MAX_BACKLOG", 10)
     store = EmbeddedStore(Address(None))
     stream: Any = store.watch(b"/", b"0", await store.current_revision() + 1, lambda _: None)
@@ -272,7 +272,7 @@ async def test_a_watch_that_is_not_read_falls_back_to_the_history(monkeypatch: p
     await store.close()
 
 
-async def test_closing_does_what_was_asked_before_and_nothing_after(path: Path) -> None:
+async def test_close_finishes_pending_requests_and_rejects_new_ones(path: Path) -> None:
     store = EmbeddedStore(Address(path))
     writes = [asyncio.create_task(put(store, b"/%d" % number)) for number in range(50)]
     await asyncio.sleep(0)

@@ -14,7 +14,7 @@ def test_the_stored_bytes_have_no_resource_version() -> None:
     assert "resourceVersion" not in orjson.loads(encode_stored(OBJECT))["metadata"]
 
 
-def test_an_entry_answers_with_the_revision_it_was_read_at() -> None:
+def test_entry_has_revision_as_resource_version() -> None:
     entry = Entry(encode_stored(OBJECT), 42)
     expected = {**OBJECT, "metadata": {**OBJECT["metadata"], "resourceVersion": "42"}}  # type: ignore[dict-item]
     assert orjson.loads(entry.whole) == expected == entry.decode()
@@ -25,7 +25,7 @@ def test_a_deleted_object_gets_the_revision_of_its_delete() -> None:
     assert Entry(encode_stored(OBJECT), 42).at_revision(43).decode()["metadata"]["resourceVersion"] == "43"
 
 
-def test_what_another_server_wrote_in_another_order_reads_the_same() -> None:
+def test_value_with_other_key_order_decodes_the_same() -> None:
     foreign = orjson.dumps(
         {"data": {"k": "v"}, "metadata": OBJECT["metadata"], "kind": "ConfigMap", "apiVersion": "v1"}
     )

@@ -1,4 +1,4 @@
-"""Values sealed at rest: upstream's form, the order of providers and keys, and what a wrong file is told."""
+"""Encryption at rest: upstream's format, the order of providers and keys, and configuration errors."""
 
 import base64
 import re
@@ -33,7 +33,7 @@ def sealing(*providers: str, resources: str = "[secrets]") -> Sealing:
 
 @pytest.mark.parametrize("kind", ["secretbox", "aescbc", "aesgcm"])
 @pytest.mark.parametrize("size", [0, 1, 15, 16, 17, 5000])
-def test_what_is_sealed_opens_again_and_says_in_its_head_who_can(kind: str, size: int) -> None:
+def test_encrypted_value_round_trips_and_has_key_prefix(kind: str, size: int) -> None:
     box = sealing(provider(kind, ("k1", secret(1))))
     sealed = box.seal("secrets", KEY, b"x" * size)
     assert sealed.startswith(f"k8s:enc:{kind}:v1:k1:".encode())
@@ -57,14 +57,14 @@ def test_a_secretbox_value_has_the_form_of_the_published_test_vector() -> None:
     assert plain.hex().startswith("be075fc53c81f2d5cf141316ebeb0c7b5228c52a4c62cbd44b66849b64244ffc")
 
 
-def test_an_aesgcm_value_under_another_name_does_not_open() -> None:
+def test_aesgcm_value_does_not_decrypt_under_other_etcd_key() -> None:
     box = sealing(provider("aesgcm", ("k", secret(1))))
     sealed = box.seal("secrets", KEY, PLAIN)
     with pytest.raises(UnreadableError, match="message authentication failed"):
         box.open("secrets", b"/registry/secrets/shop/other", sealed)
 
 
-def test_what_the_first_key_did_not_write_is_stale() -> None:
+def test_value_not_written_by_first_key_is_stale() -> None:
     old, new = ("old", secret(1)), ("new", secret(2))
     written = sealing(provider("secretbox", old)).seal("secrets", KEY, PLAIN)
     second = sealing(provider("secretbox", old, new))
@@ -117,7 +117,7 @@ def test_identity_first_decrypts_and_writes_plain() -> None:
         ([provider("aescbc", ("k", secret(1)))], b"k8s:enc:aescbc:v1:k:" + b"x" * 32, "invalid padding on input"),
     ],
 )
-def test_what_no_key_opens_names_the_object_and_says_why(providers: list[str], value: bytes, why: str) -> None:
+def test_undecryptable_value_error_names_object_and_cause(providers: list[str], value: bytes, why: str) -> None:
     with pytest.raises(UnreadableError) as caught:
         sealing(*providers).open("secrets", KEY, value)
     assert caught.value.message.startswith(f'Internal error occurred: unable to transform key "{KEY.decode()}": ')
@@ -125,7 +125,7 @@ def test_what_no_key_opens_names_the_object_and_says_why(providers: list[str], v
     assert caught.value.http_code == 500
 
 
-def test_a_kind_that_is_not_named_stays_plain_and_refuses_sealed_values() -> None:
+def test_unconfigured_kind_stays_plain_and_rejects_encrypted_values() -> None:
     box = sealing(provider("secretbox", ("k", secret(1))))
     assert box.seal("configmaps", KEY, PLAIN) == PLAIN
     with pytest.raises(UnreadableError, match="no matching prefix found"):
@@ -183,13 +183,13 @@ def test_resources_are_named_as_upstream_names_them(resources: str, place: str, 
         (config("identity: {}", resources="['secrets.*']"), "across groups is not supported"),
     ],
 )
-def test_a_wrong_file_is_told_what_is_wrong(data: bytes, told: str) -> None:
+def test_invalid_configuration_is_explained(data: bytes, told: str) -> None:
     with pytest.raises(ValueError, match=re.escape(told)) as caught:
         encryption_config.load(data, "config.yaml")
     assert str(caught.value).startswith("config.yaml")
 
 
-def test_no_message_holds_a_secret() -> None:
+def test_error_messages_contain_no_secret() -> None:
     text = "c2VjcmV0LXNlY3JldA=="
     for data in (config(provider("secretbox", ("a", text))), f"a: {text}\n b: [".encode()):
         with pytest.raises(ValueError, match=r"^config.yaml") as caught:

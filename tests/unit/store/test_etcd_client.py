@@ -1,4 +1,4 @@
-"""How a call that got no answer is judged, and who is asked next."""
+"""Ambiguous outcomes and endpoint failover in the etcd client."""
 
 import asyncio
 from pathlib import Path
@@ -49,7 +49,7 @@ async def test_a_write_that_found_no_server_is_not_ambiguous(tmp_path: Path) -> 
     await client.close()
 
 
-async def test_a_write_stays_ambiguous_when_its_repetition_found_no_server(tmp_path: Path) -> None:
+async def test_write_stays_ambiguous_when_retry_finds_no_server(tmp_path: Path) -> None:
     async with PeerServer(tmp_path / "a") as server:
         client = EtcdClient([server.target, f"unix://{tmp_path}/b"])
         write = commit(client)
@@ -63,7 +63,7 @@ async def test_a_write_stays_ambiguous_when_its_repetition_found_no_server(tmp_p
         await client.close()
 
 
-async def test_a_conditional_write_is_repeated_elsewhere_and_says_so(tmp_path: Path) -> None:
+async def test_conditional_write_is_retried_on_next_member_and_flagged(tmp_path: Path) -> None:
     async with PeerServer(tmp_path / "a") as first, PeerServer(tmp_path / "b") as second:
         client = EtcdClient([first.target, second.target])
         write = commit(client)
@@ -80,7 +80,7 @@ async def test_a_conditional_write_is_repeated_elsewhere_and_says_so(tmp_path: P
         await client.close()
 
 
-async def test_an_unconditional_write_is_not_repeated_when_it_may_be_done(tmp_path: Path) -> None:
+async def test_ambiguous_unconditional_write_is_not_retried(tmp_path: Path) -> None:
     async with PeerServer(tmp_path / "a") as first, PeerServer(tmp_path / "b") as second:
         client = EtcdClient([first.target, second.target])
         write = asyncio.create_task(client.txn([], [put(KEY, b"{}")]))
@@ -109,7 +109,7 @@ async def test_an_unconditional_write_is_not_repeated_when_it_may_be_done(tmp_pa
         (7, "etcdserver: permission denied", False),
     ],
 )
-async def test_what_etcd_says_of_a_write(tmp_path: Path, status: int, words: str, ambiguous: bool) -> None:
+async def test_etcd_errors_determine_write_ambiguity(tmp_path: Path, status: int, words: str, ambiguous: bool) -> None:
     async with PeerServer(tmp_path / "a") as server:
         client = EtcdClient([server.target])
         write = commit(client)
@@ -124,7 +124,7 @@ async def test_what_etcd_says_of_a_write(tmp_path: Path, status: int, words: str
         await client.close()
 
 
-async def test_an_answer_that_is_no_message_leaves_a_write_ambiguous(tmp_path: Path) -> None:
+async def test_undecodable_response_makes_write_ambiguous(tmp_path: Path) -> None:
     async with PeerServer(tmp_path / "a") as server:
         client = EtcdClient([server.target])
         write = commit(client)
@@ -150,7 +150,7 @@ async def test_a_read_goes_to_the_next_member_and_stays_there(tmp_path: Path) ->
         await client.close()
 
 
-async def test_a_watch_that_breaks_says_so_and_the_next_goes_elsewhere(tmp_path: Path) -> None:
+async def test_broken_watch_raises_and_next_watch_uses_other_member(tmp_path: Path) -> None:
     begun = frames.frame(frames.HEADERS, frames.END_HEADERS, 3, OK_HEADERS)
     created = frames.frame(frames.DATA, 0, 3, message(pb.WatchResponse(created=True).SerializeToString()))
     nonsense = frames.frame(frames.DATA, 0, 3, message(b"\xff\xff\xff"))

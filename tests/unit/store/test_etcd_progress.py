@@ -1,4 +1,4 @@
-"""Watches of etcd servers whose word about progress cannot be trusted."""
+"""Watches on etcd versions with unreliable progress notifications."""
 
 import pytest
 
@@ -24,8 +24,8 @@ def test_versions_that_kube_apiserver_trusts_are_trusted(version: str, trusted: 
     assert has_reliable_progress(version) is trusted
 
 
-def told(*events: tuple[bytes, int], fragment: bool = False) -> list[tuple[int, list[bytes]]]:
-    """The revision each answer stands for, and the keys in it."""
+def filtered(*events: tuple[bytes, int], fragment: bool = False) -> list[tuple[int, list[bytes]]]:
+    """Return the revision and keys of each filtered response."""
     answer = pb.WatchResponse(header=pb.ResponseHeader(revision=99), fragment=fragment)
     for key, revision in events:
         answer.events.append(pb.Event(kv=pb.KeyValue(key=key, mod_revision=revision)))
@@ -37,15 +37,15 @@ def told(*events: tuple[bytes, int], fragment: bool = False) -> list[tuple[int, 
 
 
 def test_events_of_other_keys_become_progress() -> None:
-    assert told((b"/a", 5), (b"/c", 6)) == [(6, [])]
-    assert told((b"/b/x", 5), (b"/b/y", 6)) == [(6, [b"/b/x", b"/b/y"])]
-    assert told((b"/a", 5), (b"/b/x", 6)) == [(6, [b"/b/x"])]
-    assert told((b"/b/x", 5), (b"/c", 6)) == [(5, [b"/b/x"]), (6, [])]
+    assert filtered((b"/a", 5), (b"/c", 6)) == [(6, [])]
+    assert filtered((b"/b/x", 5), (b"/b/y", 6)) == [(6, [b"/b/x", b"/b/y"])]
+    assert filtered((b"/a", 5), (b"/b/x", 6)) == [(6, [b"/b/x"])]
+    assert filtered((b"/b/x", 5), (b"/c", 6)) == [(5, [b"/b/x"]), (6, [])]
 
 
 def test_the_servers_own_progress_is_not_passed_on() -> None:
-    assert told() == []
+    assert filtered() == []
 
 
-def test_half_a_revision_is_no_progress() -> None:
-    assert told((b"/b/x", 5), (b"/c", 6), fragment=True) == [(5, [b"/b/x"])]
+def test_fragment_produces_no_progress_notification() -> None:
+    assert filtered((b"/b/x", 5), (b"/c", 6), fragment=True) == [(5, [b"/b/x"])]

@@ -1,4 +1,4 @@
-"""What an update writes."""
+"""Updates are written only if they change the object."""
 
 from pathlib import Path
 from typing import Any
@@ -29,9 +29,7 @@ THING: dict[str, Any] = {
         ({**THING, "apiVersion": "v2"}, True),
     ],
 )
-async def test_an_object_like_the_present_one_is_not_written(
-    tmp_path: Path, wanted: dict[str, Any], *, is_written: bool
-) -> None:
+async def test_unchanged_object_is_not_written(tmp_path: Path, wanted: dict[str, Any], *, is_written: bool) -> None:
     async def change(_: Entry) -> dict[str, Any]:
         return wanted
 

@@ -27,9 +27,7 @@ def thing(**metadata: Any) -> dict[str, Any]:
 
 
 @given(_METADATA, st.dictionaries(st.sampled_from(["spec", "data", "status"]), st.lists(_TEXT, max_size=2)))
-def test_an_entry_made_of_an_object_is_the_one_read_from_its_bytes(
-    metadata: dict[str, Any], rest: dict[str, Any]
-) -> None:
+def test_entry_built_from_object_equals_entry_parsed_from_bytes(metadata: dict[str, Any], rest: dict[str, Any]) -> None:
     obj = {"apiVersion": "v1", "kind": "Thing", "metadata": metadata, **rest}
     value = encode_stored(obj)
     made, read = Entry.of(obj, value, 7), Entry(value, 7)
@@ -40,7 +38,7 @@ def test_an_entry_made_of_an_object_is_the_one_read_from_its_bytes(
     assert read.value == value
 
 
-def test_the_event_takes_what_the_answer_made() -> None:
+def test_event_reuses_entry_from_response() -> None:
     writes, obj = OwnWrites(), thing()
     value = encode_stored(obj)
     write = writes.begin(KEY, obj, value, value)
@@ -51,7 +49,7 @@ def test_the_event_takes_what_the_answer_made() -> None:
     assert len(writes) == 0
 
 
-def test_the_answer_takes_what_the_event_made() -> None:
+def test_response_reuses_entry_from_event() -> None:
     writes, obj = OwnWrites(), thing()
     value = encode_stored(obj)
     write = writes.begin(KEY, obj, value, b"sealed")
@@ -62,21 +60,21 @@ def test_the_answer_takes_what_the_event_made() -> None:
     assert len(writes) == 0
 
 
-def test_somebody_elses_event_is_not_taken_for_ones_own() -> None:
+def test_other_writers_event_does_not_match() -> None:
     writes, obj = OwnWrites(), thing()
     value = encode_stored(obj)
     write = writes.begin(KEY, obj, value, value)
 
     assert writes.seen(KEY, encode_stored(thing(uid="other")), 7) is None
     assert writes.seen(b"/registry/things/b", value, 7) is None
-    # The same bytes at another revision are another write: what it is shown as says so.
+    # The same bytes at another revision are a different write, so the entry has that revision.
     write.at(8)
     found = writes.seen(KEY, value, 7)
     assert found is not None
     assert found.revision == 7
 
 
-def test_writes_that_no_event_tells_of_do_not_pile_up() -> None:
+def test_writes_without_events_do_not_accumulate() -> None:
     writes = OwnWrites()
     for number in range(5000):
         obj = thing(name=str(number))

@@ -35,7 +35,7 @@ def test_a_version_from_before_the_cache_was_loaded_is_too_old() -> None:
         filled().changes_since(0)
 
 
-def test_a_watcher_is_told_until_it_stops() -> None:
+def test_watcher_receives_changes_until_it_stops() -> None:
     cache = filled()
     seen: list[Change] = []
     stop = cache.subscribe(seen.append, lambda: None)
@@ -45,7 +45,7 @@ def test_a_watcher_is_told_until_it_stops() -> None:
     assert [(c.type, c.revision) for c in seen] == [("MODIFIED", 5)]
 
 
-def test_objects_alike_share_what_they_have_in_common() -> None:
+def test_similar_objects_share_kind_and_labels() -> None:
     value = b'{"kind":"Pod","apiVersion":"v1","metadata":{"name":"%s","namespace":"n","labels":{"app":"web"}}}'
     one, other = Entry(value % b"a", 2), Entry(value % b"b", 3)
     assert one.labels is other.labels

@@ -1,4 +1,4 @@
-"""Estimates of what rules can cost: which definitions are refused for it, and in which words."""
+"""CEL cost estimates: which CRDs are rejected as too expensive, and with which messages."""
 
 from typing import Any
 
@@ -57,7 +57,7 @@ LISTENER = obj(name=text(253), hostname=text(253), protocol=text(255), port=NUMB
         obj("quantity(self.a).isLessThan(quantity(self.b))", a=text(20), b=text(20)),
     ],
 )
-def test_a_rule_over_bounded_values_is_taken(schema: dict[str, Any]) -> None:
+def test_rule_over_bounded_values_is_accepted(schema: dict[str, Any]) -> None:
     assert validate_rules(schema, "s") == []
 
 
@@ -70,7 +70,7 @@ def test_a_rule_over_bounded_values_is_taken(schema: dict[str, Any]) -> None:
         obj(spec=obj("self.m.all(k, self.m[k].matches('a+'))", m={"type": "object", "additionalProperties": text()})),
     ],
 )
-def test_a_rule_over_unbounded_values_is_refused(schema: dict[str, Any]) -> None:
+def test_rule_over_unbounded_values_is_rejected(schema: dict[str, Any]) -> None:
     first, *rest = (str(fault) for fault in validate_rules(schema, "s"))
     assert first == f"s.properties[spec].x-kubernetes-validations[0].rule: {TOO_MUCH}"
     assert rest[-1].startswith(
@@ -78,7 +78,7 @@ def test_a_rule_over_unbounded_values_is_refused(schema: dict[str, Any]) -> None
     )
 
 
-def test_a_rule_inside_of_a_list_counts_for_each_item() -> None:
+def test_rule_cost_in_list_is_multiplied_by_item_count() -> None:
     inside = obj("self.a.contains(self.b)", a=text(1000), b=text(1000))
     assert validate_rules(obj(l=array(inside, 10)), "s") == []
     (fault,) = validate_rules(obj(l=array(inside, 1500)), "s")
@@ -88,7 +88,7 @@ def test_a_rule_inside_of_a_list_counts_for_each_item() -> None:
     )
 
 
-def test_a_rule_about_a_field_that_is_not_there_is_refused() -> None:
+def test_rule_with_undefined_field_is_rejected() -> None:
     (fault,) = validate_rules(obj("self.nothing > 1", a=NUMBER), "s")
     assert "compilation failed: ERROR: <input>:1:5: undefined field 'nothing'" in fault.message
     (fault,) = validate_rules(obj("self.a > 'x'", a=NUMBER), "s")
@@ -97,7 +97,7 @@ def test_a_rule_about_a_field_that_is_not_there_is_refused() -> None:
     assert fault.message.endswith("cel expression must evaluate to a bool")
 
 
-def test_of_very_many_rules_the_last_are_checked_without_types() -> None:
+def test_rules_beyond_typed_limit_are_not_type_checked() -> None:
     parts = {f"p{number:03}": obj("self.nothing > 1", a=NUMBER) for number in range(120)}
     assert len(validate_rules(obj(**parts), "s")) == 100
     parts["p119"] = obj("1 +", a=NUMBER)

@@ -1,4 +1,4 @@
-"""The expression language and Kubernetes' libraries, by the table of scenarios."""
+"""CEL and the Kubernetes CEL libraries, tested from a table of scenarios."""
 
 import time
 from pathlib import Path
@@ -22,29 +22,29 @@ def value(expression: str, **variables: Any) -> Any:
 
 
 @pytest.mark.parametrize("expression", [text for group in TABLE["true"].values() for text in group])
-def test_a_documented_function_gives_what_the_documentation_says(expression: str) -> None:
+def test_functions_match_documentation(expression: str) -> None:
     for part in expression.split(" && "):
-        # Each alone as well, so that the report names the one that fails.
+        # Also evaluate each operand, so that a failure names it.
         if part.count("(") == part.count(")") and part.count("'") % 2 == 0 and part.count("[") == part.count("]"):
             assert value(part) is True, part
     assert value(expression) is True
 
 
 @pytest.mark.parametrize(("expression", "why"), TABLE["errors"].items())
-def test_an_expression_without_a_value_says_why(expression: str, why: str) -> None:
+def test_evaluation_error_messages(expression: str, why: str) -> None:
     with pytest.raises(CelError) as caught:
         value(expression)
     assert str(caught.value) == why
 
 
 @pytest.mark.parametrize(("expression", "why"), TABLE["refused"].items())
-def test_what_is_no_expression_is_refused(expression: str, why: str) -> None:
+def test_invalid_expression_is_rejected(expression: str, why: str) -> None:
     with pytest.raises(CompileError) as caught:
         NAMES.compile(expression)
     assert str(caught.value).split("\n")[0].startswith(why)
 
 
-def test_the_authorizer_is_asked_between_two_tries() -> None:
+def test_authorizer_decision_is_requested_between_evaluations() -> None:
     expression = (
         "authorizer.serviceAccount('ns', 'a').group('apps').resource('deployments').subresource('scale')"
         ".namespace('ns').name('n').check('update').allowed()"
@@ -71,7 +71,7 @@ def test_the_authorizer_is_asked_between_two_tries() -> None:
         "self.l.all(a, self.l.all(b, [self.l, self.l] == [self.l, self.l]))",
     ],
 )
-def test_a_hostile_expression_ends_at_its_limit(expression: str) -> None:
+def test_expensive_expression_stops_at_cost_limit(expression: str) -> None:
     hostile = {"l": list(range(1000)), "text": "a" * 1000}
     program = NAMES.compile(expression)
     with pytest.raises(CostExceededError, match="actual cost limit exceeded"):
@@ -80,7 +80,7 @@ def test_a_hostile_expression_ends_at_its_limit(expression: str) -> None:
         program.evaluate({"self": hostile}, 20_000)
 
 
-def test_values_that_grow_are_paid_for() -> None:
+def test_growing_values_are_charged() -> None:
     doubled = NAMES.compile("self + self")
     for start in ("a", b"a", [1]):
         value: Any = start
@@ -93,14 +93,14 @@ def test_values_that_grow_are_paid_for() -> None:
 
 
 @pytest.mark.parametrize("deep", [" + ".join(["1"] * 2_000), "(" * 2_000 + "1" + ")" * 2_000, "!" * 5_000 + "true"])
-def test_a_deep_expression_does_no_harm(deep: str) -> None:
+def test_deeply_nested_expression_does_not_crash(deep: str) -> None:
     try:
         assert NAMES.compile(deep).evaluate({})[0] is not None
     except CompileError as error:
         assert "recursion" in str(error)  # noqa: PT017
 
 
-def test_null_has_its_long_name_as_a_type_and_its_short_one_in_messages() -> None:
+def test_null_type_is_shown_as_null_in_messages() -> None:
     assert environment.dynamic().compile("null").result == "null_type"
     with pytest.raises(CompileError, match=r"applied to '\(bool, string, null\)'"):
         environment.dynamic().compile("true ? 'yes' : null")

@@ -1,4 +1,4 @@
-"""Which volume a claim gets: upstream's rules (its tests: pkg/controller/volume/persistentvolume/index_test.go)."""
+"""Claim-to-volume matching, based on upstream's pkg/controller/volume/persistentvolume/index_test.go."""
 
 from typing import Any
 
@@ -62,11 +62,11 @@ def test_the_smallest_free_volume_that_fits_is_chosen() -> None:
         (claim(), volume("v", **held_by(namespace="bank"))),
     ],
 )
-def test_a_volume_that_does_not_fit_is_left(wanted: Object, offered: Object) -> None:
+def test_mismatching_volume_is_not_chosen(wanted: Object, offered: Object) -> None:
     assert found(wanted, offered) is None
 
 
-def test_a_volume_kept_for_the_claim_wins_whatever_its_class_and_phase() -> None:
+def test_prebound_volume_wins_regardless_of_class_and_phase() -> None:
     kept = volume("kept", "100Gi", phase="Pending", storageClassName="fast", **held_by(uid=""))
     assert found(claim(), volume("smaller", "5Gi"), kept) == "kept"
     assert found(claim(), volume("free"), late_binding=True) is None
@@ -76,7 +76,7 @@ def test_a_volume_kept_for_the_claim_wins_whatever_its_class_and_phase() -> None
     assert found(claim("200Gi"), kept) is None
 
 
-def test_for_a_node_only_what_it_reaches_counts() -> None:
+def test_only_volumes_reachable_from_node_match() -> None:
     here, there = volume("here", "20Gi", **on_host("n1")), volume("there", "6Gi", **on_host("n2"))
     n1 = {"kubernetes.io/hostname": "n1"}
     assert found(claim(), here, there, node_labels=n1) == "here"
@@ -86,7 +86,7 @@ def test_for_a_node_only_what_it_reaches_counts() -> None:
     assert volume_reaches_node(volume("anywhere"), {})
 
 
-def test_volumes_that_offer_the_least_come_first() -> None:
+def test_volumes_with_fewest_access_modes_come_first() -> None:
     many = volume("many", accessModes=["ReadWriteMany", "ReadWriteOnce"])
     groups = by_access_modes(claim(), [many, volume("once"), volume("reads", accessModes=["ReadOnlyMany"])])
     assert [[v["metadata"]["name"] for v in group] for group in groups] == [["once"], ["many"]]
@@ -103,18 +103,18 @@ def test_volumes_that_offer_the_least_come_first() -> None:
         (claim(volumeAttributesClassName="gold"), volume("v"), "volumeAttributesClassName does not match"),
     ],
 )
-def test_why_a_named_volume_does_not_do(wanted: Object, offered: Object, why: str) -> None:
+def test_volume_mismatch_messages(wanted: Object, offered: Object, why: str) -> None:
     assert volume_mismatch(offered, wanted) == why
 
 
-def test_a_volume_is_the_claims_by_name_and_by_uid_where_one_is_set() -> None:
+def test_claim_ref_matches_by_name_and_optional_uid() -> None:
     assert is_claimed_by(volume("v", **held_by()), claim())
     assert is_claimed_by(volume("v", **held_by(uid="")), claim())
     assert not is_claimed_by(volume("v", **held_by(uid="u2")), claim())
     assert not is_claimed_by(volume("v"), claim())
 
 
-def test_the_old_annotation_names_the_class_before_the_field_does() -> None:
+def test_beta_class_annotation_overrides_field() -> None:
     noted = claim(storageClassName="field")
     noted["metadata"]["annotations"] = {annotations.STORAGE_CLASS: ""}
     assert (class_of_claim(noted), has_chosen_class(noted)) == ("", True)
@@ -130,7 +130,7 @@ def test_a_claim_is_bound_once_its_binding_is_completed() -> None:
     assert requested_bytes(bound) == 5 * 2**30
 
 
-def test_the_youngest_default_class_counts() -> None:
+def test_newest_default_class_wins() -> None:
     def named(name: str, made: str, default: str = "true") -> Object:
         noted = {annotations.DEFAULT_CLASS: default}
         return {"metadata": {"name": name, "creationTimestamp": made, "annotations": noted}}

@@ -1,4 +1,4 @@
-"""Rules of definitions: what they refuse, and in which words."""
+"""CRD validation rules: what they reject, and with which messages."""
 
 from typing import Any
 
@@ -23,7 +23,7 @@ def schema(rule: str, **more: Any) -> dict[str, Any]:
     return {"type": "object", "properties": {"spec": spec}}
 
 
-def faults(rule: str, spec: dict[str, Any], old: dict[str, Any] | None = None, **more: Any) -> list[str]:
+def rule_errors(rule: str, spec: dict[str, Any], old: dict[str, Any] | None = None, **more: Any) -> list[str]:
     before = None if old is None else {"spec": old}
     return [str(fault) for fault in evaluate(schema(rule, **more), {"spec": spec}, before)]
 
@@ -46,43 +46,43 @@ def faults(rule: str, spec: dict[str, Any], old: dict[str, Any] | None = None, *
         "self.?missing.orValue(3) == 3",
     ],
 )
-def test_a_rule_that_holds_finds_nothing(rule: str) -> None:
+def test_passing_rule_reports_no_error(rule: str) -> None:
     spec = {
         "n": 1, "f": 1, "s": "abc", "my-field": "x", "list": [1, 2], "map": {"a-b": "v"},
         "when": "2024-01-01T00:00:00Z", "long": "1h30m",
     }  # fmt: skip
     assert unsupported(schema(rule)) == []
-    assert faults(rule, spec) == []
+    assert rule_errors(rule, spec) == []
 
 
-def test_a_broken_rule_is_told_with_its_message_or_itself() -> None:
-    assert faults("self.n < 0", {"n": 1}) == ["spec: Invalid value: failed rule: self.n < 0"]
-    assert faults("self.n < 0", {"n": 1}, message="too much") == ["spec: Invalid value: too much"]
-    assert faults("self.n < 0", {"n": 1}, messageExpression="'n is ' + string(self.n)") == [
+def test_failing_rule_reports_its_message_or_expression() -> None:
+    assert rule_errors("self.n < 0", {"n": 1}) == ["spec: Invalid value: failed rule: self.n < 0"]
+    assert rule_errors("self.n < 0", {"n": 1}, message="too much") == ["spec: Invalid value: too much"]
+    assert rule_errors("self.n < 0", {"n": 1}, messageExpression="'n is ' + string(self.n)") == [
         "spec: Invalid value: n is 1"
     ]
-    assert faults("self.n < 0", {"n": 1}, message="no", reason="FieldValueForbidden", fieldPath=".n") == [
+    assert rule_errors("self.n < 0", {"n": 1}, message="no", reason="FieldValueForbidden", fieldPath=".n") == [
         "spec.n: Forbidden: no"
     ]
 
 
-def test_a_rule_that_fails_to_run_is_a_fault_too() -> None:
-    assert faults("self.n < 0", {}) == ["spec: Invalid value: no such key: n evaluating rule: self.n < 0"]
+def test_rule_evaluation_error_is_reported() -> None:
+    assert rule_errors("self.n < 0", {}) == ["spec: Invalid value: no such key: n evaluating rule: self.n < 0"]
 
 
-def test_a_rule_about_a_change_holds_for_updates_alone() -> None:
-    assert faults("self.n >= oldSelf.n", {"n": 1}) == []
-    assert faults("self.n >= oldSelf.n", {"n": 1}, {"n": 2}, message="less") == ["spec: Invalid value: less"]
+def test_transition_rule_applies_only_to_updates() -> None:
+    assert rule_errors("self.n >= oldSelf.n", {"n": 1}) == []
+    assert rule_errors("self.n >= oldSelf.n", {"n": 1}, {"n": 2}, message="less") == ["spec: Invalid value: less"]
     optional = "!oldSelf.hasValue() || self.n >= oldSelf.value().n"
-    assert faults(optional, {"n": 1}, optionalOldSelf=True) == []
-    assert len(faults(optional, {"n": 1}, {"n": 2}, optionalOldSelf=True)) == 1
+    assert rule_errors(optional, {"n": 1}, optionalOldSelf=True) == []
+    assert len(rule_errors(optional, {"n": 1}, {"n": 2}, optionalOldSelf=True)) == 1
 
 
-def test_what_was_wrong_before_the_rule_may_stay() -> None:
-    assert faults("self.n < 0", {"n": 1}, {"n": 1}) == []
+def test_unchanged_invalid_value_is_ratcheted() -> None:
+    assert rule_errors("self.n < 0", {"n": 1}, {"n": 1}) == []
 
 
-def test_no_expression_is_refused_and_an_unknown_function_is_named() -> None:
+def test_syntax_error_and_unknown_function_are_reported() -> None:
     (fault,) = validate_rules(schema("self.n <"), "s")
     assert fault.field == "s.properties[spec].x-kubernetes-validations[0].rule"
     assert "compilation failed" in fault.message
@@ -102,5 +102,5 @@ def test_no_expression_is_refused_and_an_unknown_function_is_named() -> None:
         ("namespace", "__namespace__"),
     ],
 )
-def test_names_of_fields_become_identifiers(name: str, text: str) -> None:
+def test_field_names_are_escaped_as_identifiers(name: str, text: str) -> None:
     assert escaped(name) == text

@@ -1,4 +1,4 @@
-"""What fits a schema, and the words for what does not."""
+"""Validation of values against schemas, and its error messages."""
 
 import contextlib
 from typing import Any
@@ -54,7 +54,7 @@ def texts(schema: dict[str, Any], value: Any, *old: Any) -> list[str]:
         ),
     ],
 )
-def test_a_wrong_value_is_told_in_upstreams_words(schema: dict[str, Any], value: Any, expected: str) -> None:
+def test_invalid_value_has_upstream_message(schema: dict[str, Any], value: Any, expected: str) -> None:
     assert texts(schema, value) == [expected]
 
 
@@ -71,24 +71,24 @@ def test_a_wrong_value_is_told_in_upstreams_words(schema: dict[str, Any], value:
         ({"oneOf": [{"type": "integer"}, {"type": "string"}]}, 1),
     ],
 )
-def test_a_fitting_value_has_no_faults(schema: dict[str, Any], value: Any) -> None:
+def test_valid_value_has_no_errors(schema: dict[str, Any], value: Any) -> None:
     assert texts(schema, value) == []
 
 
-def test_of_alternatives_none_or_two_are_refused() -> None:
+def test_one_of_and_any_of_mismatches_are_rejected() -> None:
     one_of = {"oneOf": [{"required": ["a"]}, {"required": ["b"]}]}
     assert "Found none valid" in texts(one_of, {})[0]
     assert "Found 2 valid alternatives" in texts(one_of, {"a": 1, "b": 2})[0]
     assert "(anyOf)" in texts({"anyOf": [{"required": ["a"]}]}, {})[0]
 
 
-def test_what_an_update_leaves_alone_may_go_on_being_wrong() -> None:
+def test_unchanged_invalid_field_is_ratcheted() -> None:
     schema = {"type": "object", "properties": {"a": {"enum": [1]}, "b": {"enum": [1]}}}
     assert texts(schema, {"a": 2, "b": 1}, {"x": {"a": 2, "b": 5}}) == []
     assert len(texts(schema, {"a": 3, "b": 1}, {"x": {"a": 2}})) == 1
 
 
-def test_defaults_fill_gaps_and_refused_nulls_but_not_absent_parents() -> None:
+def test_defaults_fill_missing_and_null_fields_but_not_absent_parents() -> None:
     inner = {"type": "object", "properties": {"n": {"type": "integer", "default": 1}, "s": {"type": "string"}}}
     schema = {"type": "object", "properties": {"a": inner, "b": inner}}
     value: dict[str, Any] = {"a": {"n": None, "s": None}}
@@ -117,18 +117,18 @@ def test_sets_and_maps_have_no_duplicates() -> None:
         (".nothing.here", []),
     ],
 )
-def test_a_path_finds_what_it_names(path: str, expected: list[Any]) -> None:
+def test_json_path_finds_values(path: str, expected: list[Any]) -> None:
     obj = {"a": {"b": 1}, "list": [{"n": "x", "v": 1}, {"n": "y", "v": 2}], "m": {"k.io/x": 3}}
     assert paths.find(path, obj) == expected
 
 
 @given(st.text())
-def test_any_text_is_a_path_or_a_clean_refusal(text: str) -> None:
+def test_any_string_parses_or_raises_bad_path_error(text: str) -> None:
     with contextlib.suppress(paths.BadPathError):
         paths.parse(text)
 
 
-def test_a_pattern_is_go_syntax_and_never_slow() -> None:
+def test_patterns_use_re2_syntax_and_linear_time() -> None:
     assert not searcher("^(a+)+$")("a" * 100_000 + "!")
     with pytest.raises(BadPatternError):
         searcher("(?=a)")
@@ -152,14 +152,14 @@ def test_a_pattern_is_go_syntax_and_never_slow() -> None:
         ("creditcard", "4111111111111111", "4111111111111112"),
     ],
 )
-def test_a_format_tells_its_texts_from_others(name: str, good: str, bad: str) -> None:
+def test_formats_accept_valid_and_reject_invalid_strings(name: str, good: str, bad: str) -> None:
     assert (formats.fits(name, good), formats.fits(name, bad)) == (True, False)
 
 
 @pytest.mark.parametrize(
     ("number", "text"), [(1, "1"), (0.5, "0.5"), (1_000_000, "1e+06"), (123_456, "123456"), (0, "0"), (-2.0, "-2")]
 )
-def test_limits_are_written_as_go_writes_them(number: float, text: str) -> None:
+def test_numbers_are_formatted_like_go(number: float, text: str) -> None:
     assert go_number(number) == text
 
 
@@ -196,11 +196,11 @@ def test_limits_are_written_as_go_writes_them(number: float, text: str) -> None:
         ),
     ],
 )
-def test_a_schema_that_is_not_structural_is_refused(part: dict[str, Any], expected: str) -> None:
+def test_non_structural_schema_is_rejected(part: dict[str, Any], expected: str) -> None:
     faults = validate_schema({"type": "object", "properties": {"x": part}}, "s")
     assert [str(fault) for fault in faults] == [expected]
 
 
-def test_the_schema_that_says_integer_or_string_twice_is_structural() -> None:
+def test_int_or_string_with_any_of_is_structural() -> None:
     part = {"anyOf": [{"type": "integer"}, {"type": "string"}], "x-kubernetes-int-or-string": True, "pattern": "^a"}
     assert validate_schema({"type": "object", "properties": {"x": part}}, "s") == []

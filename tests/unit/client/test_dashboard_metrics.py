@@ -1,4 +1,4 @@
-"""Which series the stock boards of kubernetes-mixin need of each service; a renamed one would leave a board empty."""
+"""Each service exports the metrics that the kubernetes-mixin dashboards need."""
 
 import pytest
 
@@ -9,12 +9,12 @@ from cluster.kubelet import series
 from cluster.scheduler import scheduler
 
 LOADED = (controller, request_metrics, proxy, series, scheduler)
-"""Each registers what it counts."""
+"""Importing these modules registers their metrics."""
 EVERY_SERVICE = {
     "process_cpu_seconds_total", "process_resident_memory_bytes", "go_goroutines",
     "rest_client_requests_total", "rest_client_request_duration_seconds",
 }  # fmt: skip
-BOARDS = {
+DASHBOARDS = {
     "Controller Manager": EVERY_SERVICE
     | {"workqueue_adds_total", "workqueue_depth", "workqueue_queue_duration_seconds"},
     "Scheduler": EVERY_SERVICE
@@ -35,7 +35,7 @@ BOARDS = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("board", BOARDS)
-async def test_a_board_has_its_series(board: str) -> None:
+@pytest.mark.parametrize("board", DASHBOARDS)
+async def test_dashboard_metrics_are_exported(board: str) -> None:
     told = {line.split()[2] for line in exposition().splitlines() if line.startswith("# TYPE")}
-    assert not BOARDS[board] - told
+    assert not DASHBOARDS[board] - told
