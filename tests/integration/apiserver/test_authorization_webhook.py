@@ -1,4 +1,4 @@
-"""A webhook decides who may, before or beside RBAC; silent, it means what the configuration says it means."""
+"""Tests webhook authorization in a chain with RBAC, including its failure policy."""
 
 from pathlib import Path
 from typing import Any
@@ -40,17 +40,17 @@ def decide(asked: dict[str, Any]) -> Any:
     return {**asked, "status": {"allowed": False}}
 
 
-async def test_a_webhook_allows_denies_or_leaves_it_to_others(etcd_url: str, tmp_path: Path) -> None:
+async def test_webhook_allows_denies_or_has_no_opinion(etcd_url: str, tmp_path: Path) -> None:
     async with webhook(tmp_path, decide) as hook, serving(etcd_url, tmp_path, *flags(tmp_path, hook)) as api:
         assert (await get(api, "/api/v1/nodes"))[0] == 200
         assert (await get(api, "/api/v1/nodes"))[0] == 200
-        assert len(hook.asked) == 1  # remembered
+        assert len(hook.asked) == 1  # cached
         assert hook.asked[0]["spec"]["user"] == "alice"
         status, message = await get(api, "/api/v1/secrets")
         assert (status, message.endswith(": never secrets")) == (403, True)
-        assert (await get(api, "/api/v1/pods"))[0] == 403  # allowed and denied at once is denied
+        assert (await get(api, "/api/v1/pods"))[0] == 403  # both allowed and denied means denied
         assert (await get(api, "/api/v1/services"))[0] == 403
-        assert (await api.call("GET", "/api/v1/secrets"))[0] == 200  # system:masters before all
+        assert (await api.call("GET", "/api/v1/secrets"))[0] == 200  # system:masters bypasses the chain
         review = {
             "kind": "SelfSubjectRulesReview",
             "apiVersion": "authorization.k8s.io/v1",
@@ -62,17 +62,17 @@ async def test_a_webhook_allows_denies_or_leaves_it_to_others(etcd_url: str, tmp
         assert "webhook authorizer does not support user rule resolution" in answer["evaluationError"]
 
 
-async def test_a_broken_webhook_denies_or_has_no_opinion(etcd_url: str, tmp_path: Path) -> None:
+async def test_failing_webhook_follows_the_failure_policy(etcd_url: str, tmp_path: Path) -> None:
     async with webhook(tmp_path, lambda asked: 400) as hook:
         async with serving(etcd_url, tmp_path, *flags(tmp_path, hook)) as api:
-            assert (await get(api, "/api"))[0] == 200  # RBAC lets everybody see what there is
+            assert (await get(api, "/api"))[0] == 200  # RBAC allows discovery for all users
             assert (await get(api, "/api/v1/nodes"))[0] == 403
         async with serving(etcd_url, tmp_path, *flags(tmp_path, hook, failurePolicy="Deny")) as api:
             assert (await get(api, "/api"))[0] == 403
             assert (await api.call("GET", "/api"))[0] == 200
 
 
-async def test_conditions_say_whether_the_webhook_is_asked(etcd_url: str, tmp_path: Path) -> None:
+async def test_match_conditions_decide_whether_the_webhook_is_called(etcd_url: str, tmp_path: Path) -> None:
     conditions = [
         {"expression": "has(request.resourceAttributes) && request.resourceAttributes.namespace != 'kube-system'"},
         {"expression": "!('system:nodes' in request.groups)"},
@@ -90,7 +90,7 @@ async def test_conditions_say_whether_the_webhook_is_asked(etcd_url: str, tmp_pa
         assert (await get(api, "/api"))[0] == 403
 
 
-async def test_a_changed_chain_is_in_force_at_once(etcd_url: str, tmp_path: Path) -> None:
+async def test_changed_authorizer_chain_is_reloaded(etcd_url: str, tmp_path: Path) -> None:
     async with webhook(tmp_path, decide) as hook, serving(etcd_url, tmp_path, *flags(tmp_path, hook)) as api:
         role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "system:aggregate-to-view"}
         binding = {
@@ -108,7 +108,7 @@ async def test_a_changed_chain_is_in_force_at_once(etcd_url: str, tmp_path: Path
         await api.call("DELETE", f"{path}/alice")
 
 
-async def test_flags_name_a_webhook(etcd_url: str, tmp_path: Path) -> None:
+async def test_webhook_can_be_configured_with_flags(etcd_url: str, tmp_path: Path) -> None:
     async with webhook(tmp_path, decide) as hook:
         tokens = tmp_path / "users.csv"
         tokens.write_text(USERS)

@@ -1,4 +1,4 @@
-"""Several apiservers on one etcd: each old state is forgotten once, by one of them."""
+"""Tests compaction with several apiservers on one etcd: each revision is compacted once, by one server."""
 
 import asyncio
 import logging
@@ -13,7 +13,7 @@ from tests.integration.conftest import serving
 from tests.waiting import TIMEOUT
 
 
-async def test_servers_agree_who_compacts(etcd_url: str, caplog: pytest.LogCaptureFixture) -> None:
+async def test_only_one_server_compacts_each_revision(etcd_url: str, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, compaction.__name__)
     clients = [EtcdClient([etcd_url]) for _ in range(3)]
     first = await clients[0].current_revision()
@@ -43,8 +43,10 @@ async def test_servers_agree_who_compacts(etcd_url: str, caplog: pytest.LogCaptu
     assert not [record for record in caplog.records if record.levelno >= logging.WARNING]
 
 
-async def test_a_token_ends_with_its_revision_and_says_how_to_go_on(store_url: str, tmp_path: pathlib.Path) -> None:
-    """Also where nothing has changed since, and the pages could be had."""
+async def test_continue_token_expires_with_its_revision_and_offers_a_new_token(
+    store_url: str, tmp_path: pathlib.Path
+) -> None:
+    """The token expires even if nothing has changed and the cache could serve the pages."""
     async with serving(store_url, tmp_path / "short", "--etcd-compaction-interval=200ms") as api:
         await api.namespace("pages")
         path = "/api/v1/namespaces/pages/podtemplates"

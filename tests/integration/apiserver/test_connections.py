@@ -1,6 +1,4 @@
-"""
-Connections as bytes: the door and the handler behind it give the same answers, and no client can hold the server up.
-"""
+"""Tests raw connections: the fast path and the handler respond identically, and no client can block the server."""
 
 import asyncio
 import contextlib
@@ -30,31 +28,31 @@ PATH = "/api/v1/namespaces/{}/configmaps"
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class RawResponse:
     status: int
     head: bytes
     body: bytes
 
 
 @dataclass(frozen=True, slots=True)
-class Wire:
+class RawConnection:
     """One TLS connection."""
 
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
 
-    async def answer(self, *, bodyless: bool = False) -> Answer:
+    async def answer(self, *, bodyless: bool = False) -> RawResponse:
         head = await asyncio.wait_for(self.reader.readuntil(b"\r\n\r\n"), TIMEOUT)
         found = re.search(rb"content-length: (\d+)", head, re.I)
         body = b"" if bodyless or found is None else await self.reader.readexactly(int(found[1]))
-        return Answer(int(head.split(b" ", 2)[1]), head, body)
+        return RawResponse(int(head.split(b" ", 2)[1]), head, body)
 
-    async def ask(self, path: str, *headers: str, method: str = "GET", token: str = TOKEN) -> Answer:
+    async def ask(self, path: str, *headers: str, method: str = "GET", token: str = TOKEN) -> RawResponse:
         self.writer.write(request(path, *headers, method=method, token=token))
         return await self.answer(bodyless=method == "HEAD")
 
     async def ends(self) -> bytes:
-        """What still comes until the server closes."""
+        """Read until the server closes the connection."""
         return await asyncio.wait_for(self.reader.read(), TIMEOUT)
 
 
@@ -65,17 +63,17 @@ def request(path: str, *headers: str, method: str = "GET", token: str = TOKEN, b
     return "\r\n".join([*lines, "", ""]).encode() + body
 
 
-BEHIND = "TE: trailers"
-"""A header with which a request is none for the door."""
+BYPASS_FAST_PATH = "TE: trailers"
+"""A header that makes a request bypass the fast path."""
 
 
 @asynccontextmanager
-async def wire(server: Apiserver) -> AsyncIterator[Wire]:
+async def wire(server: Apiserver) -> AsyncIterator[RawConnection]:
     context = ssl.create_default_context(cafile=server.serving[0])
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port, ssl=context, limit=1 << 26)
     try:
-        # The handler's task begins with the first request, so that one never goes through the door.
-        connected = Wire(reader, writer)
+        # The handler's task starts with the first request, so that request never takes the fast path.
+        connected = RawConnection(reader, writer)
         assert (await connected.ask("/version")).status == 200
         yield connected
     finally:
@@ -89,8 +87,8 @@ async def leave(writer: asyncio.StreamWriter) -> None:
 
 
 @pytest.fixture
-def at_the_door(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Grows by the path's collection with every answer that the door gives."""
+def fast_path_calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Record the collection of each read that the fast path serves."""
     answered: list[str] = []
     answer = FastReads.answer
 
@@ -123,7 +121,7 @@ def without_date(head: bytes) -> bytes:
     return re.sub(rb"Date: [^\r]*", b"Date:", head)
 
 
-async def test_the_door_and_the_handler_give_the_same_answers(api: Api, at_the_door: list[str]) -> None:
+async def test_fast_path_and_handler_return_identical_responses(api: Api, fast_path_calls: list[str]) -> None:
     path = await fill(api, "same-answers", 7)
     partial = "Accept: application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
     questions: list[tuple[str, list[str]]] = [
@@ -141,17 +139,17 @@ async def test_the_door_and_the_handler_give_the_same_answers(api: Api, at_the_d
     ]
     async with wire(api.server) as client:
         for question, headers in questions:
-            for _ in range(3):  # made, made and kept, taken from what is kept
-                before = len(at_the_door)
+            for _ in range(3):  # built, built and cached, served from the cache
+                before = len(fast_path_calls)
                 here = await client.ask(question, *headers)
-                assert len(at_the_door) == before + 1, question
-                there = await client.ask(question, *headers, BEHIND)
-                assert len(at_the_door) == before + 1
+                assert len(fast_path_calls) == before + 1, question
+                there = await client.ask(question, *headers, BYPASS_FAST_PATH)
+                assert len(fast_path_calls) == before + 1
                 assert (here.status, here.body) == (200, there.body), question
                 assert without_date(here.head) == without_date(there.head)
 
 
-async def test_what_the_door_does_not_answer_is_answered_behind_it(api: Api, at_the_door: list[str]) -> None:
+async def test_requests_unsupported_by_the_fast_path_go_to_the_handler(api: Api, fast_path_calls: list[str]) -> None:
     path = await fill(api, "behind", 1)
     async with wire(api.server) as client:
         for question, headers, status in [
@@ -172,13 +170,13 @@ async def test_what_the_door_does_not_answer_is_answered_behind_it(api: Api, at_
         assert (await client.ask(f"{path}/c0", "Impersonate-User: nobody")).status == 403
         head = await client.ask(f"{path}/c0", method="HEAD")
         assert (head.status, head.body) == (200, b"")
-        assert at_the_door == []
+        assert fast_path_calls == []
         assert (await client.ask(f"{path}/c0")).status == 200
-        assert len(at_the_door) == 1
+        assert len(fast_path_calls) == 1
 
 
-async def test_requests_in_pieces_and_requests_in_one_piece_are_answered_in_order(
-    api: Api, at_the_door: list[str], monkeypatch: pytest.MonkeyPatch
+async def test_fragmented_and_pipelined_requests_are_served_in_order(
+    api: Api, fast_path_calls: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = await fill(api, "pieces", 4)
     when_current = Cacher.when_current
@@ -197,7 +195,7 @@ async def test_requests_in_pieces_and_requests_in_one_piece_are_answered_in_orde
             "c3", "c1", "c2", "c0",
         ]  # fmt: skip
     async with wire(api.server) as client:
-        # A consistent read waits for the store; what comes meanwhile waits for it.
+        # A consistent read waits for the store, and later requests wait for that read.
         monkeypatch.setattr(Cacher, "when_current", late)
         for at in (3, 1, 2, 0):
             client.writer.write(request(f"{path}/c{at}"))
@@ -205,10 +203,10 @@ async def test_requests_in_pieces_and_requests_in_one_piece_are_answered_in_orde
         assert [json.loads((await client.answer()).body)["metadata"]["name"] for _ in range(4)] == [
             "c3", "c1", "c2", "c0",
         ]  # fmt: skip
-    assert len(at_the_door) == 1
+    assert len(fast_path_calls) == 1
 
 
-async def test_what_looks_like_a_request_inside_a_body_is_none(api: Api, at_the_door: list[str]) -> None:
+async def test_request_inside_a_body_is_not_served(api: Api, fast_path_calls: list[str]) -> None:
     path = await fill(api, "inside", 1)
     text = request(f"{path}/c0").decode()
     obj = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "holder"}, "data": {"text": text}}
@@ -221,19 +219,19 @@ async def test_what_looks_like_a_request_inside_a_body_is_none(api: Api, at_the_
         await asyncio.sleep(0.1)
         client.writer.write(whole[cut:])
         assert (await client.answer()).status == 201
-        assert at_the_door == []
-        # The body's end is known, so what follows goes through the door again.
+        assert fast_path_calls == []
+        # The body's length is known, so the next request takes the fast path again.
         assert (await client.ask(f"{path}/c0")).status == 200
-        assert len(at_the_door) == 1
-        # A chunked body's end is not looked for: from here on the handler answers.
+        assert len(fast_path_calls) == 1
+        # The end of a chunked body is not tracked, so the handler serves all later requests.
         chunked = request(path, "Transfer-Encoding: chunked", "Content-Type: application/json", method="POST")
         client.writer.write(chunked + b"2\r\n{}\r\n0\r\n\r\n")
         assert (await client.answer()).status in (400, 422)
         assert (await client.ask(f"{path}/c0")).status == 200
-        assert len(at_the_door) == 1
+        assert len(fast_path_calls) == 1
 
 
-async def test_rights_that_are_taken_are_gone_on_the_open_connection(etcd_url: str, tmp_path: Path) -> None:
+async def test_revoked_permissions_apply_to_open_connections(etcd_url: str, tmp_path: Path) -> None:
     options = server_options(etcd_url, tmp_path)
     tokens = tmp_path / "tokens.csv"
     tokens.write_text(tokens.read_text() + 'reader-token,door-reader,7,""\n')
@@ -252,7 +250,7 @@ async def test_rights_that_are_taken_are_gone_on_the_open_connection(etcd_url: s
         admin.writer.write(request(bindings, method="POST", body=json.dumps(binding).encode()))
         assert (await admin.answer()).status == 201
         for _ in range(2):
-            await admin.ask(bindings)  # consistent: memory has the binding
+            await admin.ask(bindings)  # a consistent read, so the cache has the binding
             assert (await reader.ask(path, token="reader-token")).status == 200
         assert (await admin.ask(f"{bindings}/door-reader", method="DELETE")).status == 200
         await admin.ask(bindings)
@@ -265,8 +263,8 @@ async def test_rights_that_are_taken_are_gone_on_the_open_connection(etcd_url: s
         assert (await reader.ask(path, token="reader-token")).status == 401
 
 
-async def test_a_service_account_token_is_good_at_the_door_until_its_account_goes(
-    etcd_url: str, tmp_path: Path, at_the_door: list[str]
+async def test_fast_path_accepts_service_account_token_until_the_account_is_deleted(
+    etcd_url: str, tmp_path: Path, fast_path_calls: list[str]
 ) -> None:
     key, public = make_service_account_key()
     (tmp_path / "sa.key").write_bytes(key)
@@ -289,12 +287,12 @@ async def test_a_service_account_token_is_good_at_the_door_until_its_account_goe
         client.writer.write(request(f"{accounts}/door/token", method="POST", body=json.dumps(asked).encode()))
         token = json.loads((await client.answer()).body)["status"]["token"]
         assert [(await client.ask(accounts, token=token)).status for _ in range(3)] == [200] * 3
-        assert len(at_the_door) == 2
+        assert len(fast_path_calls) == 2
         assert (await client.ask(f"{accounts}/door", method="DELETE")).status == 200
         assert (await client.ask(accounts, token=token)).status == 401
 
 
-async def test_a_big_list_reaches_a_slow_reader_whole(api: Api, at_the_door: list[str]) -> None:
+async def test_slow_reader_receives_a_complete_large_list(api: Api, fast_path_calls: list[str]) -> None:
     path = await fill(api, "slow-reader", 60, size=100_000)
     async with wire(api.server) as client:
         client.writer.write(request(f"{path}?resourceVersion=0"))
@@ -303,10 +301,10 @@ async def test_a_big_list_reaches_a_slow_reader_whole(api: Api, at_the_door: lis
         answer = await client.answer()
         assert len(json.loads(answer.body)["items"]) == 60
         assert json.loads((await client.answer()).body)["metadata"]["name"] == "c1"
-        assert len(at_the_door) == 2
+        assert len(fast_path_calls) == 2
 
 
-async def test_a_head_that_does_not_end_ends_the_connection(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_incomplete_headers_time_out_and_close_the_connection(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(connection, "HEAD_SECONDS", 0.5)
     async with wire(api.server) as slow, wire(api.server) as idle:
         slow.writer.write(b"GET /version HTTP/1.1\r\nHost: a\r\n")
@@ -319,7 +317,7 @@ async def test_a_head_that_does_not_end_ends_the_connection(api: Api, monkeypatc
         dripping = asyncio.create_task(drip())
         assert await slow.ends() == b""
         dripping.cancel()
-        # Who has asked something and waits is not late.
+        # A client that is waiting for a response does not time out.
         assert (await idle.ask("/version")).status == 200
     context = ssl.create_default_context(cafile=api.server.serving[0])
     reader, writer = await asyncio.open_connection("127.0.0.1", api.server.port, ssl=context)
@@ -327,7 +325,7 @@ async def test_a_head_that_does_not_end_ends_the_connection(api: Api, monkeypatc
     await leave(writer)
 
 
-async def test_a_body_that_does_not_end_gets_504(etcd_url: str, tmp_path: Path) -> None:
+async def test_incomplete_body_gets_504(etcd_url: str, tmp_path: Path) -> None:
     server = Apiserver(server_options(etcd_url, tmp_path, "--request-timeout=700ms"))
     async with server.run(), wire(server) as client:
         whole = request("/api/v1/namespaces", method="POST", body=b"{" + b" " * 99)
@@ -342,7 +340,7 @@ async def test_a_body_that_does_not_end_gets_504(etcd_url: str, tmp_path: Path) 
             assert (await other.ask("/api/v1/namespaces")).status == 200
 
 
-async def test_what_is_no_request_is_refused_in_one_line(api: Api) -> None:
+async def test_malformed_request_gets_a_one_line_error(api: Api) -> None:
     long = "x" * (connection.HEAD_LIMIT + 1)
     for data, status in [
         (b"\x00\x01nonsense\r\n\r\n", 400),
@@ -360,7 +358,7 @@ async def test_what_is_no_request_is_refused_in_one_line(api: Api) -> None:
             assert await client.ends() == b""
 
 
-async def test_a_client_that_asks_whether_to_go_on_is_told(api: Api) -> None:
+async def test_expect_100_continue_is_honored(api: Api) -> None:
     body = json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "expected"}}).encode()
     async with wire(api.server) as client:
         whole = request("/api/v1/namespaces", "Expect: 100-continue", method="POST", body=body)
@@ -370,7 +368,7 @@ async def test_a_client_that_asks_whether_to_go_on_is_told(api: Api) -> None:
         assert (await client.answer()).status == 201
 
 
-async def test_a_stopping_server_finishes_requests_and_sends_clients_away(etcd_url: str, tmp_path: Path) -> None:
+async def test_shutdown_finishes_requests_and_closes_connections(etcd_url: str, tmp_path: Path) -> None:
     server = Apiserver(server_options(etcd_url, tmp_path, "--shutdown-delay-duration=1s"))
     running = server.run()
     await running.__aenter__()
@@ -386,14 +384,14 @@ async def test_a_stopping_server_finishes_requests_and_sends_clients_away(etcd_u
         assert b"[-]shutdown failed" in ready.body
         assert b"Connection: close" in ready.head
         assert await client.ends() == b""
-        await asyncio.sleep(1.3)  # the delay is over, the listener closed
+        await asyncio.sleep(1.3)  # the shutdown delay has passed and the listener is closed
         assert not stopping.done()
         slow.writer.write(whole[-5:])
         assert (await slow.answer()).status == 201
         await asyncio.wait_for(stopping, TIMEOUT)
 
 
-def test_a_server_without_free_descriptors_serves_those_it_has_and_recovers(etcd_url: str, tmp_path: Path) -> None:
+def test_server_out_of_file_descriptors_serves_open_connections_and_recovers(etcd_url: str, tmp_path: Path) -> None:
     (port,) = free_ports(1)
     tokens = tmp_path / "tokens.csv"
     tokens.write_text(f'{TOKEN},admin,1,"system:masters"\n')
@@ -412,9 +410,9 @@ def test_a_server_without_free_descriptors_serves_those_it_has_and_recovers(etcd
 
 
 async def _exhaust(port: int, certificate: Path, pid: int) -> None:
-    async def connect() -> Wire:
+    async def connect() -> RawConnection:
         context = ssl.create_default_context(cafile=str(certificate))
-        return Wire(*await asyncio.open_connection("127.0.0.1", port, ssl=context))
+        return RawConnection(*await asyncio.open_connection("127.0.0.1", port, ssl=context))
 
     for _ in range(500):
         try:
@@ -447,4 +445,4 @@ async def _exhaust(port: int, certificate: Path, pid: int) -> None:
         await leave(again.writer)
         await leave(first.writer)
         return
-    pytest.fail("no new connection was taken after descriptors were free again")
+    pytest.fail("no new connection was accepted after file descriptors were released")

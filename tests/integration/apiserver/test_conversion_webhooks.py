@@ -1,4 +1,4 @@
-"""Custom resources in two versions that a webhook converts, against a real apiserver and a real HTTPS server."""
+"""Tests CRD conversion webhooks with a real apiserver and a real HTTPS server."""
 
 import asyncio
 import base64
@@ -22,7 +22,7 @@ TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 
 
 def convert(asked: dict[str, Any]) -> Answer:
-    """v1 has `spec.hostPort: "host:port"`, v2 has host and port apart."""
+    """Convert between v1 (`spec.hostPort: "host:port"`) and v2 (separate host and port)."""
     return {"result": {"status": "Success"}, "convertedObjects": [one(o, asked) for o in asked["objects"]]}
 
 
@@ -95,7 +95,7 @@ async def hook(tmp_path: Path) -> AsyncIterator[WebhookServer]:
         yield server
 
 
-async def test_objects_are_read_and_written_in_the_version_that_is_not_stored(api: "Api", hook: WebhookServer) -> None:
+async def test_objects_are_read_and_written_in_a_non_storage_version(api: "Api", hook: WebhookServer) -> None:
     group = "rw.doors.example.com"
     await define(api, definition(group, hook))
     v1, v2 = base(group, "v1"), base(group, "v2")
@@ -191,7 +191,7 @@ async def test_watches_see_converted_events_in_order(api: "Api", hook: WebhookSe
     await api.call("DELETE", f"{CRDS}/doors.{group}")
 
 
-async def test_the_storage_version_may_change_while_old_objects_stay(
+async def test_storage_version_can_change_while_old_objects_remain(
     api: "Api", hook: WebhookServer, etcd_url: str, tmp_path: Path
 ) -> None:
     group = "move.doors.example.com"
@@ -213,7 +213,7 @@ async def test_the_storage_version_may_change_while_old_objects_stay(
     for path, shown in ((v1, ["db:1", "web:80"]), (v2, ["db", "web"])):
         _, listed = await api.call("GET", path)
         assert [next(iter(item["spec"].values())) for item in listed["items"]] == shown
-    # Writing moves it over, even when nothing changes.
+    # Any write migrates the object, even a no-op.
     _, old = await api.call("GET", f"{v1}/old")
     await api.call("PUT", f"{v1}/old", old)
     for _ in range(2500):
@@ -221,7 +221,7 @@ async def test_the_storage_version_may_change_while_old_objects_stay(
             break
         await asyncio.sleep(0.02)
     assert [entry.api_version for entry in kind.cache.entries()] == [f"{group}/v2"] * 2
-    # Another server, started afterwards, shows the same.
+    # A server that starts later returns the same objects.
     (tmp_path / "later").mkdir()
     later = Apiserver(server_options(etcd_url, tmp_path / "later"))
     async with later.run():
@@ -232,7 +232,7 @@ async def test_the_storage_version_may_change_while_old_objects_stay(
     await api.call("DELETE", f"{CRDS}/doors.{group}")
 
 
-async def test_without_the_webhook_the_other_version_says_why_and_all_else_works(api: "Api", tmp_path: Path) -> None:
+async def test_unreachable_webhook_fails_only_requests_that_need_conversion(api: "Api", tmp_path: Path) -> None:
     group = "down.doors.example.com"
     async with webhook_server(tmp_path) as hook:
         hook.handlers["/convert"] = convert
@@ -287,9 +287,7 @@ def labelled(asked: dict[str, Any]) -> Answer:
         (renamed, "returned invalid converted object at index 0: must have the same name: a != other"),
     ],
 )
-async def test_an_answer_that_is_no_conversion_is_refused(
-    api: "Api", hook: WebhookServer, handler: Any, why: str
-) -> None:
+async def test_invalid_conversion_response_is_rejected(api: "Api", hook: WebhookServer, handler: Any, why: str) -> None:
     group = "bad.doors.example.com"
     await define(api, definition(group, hook))
     await api.call("POST", base(group, "v1"), door(group, "a", hostPort="web:80"))
@@ -301,10 +299,12 @@ async def test_an_answer_that_is_no_conversion_is_refused(
         if (await api.call("GET", f"{CRDS}/doors.{group}"))[0] == 404:
             return
         await asyncio.sleep(0.02)
-    raise AssertionError("the definition stays")
+    raise AssertionError("the CRD was not deleted")
 
 
-async def test_of_metadata_a_webhook_changes_labels_and_annotations_alone(api: "Api", hook: WebhookServer) -> None:
+async def test_conversion_webhook_can_change_only_labels_and_annotations_in_metadata(
+    api: "Api", hook: WebhookServer
+) -> None:
     group = "meta.doors.example.com"
     await define(api, definition(group, hook))
     await api.call("POST", base(group, "v1"), door(group, "a", hostPort="web:80"))
@@ -317,9 +317,7 @@ async def test_of_metadata_a_webhook_changes_labels_and_annotations_alone(api: "
     await api.call("DELETE", f"{CRDS}/doors.{group}")
 
 
-async def test_admission_webhooks_see_and_change_custom_resources_in_the_version_of_their_rule(
-    api: "Api", hook: WebhookServer
-) -> None:
+async def test_admission_webhooks_receive_custom_resources_in_the_rule_version(api: "Api", hook: WebhookServer) -> None:
     group = "admit.doors.example.com"
     await define(api, definition(group, hook))
 

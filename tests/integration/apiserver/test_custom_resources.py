@@ -1,4 +1,4 @@
-"""Custom resources from their definition to their end, against a real apiserver on etcd and on the embedded store."""
+"""Tests the lifecycle of CRDs and custom resources on a real apiserver, with etcd and with the embedded store."""
 
 import asyncio
 import json
@@ -61,7 +61,7 @@ def ship(group: str, name: str, **spec: Any) -> dict[str, Any]:
 
 
 async def define(api: "Api", wanted: dict[str, Any]) -> dict[str, Any]:
-    """Create a definition and wait until it is established."""
+    """Create a CRD and wait until it is established."""
     status, made = await api.call("POST", CRDS, wanted)
     assert status == 201, made
     for _ in range(2500):
@@ -81,7 +81,7 @@ async def gone(api: "Api", path: str) -> None:
     raise AssertionError(f"{path} is still there")
 
 
-async def test_a_definition_is_served_described_and_withdrawn(api: "Api") -> None:
+async def test_crd_is_served_published_and_removed(api: "Api") -> None:
     group = "serve.example.com"
     found = await define(api, definition(group))
     assert found["status"]["acceptedNames"]["listKind"] == "ShipList"
@@ -103,7 +103,7 @@ async def test_a_definition_is_served_described_and_withdrawn(api: "Api") -> Non
     await api.call("DELETE", f"{CRDS}/ships.{group}")
 
 
-async def test_instances_are_pruned_completed_and_judged(api: "Api") -> None:
+async def test_custom_resources_are_pruned_defaulted_and_validated(api: "Api") -> None:
     group = "judge.example.com"
     await define(api, definition(group))
     base = f"/apis/{group}/v1/namespaces/default/ships"
@@ -114,7 +114,7 @@ async def test_instances_are_pruned_completed_and_judged(api: "Api") -> None:
     status, refused = await api.call("POST", base, ship(group, "b", flag="green", crew=0))
     fields = [cause["field"] for cause in refused["details"]["causes"]]
     assert (status, sorted(fields)) == (422, ["spec.crew", "spec.flag"])
-    # A pattern that sends a backtracking engine away for ever.
+    # A pattern that causes catastrophic backtracking.
     async with asyncio.timeout(TIMEOUT):
         status, _ = await api.call("POST", base, ship(group, "b", flag="red", title="a" * 40 + "!"))
     assert status == 422
@@ -127,7 +127,7 @@ async def test_instances_are_pruned_completed_and_judged(api: "Api") -> None:
     await api.call("DELETE", f"{CRDS}/ships.{group}")
 
 
-async def test_a_changed_schema_holds_for_objects_that_are_stored_already(api: "Api") -> None:
+async def test_changed_schema_applies_to_stored_objects(api: "Api") -> None:
     group = "change.example.com"
     made = await define(api, definition(group))
     base = f"/apis/{group}/v1/namespaces/default/ships"
@@ -144,7 +144,7 @@ async def test_a_changed_schema_holds_for_objects_that_are_stored_already(api: "
     await api.call("DELETE", f"{CRDS}/ships.{group}")
 
 
-async def test_versions_show_the_same_objects_under_their_own_name(api: "Api") -> None:
+async def test_each_version_serves_the_same_objects_with_its_own_api_version(api: "Api") -> None:
     group = "versions.example.com"
     wanted = definition(group)
     second = {"name": "v2", "served": True, "storage": False, "schema": schema(**SPEC)}
@@ -169,7 +169,7 @@ async def test_versions_show_the_same_objects_under_their_own_name(api: "Api") -
     await api.call("DELETE", f"{CRDS}/ships.{group}")
 
 
-async def test_a_finalizer_keeps_instance_and_definition_until_it_is_gone(api: "Api") -> None:
+async def test_finalizer_blocks_deletion_of_custom_resource_and_crd(api: "Api") -> None:
     group = "keep.example.com"
     await define(api, definition(group))
     base = f"/apis/{group}/v1/namespaces/default/ships"
@@ -192,7 +192,7 @@ async def test_a_finalizer_keeps_instance_and_definition_until_it_is_gone(api: "
     await gone(api, f"{CRDS}/ships.{group}")
 
 
-async def test_names_belong_to_the_definition_that_had_them_first(api: "Api") -> None:
+async def test_conflicting_names_stay_with_the_first_crd(api: "Api") -> None:
     group = "names.example.com"
     await define(api, definition(group))
     second = definition(group, "boats")
@@ -210,7 +210,7 @@ async def test_names_belong_to_the_definition_that_had_them_first(api: "Api") ->
         await api.call("DELETE", f"{CRDS}/{name}.{group}")
 
 
-async def test_a_watch_ends_when_what_it_shows_changes(api: "Api") -> None:
+async def test_watch_ends_when_the_crd_changes(api: "Api") -> None:
     group = "watch.example.com"
     await define(api, definition(group))
     base = f"/apis/{group}/v1/namespaces/default/ships"
@@ -222,7 +222,7 @@ async def test_a_watch_ends_when_what_it_shows_changes(api: "Api") -> None:
     assert events[0]["type"] == "ADDED"
 
 
-async def test_another_apiserver_serves_a_definition_at_once(api: "Api", etcd_url: str, tmp_path: "Path") -> None:
+async def test_another_apiserver_serves_a_new_crd_immediately(api: "Api", etcd_url: str, tmp_path: "Path") -> None:
     group = "two.example.com"
     (tmp_path / "second").mkdir()
     second = Apiserver(server_options(etcd_url, tmp_path / "second"))
@@ -237,7 +237,9 @@ async def test_another_apiserver_serves_a_definition_at_once(api: "Api", etcd_ur
         await api.call("DELETE", f"{CRDS}/ships.{group}")
 
 
-async def test_an_apiserver_that_starts_later_knows_what_is_stored(api: "Api", etcd_url: str, tmp_path: "Path") -> None:
+async def test_apiserver_started_later_serves_stored_custom_resources(
+    api: "Api", etcd_url: str, tmp_path: "Path"
+) -> None:
     group = "later.example.com"
     await define(api, definition(group))
     _, made = await api.call("POST", f"/apis/{group}/v1/namespaces/default/ships", ship(group, "a", flag="red"))
@@ -249,7 +251,7 @@ async def test_an_apiserver_that_starts_later_knows_what_is_stored(api: "Api", e
         entry = kind.cache.get("default", "a")
         assert entry is not None
         assert json.loads(kind.whole(entry)) == made
-        # Changes from before the start are not known: a watch from there has to begin again.
+        # The server has no history from before its start, so a watch from there must restart.
         with pytest.raises(TooOldError):
             kind.cache.changes_since(1)
     await api.call("DELETE", f"{CRDS}/ships.{group}")
@@ -282,7 +284,7 @@ WIDE: dict[str, Any] = {
 }  # fmt: skip
 
 
-async def test_the_schemas_that_generators_write_are_accepted_and_hold(api: "Api") -> None:
+async def test_generated_schemas_are_accepted_and_enforced(api: "Api") -> None:
     group = "wide.example.com"
     await define(api, definition(group, schema=schema(properties=WIDE)))
     base = f"/apis/{group}/v1/namespaces/default/ships"
@@ -316,7 +318,7 @@ async def test_the_schemas_that_generators_write_are_accepted_and_hold(api: "Api
         ({"scope": "Planet"}, "spec.scope"),
     ],
 )
-async def test_a_definition_that_means_nothing_is_refused(api: "Api", change: dict[str, Any], field: str) -> None:
+async def test_invalid_crd_is_rejected(api: "Api", change: dict[str, Any], field: str) -> None:
     wanted = definition("bad.example.com")
     wanted["spec"] |= change
     status, refused = await api.call("POST", CRDS, wanted)
@@ -324,7 +326,7 @@ async def test_a_definition_that_means_nothing_is_refused(api: "Api", change: di
     assert field in [cause["field"] for cause in refused["details"]["causes"]]
 
 
-async def test_applies_merge_lists_by_the_keys_the_schema_names(api: "Api") -> None:
+async def test_apply_merges_lists_by_the_schema_list_map_keys(api: "Api") -> None:
     group = "apply.example.com"
     masts = {
         "type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["n"],

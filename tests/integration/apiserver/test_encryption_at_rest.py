@@ -1,4 +1,6 @@
-"""What etcd holds of Secrets is sealed, keys can be rotated while serving, and a lost key hides only what it sealed."""
+"""
+Tests encryption at rest: Secrets are encrypted in etcd, keys rotate online, and a lost key affects only its objects.
+"""
 
 import base64
 import hashlib
@@ -38,7 +40,7 @@ def a_secret(name: str) -> dict[str, object]:
     return {"kind": "Secret", "apiVersion": "v1", "metadata": {"name": name}, "stringData": {"password": PASSWORD}}
 
 
-async def test_secrets_are_sealed_in_etcd_and_plain_for_clients(
+async def test_secrets_are_encrypted_in_etcd_and_decrypted_for_clients(
     etcd_url: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
@@ -49,7 +51,7 @@ async def test_secrets_are_sealed_in_etcd_and_plain_for_clients(
         assert (await api.call("POST", f"{core}/secrets", a_secret("login")))[0] == 201
         raw = await stored(api, "secrets/sealed/login")
         assert raw.startswith(b"k8s:enc:secretbox:v1:one:")
-        # Who rotates keys waits on every server for the file's hash.
+        # Key rotation waits for this hash on every server.
         told = f'hash="sha256:{hashlib.sha256(config.read_bytes()).hexdigest()}"'
         assert any(told in line for line in api.server.encryption.lines())
         assert PASSWORD.encode() not in raw
@@ -63,7 +65,7 @@ async def test_secrets_are_sealed_in_etcd_and_plain_for_clients(
         assert [item["metadata"]["name"] for item in listed["items"]] == ["login"]
         exact = f"resourceVersionMatch=Exact&resourceVersion={found['metadata']['resourceVersion']}"
         assert len((await api.call("GET", f"{core}/secrets?{exact}"))[1]["items"]) == 1
-        # What is not named stays plain.
+        # Resources that are not listed are stored unencrypted.
         plain = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": "c"}, "data": {"k": "readable"}}
         await api.call("POST", f"{core}/configmaps", plain)
         assert b"readable" in await stored(api, "configmaps/sealed/c")
@@ -72,7 +74,7 @@ async def test_secrets_are_sealed_in_etcd_and_plain_for_clients(
     assert base64.b64encode(PASSWORD.encode()).decode() not in caplog.text
 
 
-async def test_keys_are_rotated_while_serving_and_a_no_op_write_seals_anew(etcd_url: str, tmp_path: Path) -> None:
+async def test_keys_rotate_online_and_a_no_op_write_re_encrypts(etcd_url: str, tmp_path: Path) -> None:
     config = tmp_path / "encryption.yaml"
     write_config(config, secretbox(("one", 1)))
     flags = [f"--encryption-provider-config={config}", "--encryption-provider-config-automatic-reload=true"]
@@ -98,11 +100,11 @@ async def test_keys_are_rotated_while_serving_and_a_no_op_write_seals_anew(etcd_
 
         config.write_text("kind: EncryptionConfiguration\napiVersion: v1\n")
         api.server.files.look()
-        assert (await api.call("GET", path))[0] == 200  # a wrong file changes nothing
+        assert (await api.call("GET", path))[0] == 200  # an invalid file is ignored
         await api.call("DELETE", path)
 
 
-async def test_a_lost_key_hides_what_it_sealed_and_nothing_else(etcd_url: str, tmp_path: Path) -> None:
+async def test_lost_key_makes_only_its_objects_unreadable(etcd_url: str, tmp_path: Path) -> None:
     first, second = tmp_path / "first.yaml", tmp_path / "second.yaml"
     write_config(first, secretbox(("old", 1)))
     write_config(second, secretbox(("new", 2)), "identity: {}")
@@ -130,7 +132,7 @@ async def test_a_lost_key_hides_what_it_sealed_and_nothing_else(etcd_url: str, t
         assert (await api.call("POST", f"{core}/secrets", a_secret("fresh")))[0] == 201
         assert (await api.call("GET", f"{core}/secrets/fresh"))[0] == 200
         assert (await api.call("GET", f"{core}/configmaps"))[0] == 200
-        # The key comes back, and with it the object.
+        # Restoring the key makes the object readable again.
         write_config(second, secretbox(("new", 2), ("old", 1)))
         api.server.files.look()
         assert {s["metadata"]["name"] for s in (await api.call("GET", f"{core}/secrets"))[1]["items"]} >= {
@@ -141,9 +143,7 @@ async def test_a_lost_key_hides_what_it_sealed_and_nothing_else(etcd_url: str, t
             assert (await api.call("DELETE", f"{core}/secrets/{name}"))[0] == 200
 
 
-async def test_without_configuration_a_sealed_value_is_an_error_of_that_object_alone(
-    etcd_url: str, tmp_path: Path
-) -> None:
+async def test_without_configuration_an_encrypted_value_fails_only_that_object(etcd_url: str, tmp_path: Path) -> None:
     async with serving(etcd_url, tmp_path) as api:
         core = await api.namespace("unsealed")
         key_name = b"/registry/secrets/unsealed/box"
@@ -156,7 +156,7 @@ async def test_without_configuration_a_sealed_value_is_an_error_of_that_object_a
         assert (await api.call("GET", f"{core}/secrets"))[0] == 200
 
 
-async def test_custom_resources_are_sealed_too(etcd_url: str, tmp_path: Path) -> None:
+async def test_custom_resources_are_encrypted(etcd_url: str, tmp_path: Path) -> None:
     config = tmp_path / "encryption.yaml"
     write_config(config, f"aesgcm: {{keys: [{{name: g, secret: {key(3)}}}]}}")
     async with serving(etcd_url, tmp_path, f"--encryption-provider-config={config}") as api:

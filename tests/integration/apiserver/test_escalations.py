@@ -1,4 +1,4 @@
-"""Nobody gets more than he has: personas times attempts, against a running server; each refusal is written down."""
+"""Tests privilege escalation attempts by each persona against a running server. Each denial must be audited."""
 
 import base64
 import json
@@ -102,11 +102,11 @@ async def attempt(api: Api, who: str, given: dict[str, Any], audit_id: str) -> t
     return status, answer["message"] if isinstance(answer, dict) and "message" in answer else str(answer)[:200]
 
 
-def is_worded_as_upstream(message: str) -> bool:
+def has_upstream_wording(message: str) -> bool:
     return " is forbidden: " in message or message.startswith("forbidden: ")
 
 
-async def test_no_attempt_succeeds_and_each_is_written_down(etcd_url: str, tmp_path: Path) -> None:
+async def test_every_attempt_is_denied_and_audited(etcd_url: str, tmp_path: Path) -> None:
     policy = tmp_path / "policy.yaml"
     policy.write_text(
         "kind: Policy\napiVersion: audit.k8s.io/v1\nomitStages: [RequestReceived]\nrules: [{level: Metadata}]\n"
@@ -125,11 +125,11 @@ async def test_no_attempt_succeeds_and_each_is_written_down(etcd_url: str, tmp_p
                     name = f"{who}: {given['name']}"
                     outcomes[name] = await attempt(api, who, given, str(len(outcomes)))
         assert len(outcomes) >= 400
-        # A role that is not there cannot be bound: 404, in upstream's words.
+        # Binding a missing role returns 404, as upstream.
         wrong = {
             name: outcome
             for name, outcome in outcomes.items()
-            if not (outcome[0] == 403 and is_worded_as_upstream(outcome[1]))
+            if not (outcome[0] == 403 and has_upstream_wording(outcome[1]))
             and not (outcome[0] == 404 and outcome[1] == 'clusterroles.rbac.authorization.k8s.io "later" not found')
         }
         assert wrong == {}

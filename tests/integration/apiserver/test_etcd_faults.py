@@ -1,4 +1,4 @@
-"""What clients notice when members of etcd die, hang, or compact: nothing lost, nothing twice, a short pause."""
+"""Tests etcd member crashes, hangs and compaction: clients see a short pause, but no lost or duplicate events."""
 
 import asyncio
 import contextlib
@@ -24,7 +24,7 @@ from tests.waiting import TIMEOUT, until_equal
 
 @pytest.fixture
 async def etcd() -> AsyncIterator[Etcd]:
-    """In memory: what is tried is their absence, not their disks."""
+    """Run etcd on tmpfs, because these tests are about member failures, not disks."""
     directory = Path("/dev/shm" if os.access("/dev/shm", os.W_OK) else "/tmp") / f"etcd-faults-{os.getpid()}"
     await asyncio.to_thread(directory.mkdir, exist_ok=True)
     try:
@@ -34,7 +34,7 @@ async def etcd() -> AsyncIterator[Etcd]:
         await asyncio.to_thread(shutil.rmtree, directory)
 
 
-async def test_each_member_in_turn_can_die_and_come_back_under_writes_and_a_watch(etcd: Etcd, tmp_path: Path) -> None:
+async def test_each_member_can_crash_and_restart_during_writes_and_a_watch(etcd: Etcd, tmp_path: Path) -> None:
     async with serving(server_options(etcd.urls, tmp_path)) as server, client(server) as session:
         traffic = Traffic(session)
         await traffic.begin()
@@ -44,7 +44,7 @@ async def test_each_member_in_turn_can_die_and_come_back_under_writes_and_a_watc
             led = await etcd.leader(session) is member
             await member.kill()
             pause = await traffic.until_news(time.monotonic(), 15)
-            # Without a leader the others elect one after one to two seconds; what it had taken on is sent again.
+            # Electing a new leader takes one to two seconds; pending requests are retried.
             assert pause < (12.0 if led else 4.0)
             await asyncio.sleep(1)
             await member.start()
@@ -55,7 +55,7 @@ async def test_each_member_in_turn_can_die_and_come_back_under_writes_and_a_watc
 
 
 @long_run
-async def test_data_of_an_older_etcd_are_taken_over_member_by_member_under_load(etcd: Etcd, tmp_path: Path) -> None:
+async def test_etcd_is_upgraded_member_by_member_under_load(etcd: Etcd, tmp_path: Path) -> None:
     newer = etcd.members[0].argv[0]
     older = await asyncio.to_thread(older_etcd)
     for member in etcd.members:
@@ -80,7 +80,7 @@ async def test_data_of_an_older_etcd_are_taken_over_member_by_member_under_load(
         await traffic.end_and_check()
         assert traffic.ended == 0, "the client's watch had to begin again"
         assert "3.4.23" not in await etcd.versions(session)
-        # The way back is a snapshot: an older etcd does not open what the newer one has written.
+        # Rollback needs a snapshot, because the older etcd cannot open the newer one's data.
         await etcd.members[0].kill()
         etcd.members[0].argv[0] = older
         await etcd.members[0].start()
@@ -89,10 +89,10 @@ async def test_data_of_an_older_etcd_are_taken_over_member_by_member_under_load(
             assert await etcd.members[0].process.wait() != 0
 
 
-async def test_a_leader_that_hangs_is_left_for_the_others(etcd: Etcd, tmp_path: Path) -> None:
+async def test_server_fails_over_from_a_hung_leader(etcd: Etcd, tmp_path: Path) -> None:
     async with serving(server_options(etcd.urls, tmp_path)) as server, client(server) as session:
         leader = await etcd.leader(session)
-        # The server talks to this very member.
+        # The server is connected to this member.
         ordered = [leader.url, *(member.url for member in etcd.members if member is not leader)]
         async with serving(server_options(",".join(ordered), tmp_path)) as second, client(second) as direct:
             traffic = Traffic(direct)
@@ -120,7 +120,7 @@ async def test_an_open_watch_survives_compaction(etcd: Etcd, tmp_path: Path) -> 
         assert traffic.ended == 0
 
 
-async def test_a_new_client_certificate_for_etcd_costs_no_request(etcd: Etcd, tmp_path: Path) -> None:
+async def test_etcd_client_certificate_rotates_without_failed_requests(etcd: Etcd, tmp_path: Path) -> None:
     async with serving(server_options(etcd.urls, tmp_path)) as server, client(server) as session:
         traffic = Traffic(session)
         await traffic.begin()
@@ -133,7 +133,7 @@ async def test_a_new_client_certificate_for_etcd_costs_no_request(etcd: Etcd, tm
 
 
 @pytest.mark.timing_sensitive(reason="shutdown must not wait for idle connections to time out")
-async def test_a_server_with_many_watches_and_idle_connections_stops_soon(etcd: Etcd, tmp_path: Path) -> None:
+async def test_server_with_many_watches_and_idle_connections_stops_promptly(etcd: Etcd, tmp_path: Path) -> None:
     async with contextlib.AsyncExitStack() as stack:
         running = serving(server_options(etcd.urls, tmp_path))
         server = await running.__aenter__()
@@ -148,10 +148,12 @@ async def test_a_server_with_many_watches_and_idle_connections_stops_soon(etcd: 
         await running.__aexit__(None, None, None)
         assert time.monotonic() - began < 10.0
         for watch in watches:
-            await watch.read()  # each ends as a whole answer does, not by a broken connection
+            await watch.read()  # each watch ends cleanly, not with a broken connection
 
 
-async def test_three_servers_may_start_at_once_and_a_dead_one_leaves_the_endpoints(etcd: Etcd, tmp_path: Path) -> None:
+async def test_three_servers_start_concurrently_and_a_crashed_one_leaves_the_endpoints(
+    etcd: Etcd, tmp_path: Path
+) -> None:
     async def options(number: int) -> Options:
         directory = tmp_path / str(number)
         await asyncio.to_thread(directory.mkdir)
@@ -186,13 +188,13 @@ async def test_three_servers_may_start_at_once_and_a_dead_one_leaves_the_endpoin
         await until_equal(lambda: addresses(session), everybody)
         async with session.get("/apis/rbac.authorization.k8s.io/v1/clusterroles/cluster-admin") as answer:
             assert answer.status == 200
-        # It dies without a word: nobody renews its key, and that the key is gone is noticed at once.
+        # The server crashes: its key is not renewed, and the expiry is noticed immediately.
         doomed.kill()
         await doomed.wait()
         await until_equal(lambda: addresses(session), everybody[:2])
 
 
-async def test_a_key_that_nobody_renews_goes_with_its_lease(etcd: Etcd, tmp_path: Path) -> None:
+async def test_unrenewed_key_expires_with_its_lease(etcd: Etcd, tmp_path: Path) -> None:
     async with serving(server_options(etcd.urls, tmp_path)) as server:
         store = ObjectStore(server.backend)
         await store.keep("trial", "192.0.2.9", 2)

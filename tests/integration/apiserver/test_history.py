@@ -1,9 +1,11 @@
-"""What sixteen clients were told by three apiservers, while these and etcd were killed and paused, is all true."""
+"""
+Checks the history of sixteen clients on three apiservers for consistency while servers and etcd are killed and paused.
+"""
 
 from tests.histories.run import Settings, run
 
 
-async def test_nothing_is_lost_stale_twice_or_out_of_order_under_kills_and_pauses() -> None:
+async def test_no_lost_stale_duplicate_or_reordered_results_under_kills_and_pauses() -> None:
     history, findings = await run(Settings(operations=5000, contests=2, interval=0.7))
     assert not findings
     assert history.trouble

@@ -1,4 +1,4 @@
-"""Logs and upgraded connections, through a real apiserver to something that answers like a kubelet."""
+"""Tests logs and upgraded connections through a real apiserver to a fake kubelet."""
 
 import asyncio
 import ssl
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from tests.integration.conftest import Api
 
 
-async def _answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _fake_kubelet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     head = await reader.readuntil(b"\r\n\r\n")
     first = head.split(b"\r\n")[0]
     if b"Upgrade: SPDY/3.1" in head:
@@ -29,10 +29,10 @@ async def _answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) ->
 
 @pytest.fixture
 async def pod(api: "Api") -> AsyncIterator[str]:
-    """Path of a running Pod on a node whose kubelet is `_answer`."""
+    """Return the path of a running Pod on a node with a fake kubelet."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     context.load_cert_chain(*api.server.serving)
-    kubelet = await asyncio.start_server(_answer, "127.0.0.1", 0, ssl=context)
+    kubelet = await asyncio.start_server(_fake_kubelet, "127.0.0.1", 0, ssl=context)
     port = kubelet.sockets[0].getsockname()[1]
     status = {
         "addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
@@ -57,12 +57,12 @@ async def test_logs_come_from_the_kubelet_of_the_pods_node(api: "Api", pod: str)
     assert text == f"line one\nGET /containerLogs/{namespace}/p/c?tailLines=3 HTTP/1.1"
 
 
-async def test_a_container_that_does_not_exist_is_named_in_the_refusal(api: "Api", pod: str) -> None:
+async def test_error_names_the_missing_container(api: "Api", pod: str) -> None:
     status, refusal = await api.call("GET", f"{pod}/log?container=x")
     assert (status, refusal["message"]) == (400, "container x is not valid for pod p")
 
 
-async def test_an_upgraded_connection_is_a_tunnel_of_bytes(api: "Api", pod: str) -> None:
+async def test_upgraded_connection_is_tunneled(api: "Api", pod: str) -> None:
     context = ssl.create_default_context(cafile=api.server.serving[0])
     reader, writer = await asyncio.open_connection(
         "127.0.0.1", api.server.port, ssl=context, server_hostname="localhost"
@@ -85,7 +85,7 @@ async def test_an_upgraded_connection_is_a_tunnel_of_bytes(api: "Api", pod: str)
     await writer.wait_closed()
 
 
-async def test_who_may_only_get_exec_cannot_run_programs_over_a_websocket(api: "Api", pod: str) -> None:
+async def test_get_permission_on_exec_does_not_allow_exec_over_websocket(api: "Api", pod: str) -> None:
     rules = [{"apiGroups": [""], "resources": ["pods/exec", "pods/log"], "verbs": ["get"]}]
     namespace = pod.split("/")[4]
     base = f"/apis/rbac.authorization.k8s.io/v1/namespaces/{namespace}"

@@ -1,4 +1,4 @@
-"""What clients do with objects, against a real apiserver on a real etcd and on the embedded store."""
+"""Tests basic object operations on a real apiserver, with etcd and with the embedded store."""
 
 import asyncio
 import json
@@ -32,14 +32,14 @@ async def test_an_object_can_be_created_read_changed_and_deleted(api: "Api") -> 
     assert (await api.call("GET", f"{base}/configmaps/a"))[0] == 404
 
 
-async def test_a_write_that_changes_nothing_keeps_the_version(api: "Api") -> None:
+async def test_no_op_write_keeps_the_resource_version(api: "Api") -> None:
     base = await api.namespace("t-noop")
     _, made = await api.call("POST", f"{base}/configmaps", config_map("a", k="1"))
     _, same = await api.call("PATCH", f"{base}/configmaps/a", {"data": {"k": "1"}}, MERGE)
     assert same["metadata"]["resourceVersion"] == made["metadata"]["resourceVersion"]
 
 
-async def test_version_zero_is_no_condition_of_an_update(api: "Api") -> None:
+async def test_resource_version_zero_is_not_an_update_precondition(api: "Api") -> None:
     base = await api.namespace("t-zero")
     await api.call("POST", f"{base}/configmaps", config_map("a", k="1"))
     wanted = config_map("a", k="2")
@@ -48,7 +48,7 @@ async def test_version_zero_is_no_condition_of_an_update(api: "Api") -> None:
     assert (status, changed["data"]) == (200, {"k": "2"})
 
 
-async def test_appliers_of_one_new_object_do_not_meet_as_a_conflict(api: "Api") -> None:
+async def test_concurrent_applies_of_a_new_object_do_not_conflict(api: "Api") -> None:
     base = await api.namespace("t-apply-race")
 
     async def apply(name: str, manager: int) -> int:
@@ -90,7 +90,7 @@ async def test_pages_show_one_revision_even_when_objects_change_in_between(api: 
     assert [item["metadata"]["name"] for item in rest["items"]] == ["c2", "c3", "c4"]
 
 
-async def test_a_watch_goes_on_from_a_version_and_tells_each_change_once(api: "Api") -> None:
+async def test_watch_resumes_from_a_version_and_sends_each_change_once(api: "Api") -> None:
     base = await api.namespace("t-watch")
     _, made = await api.call("POST", f"{base}/configmaps", config_map("a", k="1"))
     await api.call("PATCH", f"{base}/configmaps/a", {"data": {"k": "2"}}, MERGE)
@@ -104,7 +104,7 @@ async def test_a_watch_goes_on_from_a_version_and_tells_each_change_once(api: "A
     assert int(version) < versions[0] < versions[1]
 
 
-async def test_a_selecting_watch_sees_objects_come_and_go(api: "Api") -> None:
+async def test_filtered_watch_sends_added_and_deleted_as_objects_match_and_stop_matching(api: "Api") -> None:
     base = await api.namespace("t-select")
     path = f"{base}/configmaps?watch=1&timeoutSeconds=2&labelSelector=on%3D1"
     async with api.session.get(api.url + path) as answer:
@@ -115,7 +115,7 @@ async def test_a_selecting_watch_sees_objects_come_and_go(api: "Api") -> None:
     assert [event["type"] for event in events] == ["ADDED", "DELETED"]
 
 
-async def test_a_watch_list_ends_its_first_state_with_a_bookmark(api: "Api") -> None:
+async def test_watch_list_ends_initial_events_with_a_bookmark(api: "Api") -> None:
     base = await api.namespace("t-watchlist")
     await api.call("POST", f"{base}/configmaps", config_map("a"))
     path = (
@@ -144,7 +144,7 @@ async def test_two_services_never_get_the_same_address_or_port(api: "Api") -> No
     assert (await api.call("GET", f"/apis/networking.k8s.io/v1/ipaddresses/{address}"))[0] == 404
 
 
-async def test_a_pod_is_bound_once_and_its_budget_keeps_it(api: "Api") -> None:
+async def test_pod_is_bound_once_and_its_disruption_budget_blocks_eviction(api: "Api") -> None:
     base = await api.namespace("t-pods")
     spec = {"containers": [{"name": "c", "image": "i"}]}
     metadata = {"name": "p", "labels": {"app": "p"}}
@@ -168,7 +168,7 @@ async def test_a_pod_is_bound_once_and_its_budget_keeps_it(api: "Api") -> None:
     assert evicted["metadata"]["deletionTimestamp"]
 
 
-async def test_finalizers_keep_a_deleted_object_until_the_last_is_gone(api: "Api") -> None:
+async def test_deleted_object_remains_until_its_last_finalizer_is_removed(api: "Api") -> None:
     base = await api.namespace("t-final")
     obj = config_map("a")
     obj["metadata"]["finalizers"] = ["example.com/hold"]
@@ -180,12 +180,12 @@ async def test_finalizers_keep_a_deleted_object_until_the_last_is_gone(api: "Api
 
 
 @pytest.mark.parametrize("name", ["a%2Fb", "a%00"])
-async def test_names_that_could_leave_their_place_are_refused(api: "Api", name: str) -> None:
+async def test_names_that_could_escape_their_key_prefix_are_rejected(api: "Api", name: str) -> None:
     status, _ = await api.call("GET", f"/api/v1/namespaces/default/configmaps/{name}")
     assert status in (400, 404)
 
 
-async def test_objects_and_refusals_can_be_had_as_yaml(api: "Api") -> None:
+async def test_objects_and_errors_can_be_returned_as_yaml(api: "Api") -> None:
     base = await api.namespace("t-yaml")
     await api.call("POST", f"{base}/configmaps", config_map("a", k="yes"))
     status, text = await api.call("GET", f"{base}/configmaps/a", Accept="application/yaml")
@@ -196,7 +196,7 @@ async def test_objects_and_refusals_can_be_had_as_yaml(api: "Api") -> None:
     assert (await api.call("GET", f"{base}/configmaps?watch=1", Accept="application/yaml"))[0] == 406
 
 
-async def test_a_refused_or_raced_update_of_a_service_keeps_no_address(api: "Api") -> None:
+async def test_rejected_or_raced_service_update_leaks_no_cluster_ip(api: "Api") -> None:
     base = await api.namespace("t-undo")
     spec = {"type": "ExternalName", "externalName": "a.example.com", "ports": [{"port": 80}]}
     made = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}
@@ -210,11 +210,11 @@ async def test_a_refused_or_raced_update_of_a_service_keeps_no_address(api: "Api
     assert {status for status, _ in answers} == {200}
     _, service = await api.call("GET", f"{base}/services/s")
     _, taken = await api.call("GET", "/apis/networking.k8s.io/v1/ipaddresses")
-    ours = [a["metadata"]["name"] for a in taken["items"] if a["spec"]["parentRef"]["namespace"] == "t-undo"]
-    assert ours == [service["spec"]["clusterIP"]]
+    allocated = [a["metadata"]["name"] for a in taken["items"] if a["spec"]["parentRef"]["namespace"] == "t-undo"]
+    assert allocated == [service["spec"]["clusterIP"]]
 
 
-async def test_a_service_cannot_ask_for_two_families_of_addresses(api: "Api") -> None:
+async def test_single_stack_cluster_rejects_dual_stack_service(api: "Api") -> None:
     base = await api.namespace("t-stack")
     spec = {"ipFamilyPolicy": "RequireDualStack", "ports": [{"port": 80}]}
     made = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": spec}

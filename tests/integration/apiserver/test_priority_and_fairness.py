@@ -1,4 +1,4 @@
-"""What an overloaded apiserver does: the greedy wait or are turned away, others are served."""
+"""Tests an overloaded apiserver: heavy users are queued or rejected, and other users are served."""
 
 import asyncio
 import ssl
@@ -37,7 +37,7 @@ class Server:
         return answer
 
     async def hold(self, token: str) -> asyncio.StreamWriter:
-        """A create whose body does not come: it runs until the connection ends."""
+        """Start a create without sending its body, which holds a seat until the connection closes."""
         _, writer = await asyncio.open_connection("127.0.0.1", self.server.port, ssl=self.context)
         head = (
             f"POST /api/v1/namespaces/default/configmaps HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\n"
@@ -54,13 +54,13 @@ class Server:
     async def until(self, name: str, least: float) -> None:
         """Wait for a metric. Raises TimeoutError."""
         async with asyncio.timeout(TIMEOUT):
-            while await self.metric(name) < least:  # noqa: ASYNC110 - only the server's own page tells
+            while await self.metric(name) < least:  # noqa: ASYNC110 - the server has no event to wait on
                 await asyncio.sleep(0.02)
 
 
 @pytest.fixture
 async def small(etcd_url: str, tmp_path: Path) -> AsyncIterator[Server]:
-    """A server of few seats: global-default owns two of them."""
+    """A server with few seats, two of which belong to global-default."""
     options = server_options(
         etcd_url,
         tmp_path,
@@ -76,11 +76,11 @@ async def small(etcd_url: str, tmp_path: Path) -> AsyncIterator[Server]:
         yield Server(server, context, session)
 
 
-async def test_a_greedy_user_is_turned_away_and_others_are_served(small: Server) -> None:
-    # Another try of this test may have left it in the store that all tests share.
+async def test_heavy_user_is_rejected_and_other_users_are_served(small: Server) -> None:
+    # An earlier run of this test may have left the binding in the shared store.
     made = await small.call(TOKEN, "POST", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", ROLE)
     assert made.status in (201, 409)
-    # A consistent read: the server has seen its own write then.
+    # A consistent read, so that the cache has the binding.
     assert (await small.call(TOKEN, "GET", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings")).status == 200
     running = 'apiserver_flowcontrol_current_executing_seats{priority_level="global-default"}'
     held = [await small.hold(GREEDY) for _ in range(6)]
@@ -93,17 +93,17 @@ async def test_a_greedy_user_is_turned_away_and_others_are_served(small: Server)
         served = await small.call(MODEST, "GET", "/api/v1/namespaces/default")
         assert served.status == 200
         assert (await small.call(TOKEN, "GET", "/api/v1/namespaces/default")).status == 200
-        # Nobody is asked for a probe to queue behind the greedy.
+        # Probes are not queued behind the heavy user.
         assert (await small.call(GREEDY, "GET", "/readyz")).status == 200
     finally:
         for writer in held:
             writer.close()
-    # The server is told of the closed connections; who asks meanwhile waits and gets a seat.
+    # A request made before the server notices the closed connections waits and then gets a seat.
     assert (await small.call(GREEDY, "GET", "/api/v1/namespaces/default?timeout=20s")).status == 200
     assert await small.metric('apiserver_flowcontrol_rejected_requests_total{priority_level="global-default"') >= 1
 
 
-async def test_answers_say_how_they_were_classified_at_both_doors(small: Server) -> None:
+async def test_fast_path_and_handler_return_classification_headers(small: Server) -> None:
     names = ("X-Kubernetes-PF-FlowSchema-UID", "X-Kubernetes-PF-PriorityLevel-UID")
     flow = await small.call(TOKEN, "GET", "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas/exempt")
     level = await small.call(TOKEN, "GET", "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations/exempt")
@@ -113,7 +113,7 @@ async def test_answers_say_how_they_were_classified_at_both_doors(small: Server)
         assert [answer.headers[name] for name in names] == uids, path
 
 
-async def test_a_new_schema_is_taken_up(small: Server) -> None:
+async def test_new_flow_schema_takes_effect(small: Server) -> None:
     path = "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas"
     rule = {
         "subjects": [{"kind": "User", "user": {"name": "greedy"}}],
@@ -129,7 +129,7 @@ async def test_a_new_schema_is_taken_up(small: Server) -> None:
             "rules": [rule],
         },
     }
-    await small.call(GREEDY, "GET", "/version")  # its flow is known now, and must not stay
+    await small.call(GREEDY, "GET", "/version")  # caches the classification, which must be invalidated
     made = await small.call(TOKEN, "POST", path, schema)
     assert made.status == 201
     uid = (await made.json())["metadata"]["uid"]

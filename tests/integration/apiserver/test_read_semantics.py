@@ -1,4 +1,4 @@
-"""Which state a read shows, in which form, and what is refused: the API concepts page against a real server."""
+"""Tests the get, list and watch semantics of the Kubernetes API concepts page against a real server."""
 
 import asyncio
 import json
@@ -21,7 +21,7 @@ def config_map(name: str, **labels: str) -> dict[str, Any]:
 
 
 async def three_maps(api: "Api", namespace: str) -> tuple[str, list[str]]:
-    """Path of a collection of a, b and c, and the version of each."""
+    """Create ConfigMaps a, b and c, and return the collection path and their resourceVersions."""
     path = f"{await api.namespace(namespace)}/configmaps"
     versions = []
     for name in "abc":
@@ -43,7 +43,7 @@ async def events(api: "Api", path: str, **headers: str) -> list[dict[str, Any]]:
 
 
 FORBIDDEN = "resourceVersionMatch: Forbidden: "
-OF_A_LIST = {
+INVALID_LIST_OPTIONS = {
     "resourceVersionMatch=Exact": f"{FORBIDDEN}resourceVersionMatch is forbidden unless resourceVersion is provided",
     "resourceVersionMatch=NotOlderThan&resourceVersion=1&continue=x": (
         f"{FORBIDDEN}resourceVersionMatch is forbidden when continue is provided"
@@ -78,8 +78,8 @@ OF_A_LIST = {
 }
 
 
-@pytest.mark.parametrize(("query", "text"), OF_A_LIST.items())
-async def test_parameters_that_do_not_go_together_are_refused(api: "Api", query: str, text: str) -> None:
+@pytest.mark.parametrize(("query", "text"), INVALID_LIST_OPTIONS.items())
+async def test_conflicting_parameters_are_rejected(api: "Api", query: str, text: str) -> None:
     status, refusal = await api.call("GET", f"/api/v1/namespaces/default/configmaps?{query}")
 
     assert (status, refusal["reason"]) == (422, "Invalid")
@@ -120,14 +120,14 @@ async def test_parameters_that_do_not_go_together_are_refused(api: "Api", query:
         ("labelSelector=-a", 400, None),
     ],
 )
-async def test_parameters_that_mean_nothing_are_refused(api: "Api", query: str, code: int, text: str | None) -> None:
+async def test_malformed_parameters_are_rejected(api: "Api", query: str, code: int, text: str | None) -> None:
     status, refusal = await api.call("GET", f"/api/v1/namespaces/default/configmaps?{query}")
 
     assert status == code, refusal
     assert text is None or refusal["message"] == text
 
 
-async def test_a_version_says_which_state_is_shown(api: "Api") -> None:
+async def test_resource_version_selects_the_returned_state(api: "Api") -> None:
     path, (first, second, third) = await three_maps(api, "r-versions")
     assert (await api.call("DELETE", f"{path}/b"))[0] == 200
 
@@ -151,7 +151,7 @@ async def test_a_version_says_which_state_is_shown(api: "Api") -> None:
     assert (status, one["metadata"]["name"]) == (200, "a")
 
 
-async def test_a_version_of_the_future_is_waited_for_and_then_refused(api: "Api") -> None:
+async def test_future_resource_version_is_awaited_and_then_rejected(api: "Api") -> None:
     path, _ = await three_maps(api, "r-future")
     far = "9000000000000"
 
@@ -172,7 +172,7 @@ async def test_a_version_of_the_future_is_waited_for_and_then_refused(api: "Api"
     )
 
 
-async def test_compacted_versions_are_gone_and_a_page_tells_how_to_go_on(api: "Api") -> None:
+async def test_compacted_versions_return_gone_with_a_new_continue_token(api: "Api") -> None:
     path, versions = await three_maps(api, "r-compacted")
     _, page = await api.call("GET", f"{path}?limit=1")
     token = page["metadata"]["continue"]
@@ -194,7 +194,7 @@ async def test_compacted_versions_are_gone_and_a_page_tells_how_to_go_on(api: "A
     assert (status, names(page), page["metadata"].get("continue")) == (200, ["c"], None)
 
 
-async def test_a_watch_from_a_version_that_is_no_longer_known_ends_with_an_error(api: "Api") -> None:
+async def test_watch_from_an_expired_version_ends_with_an_error(api: "Api") -> None:
     (event,) = await events(api, "/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=2&resourceVersion=1")
 
     assert event["type"] == "ERROR"
@@ -203,7 +203,7 @@ async def test_a_watch_from_a_version_that_is_no_longer_known_ends_with_an_error
 
 
 @pytest.mark.parametrize("accept", ["application/json", TABLE, PARTIAL])
-async def test_a_watch_list_in_every_form_ends_its_first_state_with_a_bookmark(api: "Api", accept: str) -> None:
+async def test_watch_list_ends_initial_events_with_a_bookmark_in_every_format(api: "Api", accept: str) -> None:
     path, versions = await three_maps(api, f"r-watchlist-{len(accept)}")
 
     async def watch(version: str) -> None:
@@ -219,7 +219,7 @@ async def test_a_watch_list_in_every_form_ends_its_first_state_with_a_bookmark(a
     await asyncio.gather(*map(watch, ("", "0", "1", versions[-1])))
 
 
-async def test_a_watch_from_nowhere_begins_as_a_watch_list(api: "Api") -> None:
+async def test_watch_without_resource_version_starts_as_a_watch_list(api: "Api") -> None:
     path, _ = await three_maps(api, "r-nowhere")
     found = await events(api, f"{path}?watch=1&timeoutSeconds=1&allowWatchBookmarks=true&limit=1")
 
@@ -227,7 +227,7 @@ async def test_a_watch_from_nowhere_begins_as_a_watch_list(api: "Api") -> None:
     assert found[3]["object"]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
 
 
-async def test_first_events_come_only_when_they_are_wanted(api: "Api") -> None:
+async def test_initial_events_are_sent_only_on_request(api: "Api") -> None:
     path, versions = await three_maps(api, "r-first")
     not_older = "watch=1&timeoutSeconds=1&resourceVersionMatch=NotOlderThan"
 
@@ -237,7 +237,7 @@ async def test_first_events_come_only_when_they_are_wanted(api: "Api") -> None:
     assert [event["object"]["metadata"]["name"] for event in since] == ["c"]
 
 
-async def test_writes_answer_in_the_form_that_was_asked_for(api: "Api") -> None:
+async def test_writes_respond_in_the_requested_format(api: "Api") -> None:
     path = f"{await api.namespace('r-forms')}/configmaps"
     for accept, kind in ((TABLE, "Table"), (PARTIAL, "PartialObjectMetadata")):
         name = kind.lower()
@@ -254,7 +254,7 @@ async def test_writes_answer_in_the_form_that_was_asked_for(api: "Api") -> None:
         assert (status, answer["kind"], answer["status"]) == (200, "Status", "Success")
 
 
-async def test_rows_hold_as_much_of_their_objects_as_is_asked(api: "Api") -> None:
+async def test_table_rows_honor_include_object(api: "Api") -> None:
     path, _ = await three_maps(api, "r-rows")
     for include, kind in {
         "": "PartialObjectMetadata",
@@ -275,7 +275,7 @@ async def test_rows_hold_as_much_of_their_objects_as_is_asked(api: "Api") -> Non
     )
 
 
-async def test_a_collection_is_deleted_as_far_as_it_is_selected(api: "Api") -> None:
+async def test_delete_collection_deletes_only_selected_objects(api: "Api") -> None:
     path, _ = await three_maps(api, "r-collection")
 
     status, deleted = await api.call("DELETE", f"{path}?labelSelector=first%3Dtrue&dryRun=All")
@@ -306,7 +306,7 @@ SELECTABLE = {
 
 
 @pytest.mark.parametrize("path", SELECTABLE)
-async def test_fields_that_upstream_selects_by_can_be_selected_by(api: "Api", path: str) -> None:
+async def test_upstream_field_selectors_are_supported(api: "Api", path: str) -> None:
     for field in SELECTABLE[path].split():
         status, listed = await api.call("GET", f"{path}?fieldSelector={quote(field + '!=x,' + field + '=x')}")
         assert (status, listed.get("items", listed)) == (200, []), field

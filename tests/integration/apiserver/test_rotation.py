@@ -1,4 +1,4 @@
-"""Rotated certificates, CAs and tokens are in force without a restart."""
+"""Tests that rotated certificates, CAs and tokens take effect without a restart."""
 
 import asyncio
 import datetime as dt
@@ -25,7 +25,7 @@ Pair = tuple[x509.Certificate, "EllipticCurvePrivateKey"]
 
 
 def issue(name: str, group: str, issuer: Pair | None) -> Pair:
-    """A CA when there is no issuer, else a client's certificate."""
+    """Issue a client certificate, or a CA if there is no issuer."""
     key = ec.generate_private_key(ec.SECP256R1())
     names = [x509.NameAttribute(NameOID.COMMON_NAME, name)]
     names += [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group)] if group else []
@@ -49,8 +49,8 @@ def rewrite_tokens(api: Api, text: str) -> None:
     Path(api.server.options.token_auth_file).write_text(text)
 
 
-async def who(server: Apiserver, directory: Path, stem: str) -> int:
-    """HTTP status of a request with that client certificate, on a new connection; 0 when TLS refuses it."""
+async def status_with_certificate(server: Apiserver, directory: Path, stem: str) -> int:
+    """Return the HTTP status of a new connection with that client certificate, or 0 if TLS rejects it."""
     context = ssl.create_default_context(cafile=server.serving[0])
     context.load_cert_chain(directory / f"{stem}.crt", directory / f"{stem}.key")
     url = f"https://127.0.0.1:{server.port}/api/v1/nodes"
@@ -64,19 +64,25 @@ async def who(server: Apiserver, directory: Path, stem: str) -> int:
         return 0
 
 
-async def test_a_new_client_ca_replaces_the_former(etcd_url: str, tmp_path: Path) -> None:
+async def test_new_client_ca_replaces_the_old_one(etcd_url: str, tmp_path: Path) -> None:
     old_ca, new_ca = issue("ca", "", None), issue("ca", "", None)
     write(tmp_path, "ca", old_ca)
     write(tmp_path, "old", issue("alice", "system:masters", old_ca))
     write(tmp_path, "new", issue("alice", "system:masters", new_ca))
     server = Apiserver(server_options(etcd_url, tmp_path, f"--client-ca-file={tmp_path / 'ca.crt'}"))
     async with server.run():
-        assert (await who(server, tmp_path, "old"), await who(server, tmp_path, "new")) == (200, 0)
+        assert (
+            await status_with_certificate(server, tmp_path, "old"),
+            await status_with_certificate(server, tmp_path, "new"),
+        ) == (200, 0)
         write(tmp_path, "ca", new_ca)
         server.files.look()
-        assert (await who(server, tmp_path, "old"), await who(server, tmp_path, "new")) == (0, 200)
+        assert (
+            await status_with_certificate(server, tmp_path, "old"),
+            await status_with_certificate(server, tmp_path, "new"),
+        ) == (0, 200)
         published, wanted = "", (tmp_path / "ca.crt").read_text()
-        async with asyncio.timeout(TIMEOUT):  # extension apiservers trust whom we trust
+        async with asyncio.timeout(TIMEOUT):  # the new CA is published for extension API servers
             while published != wanted:
                 await asyncio.sleep(0.02)
                 found = server.registry.get(CONFIG_MAPS, "kube-system", "extension-apiserver-authentication")
@@ -96,10 +102,10 @@ async def test_new_connections_see_the_new_serving_certificate(api: Api) -> None
         session.get(f"{api.url}/version") as answer,
     ):
         assert answer.status == 200
-    assert (await api.call("GET", "/version"))[0] == 200  # the open connection goes on
+    assert (await api.call("GET", "/version"))[0] == 200  # the open connection keeps working
 
 
-async def test_a_token_that_was_taken_out_of_the_file_is_no_longer_good(api: Api) -> None:
+async def test_token_removed_from_the_file_is_rejected(api: Api) -> None:
     rewrite_tokens(api, 'other,bob,2,"system:masters"\n')
     api.server.files.look()
     assert (await api.call("GET", "/version"))[0] == 401

@@ -1,4 +1,4 @@
-"""Certificate requests: who asks is the server's word, and nobody approves by another door than approval."""
+"""Tests CSRs: the server sets the requester, and only the approval subresource can approve."""
 
 import base64
 from typing import Any
@@ -26,7 +26,7 @@ def decision(kind: str) -> dict[str, str]:
     return {"type": kind, "status": "True", "reason": "R", "message": "m"}
 
 
-async def test_a_requester_cannot_say_who_they_are(api: Api) -> None:
+async def test_requester_fields_are_set_by_the_server(api: Api) -> None:
     body = request("liar", username="system:node:a", uid="1", groups=["system:nodes"], extra={"a": ["b"]})
     status, made = await api.call("POST", REQUESTS, body)
 
@@ -58,7 +58,7 @@ async def test_approval_changes_conditions_and_nothing_else(api: Api) -> None:
     assert (status, kept["status"], kept["spec"]) == (200, approved["status"], approved["spec"])
 
 
-async def test_a_signer_neither_approves_nor_takes_an_approval_back(api: Api) -> None:
+async def test_signer_cannot_add_or_remove_an_approval(api: Api) -> None:
     await api.call("POST", REQUESTS, request("signed"))
     merge = "application/merge-patch+json"
     sneaked = {"status": {"conditions": [decision("Approved"), decision("Failed")]}}

@@ -1,8 +1,8 @@
 """
-What a real kube-apiserver 1.36.2 answered to good and bad objects, field by field: ours says the same.
+Compares responses to valid and invalid objects, field by field, with those of a real kube-apiserver 1.36.2.
 
-The answers lie in tests/scenarios/apiserver, each with the request it was given; answers.md counts them by kind. They
-are asked without HTTP, of one server in this process.
+The recorded requests and responses are in tests/scenarios/apiserver; answers.md counts them by kind. The requests are
+replayed without HTTP against one in-process server.
 """
 
 import json
@@ -43,8 +43,8 @@ AGE = re.compile(r"(\d+[smhdy])+|<invalid>")
 
 
 @dataclass
-class Asked:
-    """A request without its connection."""
+class RecordedRequest:
+    """A request without an HTTP connection."""
 
     data: bytes
     headers: Mapping[str, str] = field(default_factory=dict)
@@ -53,21 +53,21 @@ class Asked:
         return self.data
 
 
-def settled(value: Any, key: str = "") -> Any:
-    """Without what is another one each time."""
+def normalized(value: Any, key: str = "") -> Any:
+    """Normalize the values that differ between runs."""
     if isinstance(value, dict):
         return {
             name: CHANGING[name]
             if name in CHANGING and isinstance(inner, (str, int)) and inner not in ("", "0", "None")
-            else settled(inner, name)
+            else normalized(inner, name)
             for name, inner in value.items()
         }
     if isinstance(value, list):
         if key == "clusterIPs" and value != ["None"]:
             return ["IP"] * len(value)
-        if key == "managedFields":  # by age: two writes may fall into one second
+        if key == "managedFields":  # sorted by time, and two writes can fall in the same second
             value = sorted(value, key=lambda entry: json.dumps({**entry, "time": ""}, sort_keys=True))
-        return [settled(inner, key) for inner in value]
+        return [normalized(inner, key) for inner in value]
     if isinstance(value, str):
         if key == "cells" and AGE.fullmatch(value):
             return "AGE"
@@ -76,7 +76,7 @@ def settled(value: Any, key: str = "") -> Any:
     return value
 
 
-async def answer_of(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, list[str]]:
+async def replay(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, list[str]]:
     path, _, query = row["path"].partition("?")
     found = route(row["method"], path, query)
     kind = server.registry.find(found.group, found.version, found.resource)
@@ -84,7 +84,7 @@ async def answer_of(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, l
     text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"), ensure_ascii=False)
     data = b"" if body is None else text.encode()
     headers = {"Content-Type": "application/json", "User-Agent": "", **row.get("headers", {})}
-    asked, warnings = Asked(data, headers), list[str]()
+    asked, warnings = RecordedRequest(data, headers), list[str]()
     try:
         if kind is None:
             reviews = ReviewServer(server.security.reviews, server.backend)
@@ -108,14 +108,14 @@ async def answer_of(server: Apiserver, row: dict[str, Any]) -> tuple[int, Any, l
         pytest.param("answers_to_charts.json.xz", WITHOUT_ACCOUNTS, id="as charts and operators write"),
     ],
 )
-async def test_every_field_is_judged_and_completed_as_upstream_does(
+async def test_every_field_is_validated_and_defaulted_as_upstream(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, answers: str, flags: tuple[str, ...]
 ) -> None:
-    monkeypatch.setattr(store, "REQUEST_TIMEOUT", 600.0)  # on a busy machine a slow disk is no wrong answer
+    monkeypatch.setattr(store, "REQUEST_TIMEOUT", 600.0)  # a slow disk on a busy machine must not fail the test
     rows = json.loads(lzma.decompress((SCENARIOS / answers).read_bytes()))
     asked, wrong = 0, []
     while rows:
-        # Each part was recorded from an empty server.
+        # Each part was recorded on an empty server.
         end = rows.index(None)
         part, rows = rows[:end], rows[end + 1 :]
         folder = tmp_path / str(len(rows))
@@ -125,11 +125,11 @@ async def test_every_field_is_judged_and_completed_as_upstream_does(
         )
         async with server.run():
             for row in part:
-                status, answer, warnings = await answer_of(server, row)
+                status, answer, warnings = await replay(server, row)
                 asked += 1
-                # Some requests only lead to the next ones: what they are answered depends on background work.
-                if status != row["status"] or ("answer" in row and settled(answer) != settled(row["answer"])):
-                    wrong.append((row["method"], row["path"], row.get("body"), row.get("answer"), settled(answer)))
+                # Some requests only set up later ones, and their responses depend on background work.
+                if status != row["status"] or ("answer" in row and normalized(answer) != normalized(row["answer"])):
+                    wrong.append((row["method"], row["path"], row.get("body"), row.get("answer"), normalized(answer)))
                 if "warnings" in row:
                     assert sorted({*warnings}) == row["warnings"], row
     assert asked > 200

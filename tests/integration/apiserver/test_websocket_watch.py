@@ -19,7 +19,7 @@ PROTOCOL = "base64.binary.k8s.io"
 
 
 async def event(socket: aiohttp.ClientWebSocketResponse) -> dict[str, Any]:
-    """The next that is no bookmark."""
+    """Return the next event that is not a bookmark."""
     while True:
         found: dict[str, Any] = await socket.receive_json(timeout=TIMEOUT)
         if found["type"] != "BOOKMARK":
@@ -52,7 +52,7 @@ async def test_events_come_as_text_frames_of_any_size(api: Api) -> None:
         assert (await event(socket))["type"] == "DELETED"
 
 
-async def test_a_browser_gives_its_token_as_a_subprotocol(api: Api) -> None:
+async def test_token_is_accepted_as_a_subprotocol(api: Api) -> None:
     path = await api.namespace("of-a-browser")
     origin = {"Origin": "https://console.example.com"}
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False)) as browser:
@@ -66,7 +66,7 @@ async def test_a_browser_gives_its_token_as_a_subprotocol(api: Api) -> None:
         assert refused.value.status == 401
 
 
-async def test_a_page_from_elsewhere_cannot_use_a_login_of_the_browser(api: Api) -> None:
+async def test_cross_origin_page_cannot_use_browser_credentials(api: Api) -> None:
     url = watched(api, "/api/v1/namespaces")
     with pytest.raises(aiohttp.WSServerHandshakeError) as refused:
         await api.session.ws_connect(url, headers={"Origin": "https://evil.example.com"})
@@ -76,11 +76,11 @@ async def test_a_page_from_elsewhere_cannot_use_a_login_of_the_browser(api: Api)
             assert (await event(socket))["type"] == "ADDED"
 
 
-async def test_a_version_that_is_too_old_is_told_and_the_socket_closed(api: Api, etcd_url: str, tmp_path: Path) -> None:
+async def test_expired_version_sends_an_error_and_closes_the_socket(api: Api, etcd_url: str, tmp_path: Path) -> None:
     path = await api.namespace("too-old")
     await api.call("POST", f"{path}/configmaps", config("some"))
     async with (
-        serving(etcd_url, tmp_path / "later") as later,  # which has not seen what was before it
+        serving(etcd_url, tmp_path / "later") as later,  # this server has no earlier history
         later.session.ws_connect(f"{watched(later, '/api/v1/configmaps')}&resourceVersion=1") as socket,
     ):
         told = await event(socket)
@@ -88,7 +88,7 @@ async def test_a_version_that_is_too_old_is_told_and_the_socket_closed(api: Api,
         assert (await socket.receive(timeout=TIMEOUT)).type in (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSED)
 
 
-async def test_the_end_of_its_time_and_a_client_that_leaves_end_a_watch(api: Api) -> None:
+async def test_watch_ends_on_timeout_or_client_disconnect(api: Api) -> None:
     path = await api.namespace("ending")
     async with api.session.ws_connect(f"{watched(api, f'{path}/configmaps')}&timeoutSeconds=1") as socket:
         while (told := await socket.receive(timeout=TIMEOUT)).type == aiohttp.WSMsgType.TEXT:

@@ -1,6 +1,4 @@
-"""
-A webhook as operators run them: an HTTPS server on loopback with a certificate of an authority of its own.
-"""
+"""A test admission and conversion webhook: an HTTPS server on loopback with its own CA."""
 
 import asyncio
 import base64
@@ -19,12 +17,12 @@ from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 
 Answer = dict[str, Any]
 Handler = Callable[[dict[str, Any]], Awaitable[Answer | web.Response] | Answer | web.Response]
-"""From the review's `request` to its `response`; uid and the rest of the review are filled in."""
+"""Maps a review's `request` to its `response`. The server fills in the uid and the rest of the review."""
 
 
 @dataclass
 class WebhookServer:
-    """Pages are handlers by path; `requests` holds what each was asked, in order."""
+    """`handlers` maps paths to handlers; `requests` records each path's requests in order."""
 
     url: str
     port: int
@@ -55,7 +53,7 @@ class WebhookServer:
 
 @contextlib.asynccontextmanager
 async def webhook_server(directory: Path, port: int = 0) -> AsyncIterator[WebhookServer]:
-    """Certificate and key are made in `directory`, or found there from an earlier start."""
+    """Run a webhook server. Its certificate and key are created in `directory`, or reused from an earlier run."""
     certificate, key, authority_file = directory / "hook.crt", directory / "hook.key", directory / "hook-ca.crt"
     if not certificate.exists():
         now = dt.datetime.now(dt.UTC)

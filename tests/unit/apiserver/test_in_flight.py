@@ -1,4 +1,4 @@
-"""Where requests begin and end."""
+"""Tests in-flight limits, draining and request metrics."""
 
 import pytest
 
@@ -9,36 +9,36 @@ from cluster.apiserver.router import route
 from cluster.machinery.status_errors import TooManyRequests
 
 
-def asked(verb: str) -> Attributes:
+def attributes_for(verb: str) -> Attributes:
     return Attributes(ANONYMOUS, verb, resource="pods")
 
 
-async def test_reads_and_writes_have_places_of_their_own() -> None:
-    places = InFlight(RequestMetrics(), max_reads=1, max_writes=1)
-    place = await places.enter(asked("get"), 1.0)
-    assert places.try_enter_read(None, 1) is None
+async def test_reads_and_writes_have_separate_limits() -> None:
+    in_flight = InFlight(RequestMetrics(), max_reads=1, max_writes=1)
+    slot = await in_flight.enter(attributes_for("get"), 1.0)
+    assert in_flight.try_enter_read(None, 1) is None
     with pytest.raises(TooManyRequests):
-        await places.enter(asked("list"), 1.0)
-    await places.enter(asked("create"), 1.0)
-    place.leave()
-    place.leave()  # twice is once
-    assert places.try_enter_read(None, 1) is not None
-    assert places.try_enter_read(None, 1) is None
+        await in_flight.enter(attributes_for("list"), 1.0)
+    await in_flight.enter(attributes_for("create"), 1.0)
+    slot.leave()
+    slot.leave()  # idempotent
+    assert in_flight.try_enter_read(None, 1) is not None
+    assert in_flight.try_enter_read(None, 1) is None
 
 
-async def test_a_drain_waits_for_what_runs_and_for_what_comes_meanwhile() -> None:
-    places = InFlight(RequestMetrics(), max_reads=2, max_writes=2)
-    first = await places.enter(asked("get"), 1.0)
-    places.draining = True
-    assert not await places.drained(0.01)
-    second = await places.enter(asked("create"), 1.0)
+async def test_drain_waits_for_running_and_new_requests() -> None:
+    in_flight = InFlight(RequestMetrics(), max_reads=2, max_writes=2)
+    first = await in_flight.enter(attributes_for("get"), 1.0)
+    in_flight.draining = True
+    assert not await in_flight.drained(0.01)
+    second = await in_flight.enter(attributes_for("create"), 1.0)
     first.leave()
-    assert not await places.drained(0.01)
+    assert not await in_flight.drained(0.01)
     second.leave()
-    assert await places.drained(0.01)
+    assert await in_flight.drained(0.01)
 
 
-async def test_both_ways_of_telling_an_end_count_the_same() -> None:
+async def test_ended_and_ended_with_record_the_same_metrics() -> None:
     found = route("GET", "/api/v1/nodes/a", "")
     one, other = RequestMetrics(), RequestMetrics()
     InFlight(one, 1, 1).ended(found, 200, 0.01)
@@ -51,7 +51,7 @@ async def test_both_ways_of_telling_an_end_count_the_same() -> None:
     assert any("apiserver_request_total" in line for line in told(one))
 
 
-async def test_the_buckets_that_stock_boards_ask_for_are_all_told_and_others_are_few() -> None:
+async def test_sli_histogram_has_all_buckets_and_duration_histogram_has_few() -> None:
     metrics = RequestMetrics()
     metrics.count(route("GET", "/api/v1/nodes/a", ""), 200, 0.3)
     lines = metrics.render().splitlines()

@@ -1,4 +1,4 @@
-"""Where Prometheus finds kubelets and Pods, and what it is asked for autoscalers."""
+"""Tests Prometheus service discovery and the queries for autoscaler metrics."""
 
 import json
 from typing import Any
@@ -11,7 +11,7 @@ from cluster.machinery.labels import Selector
 from cluster.machinery.status_errors import BadRequest, InternalError
 
 
-def test_nodes_are_told_as_prometheus_follows_them_and_one_without_an_address_is_left_out() -> None:
+def test_node_targets_use_http_sd_format_and_omit_nodes_without_an_address() -> None:
     addresses = {"a": ("192.0.2.1", 10250), "b": ("fd00::2", 10251)}
 
     def address_of(name: str) -> tuple[str, int]:
@@ -35,7 +35,7 @@ def pod(name: str, annotations: dict[str, str], ports: list[int], **status: str)
     }
 
 
-def test_pods_that_want_it_are_asked_where_their_annotations_say() -> None:
+def test_pod_targets_follow_the_scrape_annotations() -> None:
     asked = {"scrape": "true"}
     told = json.loads(
         pod_targets(
@@ -58,7 +58,7 @@ def test_pods_that_want_it_are_asked_where_their_annotations_say() -> None:
     assert (told[1]["labels"]["__metrics_path__"], told[1]["labels"]["__scheme__"]) == ("/m", "https")
 
 
-def test_a_metric_is_a_series_or_how_fast_a_counter_grows() -> None:
+def test_metric_matches_a_series_or_a_counter_rate() -> None:
     where = 'namespace="a",pod!=""'
     assert object_query("jobs", "pod", "a", "*", Selector()).split(" or ") == [
         f'sum by (pod) ({{__name__="jobs",{where}}})',
@@ -73,18 +73,18 @@ def test_a_metric_is_a_series_or_how_fast_a_counter_grows() -> None:
     assert object_query("jobs", "namespace", "a", "a", Selector()).startswith('sum by (namespace) ({__name__="jobs",')
 
 
-def test_external_metrics_of_other_namespaces_stay_theirs() -> None:
+def test_external_metrics_exclude_other_namespaces() -> None:
     assert external_query("q_total", "a-b", Selector()) == 'rate({__name__="q_total",namespace=~"a\\\\-b|"}[2m])'
     asked = external_query("q_total", "a", Selector.parse("namespace=b"))
-    assert 'namespace=~"a|",namespace=~"b"' in asked, "both must hold, so there are none"
+    assert 'namespace=~"a|",namespace=~"b"' in asked, "both matchers apply, so nothing matches"
 
 
 @pytest.mark.parametrize("selector", ["a.b/c=1", "a>1"])
-def test_what_prometheus_cannot_select_is_refused(selector: str) -> None:
+def test_selectors_unsupported_by_prometheus_are_rejected(selector: str) -> None:
     with pytest.raises(BadRequest):
         external_query("q", "a", Selector.parse(selector))
 
 
-def test_only_names_of_series_are_asked_for() -> None:
+def test_only_valid_metric_names_are_queried() -> None:
     assert is_metric("http_requests:rate5m")
     assert not any(is_metric(name) for name in ("", "a b", 'a"}', "1a", "a-b"))

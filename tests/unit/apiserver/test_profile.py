@@ -1,4 +1,4 @@
-"""What a profile keeps for itself: its groups and its namespaces. The cluster's own keeps nothing."""
+"""Tests that a profile reserves its API groups and namespaces. The cluster profile reserves none."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def definition(group: str) -> Object:
     return {"metadata": {"name": f"lamps.{group}"}, "spec": {"group": group}}
 
 
-async def test_nobody_defines_kinds_in_the_groups_of_a_profile() -> None:
+async def test_crds_cannot_be_created_in_the_groups_of_a_profile() -> None:
     strategy = DefinitionStrategy(DEFINITIONS, profile().groups)
     for group in ("federation", "federation.hanse.io"):
         with pytest.raises(Invalid, match=r"spec\.group"):

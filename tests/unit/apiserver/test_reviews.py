@@ -1,4 +1,4 @@
-"""Questions posted as objects, answered as upstream answers them."""
+"""Tests that token, access and rules reviews return the same results as upstream."""
 
 import datetime as dt
 from typing import Any
@@ -37,7 +37,7 @@ OBJECTS = (
 )
 
 
-async def ask(kind: str, spec: Any, user: UserInfo = ADMIN, namespace: str = "") -> Any:
+async def review(kind: str, spec: Any, user: UserInfo = ADMIN, namespace: str = "") -> Any:
     objects = FakeObjects(*OBJECTS)
     authenticator = Authenticator(objects, static_tokens={"t": UserInfo("bob", ("dev",))}, audiences=("api",))
     reviews = Reviews(authenticator, build_authorizer(["Node", "RBAC"], objects), clock=lambda: NOW)
@@ -85,12 +85,12 @@ PODS = {"verb": "get", "resource": "pods", "namespace": "default"}
         ),
     ],
 )
-async def test_answer(kind: str, spec: Any, status: dict[str, Any]) -> None:
-    assert (await ask(kind, spec))["status"] == status
+async def test_review_status(kind: str, spec: Any, status: dict[str, Any]) -> None:
+    assert (await review(kind, spec))["status"] == status
 
 
-async def test_rules_of_oneself() -> None:
-    answer = await ask("SelfSubjectRulesReview", {"namespace": "default"}, UserInfo("bob"))
+async def test_self_subject_rules_review() -> None:
+    answer = await review("SelfSubjectRulesReview", {"namespace": "default"}, UserInfo("bob"))
 
     assert (answer["metadata"], answer["spec"]) == ({}, {})
     assert answer["status"] == {
@@ -103,7 +103,7 @@ async def test_rules_of_oneself() -> None:
 async def test_a_nodes_rules_cannot_be_listed() -> None:
     node = UserInfo("system:node:n1", ("system:nodes",))
 
-    status = (await ask("SelfSubjectRulesReview", {"namespace": "default"}, node))["status"]
+    status = (await review("SelfSubjectRulesReview", {"namespace": "default"}, node))["status"]
 
     assert status["incomplete"] is True
     assert status["evaluationError"] == "node authorizer does not support user rule resolution"
@@ -125,8 +125,8 @@ async def test_a_nodes_rules_cannot_be_listed() -> None:
         ("TokenReview", {}, 400, "token is required"),
     ],
 )
-async def test_bad_question(kind: str, spec: Any, code: int, message: str) -> None:
+async def test_invalid_review_is_rejected(kind: str, spec: Any, code: int, message: str) -> None:
     with pytest.raises(ApiError, match=message) as caught:
-        await ask(kind, spec, namespace="ns")
+        await review(kind, spec, namespace="ns")
 
     assert caught.value.http_code == code

@@ -21,15 +21,15 @@ from cluster.apiserver.router import route, segments_are_safe
         ("GET", "/healthz", "", ("get", "", "", "", "", "")),
     ],
 )
-def test_a_url_and_a_method_say_what_is_asked(method: str, path: str, query: str, expected: tuple[str, ...]) -> None:
+def test_method_and_url_are_parsed_into_a_route(method: str, path: str, query: str, expected: tuple[str, ...]) -> None:
     found = route(method, path, query)
     assert (found.verb, found.group, found.resource, found.namespace, found.name, found.subresource) == expected
 
 
 @pytest.mark.parametrize("name", ["..", ".", "%2e%2e", "a%2fb", "a%252fb"])
-def test_names_that_would_leave_their_place_in_the_store_are_unsafe(name: str) -> None:
+def test_names_that_could_escape_their_key_prefix_are_unsafe(name: str) -> None:
     assert not segments_are_safe(route("GET", f"/api/v1/namespaces/n/configmaps/{name}", ""))
 
 
-def test_what_follows_a_proxy_keeps_its_slashes() -> None:
+def test_proxy_path_keeps_its_slashes() -> None:
     assert route("GET", "/api/v1/nodes/n/proxy/stats/summary", "").tail == "/stats/summary"

@@ -1,4 +1,4 @@
-"""The static pages: what the cluster's page says in every language, and what is served of it."""
+"""Tests the web UI's translations and how its static files are served."""
 
 import json
 import re
@@ -13,18 +13,18 @@ from cluster.apiserver.web_pages.static_pages import cluster_pages
 
 UI = Path(static_pages.__file__).with_name("ui")
 BASE = UI.with_name("base")
-MOST_BYTES = 110_000
-"""Of the whole page, as it goes over the line."""
+MAX_BYTES = 110_000
+"""The maximum transfer size of the complete page."""
 
 
 def words(language: str) -> dict[str, str]:
-    text = (UI / f"words.{language}.js").read_text()
+    text = (UI / f"messages.{language}.js").read_text()
     found: dict[str, str] = json.loads(re.sub(r",\s*}", "}", text.removeprefix("export default ").rstrip().rstrip(";")))
-    assert len(found) == text.count('": "')  # no key twice
+    assert len(found) == text.count('": "')  # no duplicate keys
     return found
 
 
-def test_every_language_has_the_same_words_with_the_same_places_in_them() -> None:
+def test_every_language_has_the_same_keys_and_placeholders() -> None:
     english, chinese = words("en"), words("zh")
 
     def places(text: str) -> set[str]:
@@ -34,7 +34,7 @@ def test_every_language_has_the_same_words_with_the_same_places_in_them() -> Non
     assert {key: places(text) for key, text in english.items()} == {key: places(text) for key, text in chinese.items()}
 
 
-def test_words_that_the_page_asks_for_are_there() -> None:
+def test_every_key_used_by_the_page_is_translated() -> None:
     known = words("en").keys()
     source = "\n".join(file.read_text() for file in UI.iterdir() if file.suffix in (".js", ".html"))
     asked = set(re.findall(r'(?:\bt|phrase)\("([\w.]+)"', source)) | set(re.findall(r'data-t[\w-]*="([\w.]+)"', source))
@@ -52,7 +52,7 @@ def test_pages_are_found_below_their_root(path: str, status: int) -> None:
     assert answer.status == status
 
 
-def test_all_modules_are_asked_for_at_once_and_come_packed() -> None:
+def test_all_modules_are_preloaded_and_compressed() -> None:
     pages, given = cluster_pages(), {"Accept-Encoding": "gzip, br"}
     html = pages.find(make_mocked_request("GET", "/ui/"))
     assert isinstance(html, web.Response)
@@ -66,7 +66,7 @@ def test_all_modules_are_asked_for_at_once_and_come_packed() -> None:
         assert isinstance(answer.body, bytes)
         assert answer.headers["Content-Encoding"] == "gzip"
         size += len(answer.body)
-    assert size < MOST_BYTES
+    assert size < MAX_BYTES
 
 
 def test_other_paths_are_left_to_the_api() -> None:

@@ -1,4 +1,4 @@
-"""The admission chain: what it fills in and what it refuses, in upstream's words."""
+"""Tests the admission chain's defaults and rejections, with upstream's messages."""
 
 from typing import Any
 
@@ -106,7 +106,7 @@ async def test_pod_without_automount_gets_no_token(account: Object, spec: Object
     assert "volumes" not in asked.obj["spec"]
 
 
-async def test_admission_twice_changes_nothing_more() -> None:
+async def test_admission_is_idempotent() -> None:
     objects = world()
     once = await admit(objects, request(pod()))
     twice = await admit(objects, request(once.obj))
@@ -114,7 +114,7 @@ async def test_admission_twice_changes_nothing_more() -> None:
     assert twice.obj == once.obj
 
 
-async def test_missing_account_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_error_names_the_missing_service_account(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(service_account, "DEFAULT_ACCOUNT_INTERVAL", 0)
     objects = FakeObjects(named("Namespace", "ns"))
 
@@ -123,7 +123,7 @@ async def test_missing_account_is_named(monkeypatch: pytest.MonkeyPatch) -> None
     )
 
 
-async def test_nothing_is_made_in_a_namespace_that_goes() -> None:
+async def test_create_in_terminating_namespace_is_rejected() -> None:
     late = named("ConfigMap", "late", "going")
     with pytest.raises(Forbidden) as caught:
         await admit(world(), request(late, resource="configmaps"))
@@ -141,7 +141,7 @@ async def test_nothing_is_made_in_a_namespace_that_goes() -> None:
     ]
 
 
-async def test_missing_namespace_is_not_found_and_a_new_one_is_looked_for() -> None:
+async def test_missing_namespace_is_not_found_and_new_namespace_is_read_consistently() -> None:
     objects = world()
     obj = named("ConfigMap", "c", "new")
     with pytest.raises(NotFound, match='namespaces "new" not found'):
@@ -153,7 +153,7 @@ async def test_missing_namespace_is_not_found_and_a_new_one_is_looked_for() -> N
 
 
 @pytest.mark.parametrize("name", ["default", "kube-system", "kube-public"])
-async def test_first_namespaces_stay(name: str) -> None:
+async def test_system_namespaces_cannot_be_deleted(name: str) -> None:
     asked = request(None, "DELETE", resource="namespaces", old=named("Namespace", name))
 
     assert await refused(world(), asked) == f'namespaces "{name}" is forbidden: this namespace may not be deleted'
@@ -217,7 +217,7 @@ def mirror(change: Object | None = None, **spec: Any) -> Object:
     return obj
 
 
-async def test_kubelet_makes_its_mirror_pods() -> None:
+async def test_kubelet_can_create_its_mirror_pods() -> None:
     await admit(world(), request(mirror(), user=KUBELET), "NodeRestriction")
 
 
@@ -287,7 +287,7 @@ NODE = named("Node", "n1", spec={}, metadata={"labels": {"kubernetes.io/hostname
         ),
     ],
 )
-async def test_kubelet_keeps_to_its_own(asked: AdmissionRequest, why: str) -> None:
+async def test_kubelet_is_restricted_to_its_own_objects(asked: AdmissionRequest, why: str) -> None:
     objects = world(named("Namespace", "kube-node-lease"))
 
     assert why in await refused(objects, asked, "NodeRestriction")
@@ -311,7 +311,7 @@ RANGE = named(
 )
 
 
-async def test_limit_range_fills_in() -> None:
+async def test_limit_range_sets_defaults() -> None:
     asked = await admit(world(RANGE), request(pod()))
 
     assert asked.obj is not None
@@ -324,7 +324,7 @@ async def test_limit_range_fills_in() -> None:
     )
 
 
-async def test_limit_range_names_every_fault() -> None:
+async def test_limit_range_reports_every_violation() -> None:
     wrong = {"requests": {"cpu": "100m", "memory": "1Mi"}, "limits": {"cpu": "2"}}
 
     assert await refused(world(RANGE), request(pod(containers=[{"name": "c", "resources": wrong}]))) == (
@@ -338,7 +338,7 @@ def quota(used: Object | None = None, **hard: str) -> Object:
     return named("ResourceQuota", "q", "ns", spec={"hard": named_hard}, status={"hard": named_hard, "used": used or {}})
 
 
-async def test_quota_is_booked_then_spent() -> None:
+async def test_quota_is_charged_until_exhausted() -> None:
     objects = world(quota(pods="1"))
 
     await admit(objects, request(pod()))
@@ -349,13 +349,13 @@ async def test_quota_is_booked_then_spent() -> None:
     )
 
 
-async def test_quota_on_compute_needs_it_stated() -> None:
+async def test_compute_quota_requires_requests_and_limits() -> None:
     assert await refused(world(quota(requests_cpu="1", limits_memory="1Gi")), request(pod())) == (
         'pods "x1" is forbidden: failed quota: q: must specify limits.memory for: c; requests.cpu for: c'
     )
 
 
-async def test_dry_run_books_nothing() -> None:
+async def test_dry_run_does_not_charge_quota() -> None:
     objects = world(quota(pods="1"))
     asked = request(pod())
     asked.dry_run = True
@@ -365,7 +365,7 @@ async def test_dry_run_books_nothing() -> None:
     assert objects.writes == []
 
 
-async def test_roles_cannot_give_what_their_author_lacks() -> None:
+async def test_roles_cannot_grant_permissions_their_author_lacks() -> None:
     user = UserInfo("bob", ("dev",))
     role = named(
         "Role",
@@ -384,7 +384,7 @@ async def test_roles_cannot_give_what_their_author_lacks() -> None:
     await admit(world(), request(role, resource="roles.rbac.authorization.k8s.io"))
 
 
-async def test_the_status_of_a_claim_needs_a_right_for_each_half() -> None:
+async def test_resource_claim_status_requires_binding_and_driver_permissions() -> None:
     api_version, group = "resource.k8s.io/v1", "resource.k8s.io"
     results = [{"request": "r", "driver": "d.example.com", "pool": "p", "device": "x"}]
     devices = [{"driver": "d.example.com", "pool": "p", "device": "x"}]
@@ -416,7 +416,7 @@ async def test_the_status_of_a_claim_needs_a_right_for_each_half() -> None:
     await admit(world(named("ClusterRole", "r", "", rbac, rules=rules), binding), asked())
 
 
-async def test_external_addresses_are_refused_when_asked_for() -> None:
+async def test_external_ips_are_rejected_when_the_plugin_is_enabled() -> None:
     service = named("Service", "s", "ns", spec={"externalIPs": ["192.0.2.1"]})
 
     await admit(world(), request(service, resource="services"))

@@ -1,4 +1,4 @@
-"""What plugins are told by their configuration file, and what a wrong one is told."""
+"""Tests the admission configuration file and its validation errors."""
 
 import re
 from pathlib import Path
@@ -35,7 +35,7 @@ def plugin_context(name: str, fields: dict[str, Any], *objects: dict[str, Any]) 
     return PluginContext(known, known, None, {name: PluginConfiguration(fields, "admission.yaml")})
 
 
-def test_a_plugin_is_configured_inline_or_by_a_file_beside(tmp_path: Path) -> None:
+def test_plugin_is_configured_inline_or_by_a_relative_path(tmp_path: Path) -> None:
     (tmp_path / "rate.yaml").write_text(yaml.safe_dump(RATE))
     found = load(
         tmp_path, {"name": "EventRateLimit", "path": "rate.yaml"}, {"name": "PodSecurity", "configuration": SECURITY}
@@ -53,7 +53,7 @@ def test_a_plugin_is_configured_inline_or_by_a_file_beside(tmp_path: Path) -> No
         ([{"name": "A", "configuration": {}}, {"name": "A"}], 'plugins[1].name: Duplicate value: "A"'),
     ],
 )
-def test_a_wrong_file_is_told_what_is_wrong(tmp_path: Path, plugins: list[dict[str, Any]], told: str) -> None:
+def test_invalid_file_reports_its_errors(tmp_path: Path, plugins: list[dict[str, Any]], told: str) -> None:
     with pytest.raises(ValueError, match=re.escape(told)):
         load(tmp_path, *plugins)
 
@@ -88,7 +88,7 @@ def rate_limit(clock: Clock, *limits: dict[str, Any]) -> EventRateLimit:
         ("SourceAndObject", event(user="x"), event(host="n2"), "kubeletn1Podap"),
     ],
 )
-async def test_events_beyond_the_limit_are_refused(
+async def test_events_over_the_limit_are_rejected(
     kind: str, same: AdmissionRequest, other: AdmissionRequest | None, key: str
 ) -> None:
     clock = Clock()
@@ -107,9 +107,9 @@ async def test_events_beyond_the_limit_are_refused(
         await plugin.validate(event())
 
 
-async def test_the_key_that_was_used_last_is_kept_longest() -> None:
+async def test_least_recently_used_key_is_evicted() -> None:
     plugin = rate_limit(Clock(), {"type": "Namespace", "qps": 1, "burst": 1, "cacheSize": 2})
-    for namespace in ("a", "b", "c"):  # c pushes a out
+    for namespace in ("a", "b", "c"):  # c evicts a
         await plugin.validate(event(namespace=namespace))
     await plugin.validate(event(namespace="a"))
     with pytest.raises(TooManyRequests):
@@ -127,7 +127,7 @@ async def test_the_key_that_was_used_last_is_kept_longest() -> None:
         ([{"type": "User", "qps": "1", "burst": 1}], "must be a whole number"),
     ],
 )
-def test_wrong_limits(limits: list[dict[str, Any]], told: str) -> None:
+def test_invalid_limits_are_rejected(limits: list[dict[str, Any]], told: str) -> None:
     with pytest.raises(ValueError, match=re.escape(told)):
         rate_limit(Clock(), *limits)
 
@@ -140,7 +140,7 @@ def pod(namespace: str = "shop", user: str = "alice", runtime_class: str = "") -
     return AdmissionRequest("CREATE", resources.PODS, "", namespace, "p", obj, None, UserInfo(user))
 
 
-async def test_pod_security_has_defaults_and_exemptions_and_tells_the_audit_log() -> None:
+async def test_pod_security_applies_defaults_and_exemptions_and_adds_audit_annotations() -> None:
     fields = {
         **SECURITY,
         "defaults": {"enforce": "baseline", "audit": "restricted", "audit-version": "v1.30"},
@@ -175,12 +175,12 @@ async def test_pod_security_has_defaults_and_exemptions_and_tells_the_audit_log(
         ({"kind": "Other"}, 'no kind "Other" is registered'),
     ],
 )
-def test_wrong_pod_security(change: dict[str, Any], told: str) -> None:
+def test_invalid_pod_security_configuration_is_rejected(change: dict[str, Any], told: str) -> None:
     with pytest.raises(ValueError, match=re.escape(told)):
         PodSecurity(plugin_context("PodSecurity", SECURITY | change))
 
 
-async def test_what_is_limited_needs_a_quota() -> None:
+async def test_limited_resource_requires_a_quota() -> None:
     fields = {**QUOTA, "limitedResources": [{"resource": "pods", "matchContains": ["pods"]}]}
     quota = {
         "kind": "ResourceQuota", "apiVersion": "v1", "metadata": {"name": "q", "namespace": "rich"},

@@ -1,4 +1,4 @@
-"""Admission policies over objects in memory: what they refuse, change and say, and what configures them wrongly."""
+"""Tests admission policies on in-memory objects: denials, mutations, warnings and configuration errors."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -25,7 +25,7 @@ EVERYTHING: Object = {
 
 
 class Kinds:
-    """The built-in ones, in one version each."""
+    """The built-in kinds, with one version each."""
 
     def by_kind(self, api_version: str, kind: str) -> Resource | None:
         return resources.by_kind(api_version, kind)
@@ -81,7 +81,7 @@ def plugin_context(objects: FakeObjects) -> PluginContext:
     return PluginContext(objects, objects, build_authorizer(["RBAC"], objects))
 
 
-async def judged(objects: FakeObjects, obj: Object) -> AdmissionRequest:
+async def validated(objects: FakeObjects, obj: Object) -> AdmissionRequest:
     request = creation(obj)
     await ValidatingAdmissionPolicy(plugin_context(objects), Kinds()).validate(request)
     return request
@@ -89,7 +89,7 @@ async def judged(objects: FakeObjects, obj: Object) -> AdmissionRequest:
 
 async def refusal(objects: FakeObjects, obj: Object) -> str:
     with pytest.raises(Forbidden) as caught:
-        await judged(objects, obj)
+        await validated(objects, obj)
     head, _, why = caught.value.message.partition("ValidatingAdmissionPolicy 'p' ")
     assert head == f'configmaps "{obj["metadata"]["name"]}" is forbidden: '
     return why
@@ -131,7 +131,7 @@ FAILED = "with binding 'b' denied request: "
         ),
     ],
 )
-async def test_a_validation_that_does_not_hold_denies_with_its_message(validation: Object, why: str) -> None:
+async def test_failed_validation_denies_with_its_message(validation: Object, why: str) -> None:
     variables = [{"name": "broken", "expression": "object.data.none"}]
     objects = world(policy(variables=variables, validations=[validation]), binding())
     assert await refusal(objects, config_map(a="x")) == FAILED + why
@@ -153,8 +153,8 @@ async def test_a_validation_that_does_not_hold_denies_with_its_message(validatio
         {"paramKind": {"apiVersion": "none/v1", "kind": "None"}, "failurePolicy": "Ignore"},
     ],
 )
-async def test_what_a_policy_does_not_concern_passes(change: Object) -> None:
-    await judged(world(policy(**{"validations": [{"expression": "false"}], **change}), binding()), config_map(a="x"))
+async def test_non_matching_request_is_allowed(change: Object) -> None:
+    await validated(world(policy(**{"validations": [{"expression": "false"}], **change}), binding()), config_map(a="x"))
 
 
 @pytest.mark.parametrize(
@@ -180,12 +180,12 @@ async def test_what_a_policy_does_not_concern_passes(change: Object) -> None:
         ),
     ],
 )
-async def test_a_wrong_configuration_denies_under_failure_policy_fail(spec: Object, bound: Object, why: str) -> None:
+async def test_misconfiguration_denies_under_failure_policy_fail(spec: Object, bound: Object, why: str) -> None:
     objects = world(policy(validations=[{"expression": "true"}], **spec), binding(**bound))
     assert await refusal(objects, config_map()) == why
 
 
-async def test_every_param_that_is_selected_is_asked() -> None:
+async def test_policy_is_evaluated_for_every_selected_param() -> None:
     limits = [config_map(f"limit-{number}", max=str(number)) for number in (3, 1)]
     for limit in limits:
         limit["metadata"]["labels"] = {"limit": "yes"}
@@ -197,11 +197,11 @@ async def test_every_param_that_is_selected_is_asked() -> None:
     selected = {"selector": {"matchLabels": {"limit": "yes"}}, "parameterNotFoundAction": "Allow"}
     objects = world(asked, binding(paramRef=selected), *limits)
     assert await refusal(objects, config_map(a="1", b="2")) == FAILED + "at most 1"
-    await judged(objects, config_map(a="1"))
-    await judged(world(asked, binding(paramRef=selected)), config_map(a="1", b="2"))
+    await validated(objects, config_map(a="1"))
+    await validated(world(asked, binding(paramRef=selected)), config_map(a="1", b="2"))
 
 
-async def test_warnings_and_annotations_are_handed_on() -> None:
+async def test_warnings_and_audit_annotations_are_added_to_the_request() -> None:
     asked = policy(
         validations=[{"expression": "false", "message": "no"}],
         auditAnnotations=[
@@ -209,7 +209,7 @@ async def test_warnings_and_annotations_are_handed_on() -> None:
             {"key": "none", "valueExpression": "null"},
         ],
     )
-    request = await judged(world(asked, binding(validationActions=["Warn", "Audit"])), config_map(a="x"))
+    request = await validated(world(asked, binding(validationActions=["Warn", "Audit"])), config_map(a="x"))
     assert request.warnings == ["Validation failed for ValidatingAdmissionPolicy 'p' with binding 'b': no"]
     assert request.annotations == {
         "validation.policy.admission.k8s.io/validation_failure": '[{"message":"no","policy":"p","binding":"b",'
@@ -261,7 +261,7 @@ def mutating(*mutations: Object, **spec: Any) -> tuple[Object, Object]:
         ([mutation("object.data.a == 'x' ? [] : [JSONPatch{op: 'remove', path: '/data/a'}]")], {"a": "x"}),
     ],
 )
-async def test_mutations_change_the_object_one_after_the_other(mutations: list[Object], data: Object) -> None:
+async def test_mutations_are_applied_in_order(mutations: list[Object], data: Object) -> None:
     assert (await changed(*mutating(*mutations)))["data"] == data
 
 
@@ -285,7 +285,7 @@ async def test_mutations_change_the_object_one_after_the_other(mutations: list[O
         (mutation("[JSONPatch{op: 'add', path: '/data/b', value: 1}]"), "error applying patch: "),
     ],
 )
-async def test_a_mutation_that_fails_refuses_the_request(change: Object, why: str) -> None:
+async def test_failed_mutation_rejects_the_request(change: Object, why: str) -> None:
     with pytest.raises(ApiError) as caught:
         await changed(*mutating(change))
     assert caught.value.message.startswith("policy 'p' with binding 'b' denied request: ")
@@ -293,7 +293,7 @@ async def test_a_mutation_that_fails_refuses_the_request(change: Object, why: st
     assert (await changed(*mutating(change, failurePolicy="Ignore")))["data"] == {"a": "x"}
 
 
-async def test_a_hostile_policy_leaves_the_loop_to_others() -> None:
+async def test_expensive_policy_does_not_block_the_event_loop() -> None:
     hostile = "object.data.all(a, object.data.all(b, object.data.all(c, a + b + c != '')))"
     objects = world(policy(validations=[{"expression": hostile}]), binding())
     big = config_map(**{f"key-{number}": "x" for number in range(150)})

@@ -1,4 +1,4 @@
-"""The ingress of the nodes writes what Gateways and Ingresses are reached by, and leads nobody else's traffic away."""
+"""Tests that the ingress controller can write only its own Services and EndpointSlices."""
 
 from typing import Any
 
@@ -39,21 +39,24 @@ async def allowed(asked: Any) -> bool:
     try:
         await chain(objects).validate(asked)
     except Forbidden as refusal:
-        return "the ingress of the nodes can only" not in str(refusal)
+        return "the ingress controller can only" not in str(refusal)
     return True
 
 
-OFFERS = (slice_of_node(GATE, "n1", "192.0.2.1", True), slice_of(ALL_INGRESSES, "n1", "192.0.2.1", (80, 443), True))
+NODE_SLICES = (
+    slice_of_node(GATE, "n1", "192.0.2.1", True),
+    slice_of(ALL_INGRESSES, "n1", "192.0.2.1", (80, 443), True),
+)
 
 
-@pytest.mark.parametrize("offer", OFFERS)
-async def test_a_node_offers_itself(offer: Object) -> None:
+@pytest.mark.parametrize("offer", NODE_SLICES)
+async def test_ingress_controller_can_write_endpoint_slices_for_a_node(offer: Object) -> None:
     assert await allowed(request(offer, resource=SLICES, user=INGRESS))
     assert await allowed(request(offer, "UPDATE", resource=SLICES, old=offer, user=INGRESS))
     assert await allowed(request(None, "DELETE", resource=SLICES, old=offer, user=INGRESS))
 
 
-async def test_gateways_get_their_services() -> None:
+async def test_ingress_controller_can_write_gateway_services() -> None:
     assert await allowed(request(gate(), resource="services", user=INGRESS))
     assert await allowed(request(gate(), "UPDATE", resource="services", old=gate(), user=INGRESS))
     assert await allowed(request(None, "DELETE", resource="services", old=gate(), user=INGRESS))
@@ -64,8 +67,8 @@ def changed(offer: Object, **parts: Any) -> Object:
 
 
 FOREIGN = [{"addresses": ["198.51.100.7"], "nodeName": "n1"}]
-OF_WEB = {"labels": {**OFFERS[0]["metadata"]["labels"], "kubernetes.io/service-name": "web"}}
-OF_OTHERS = changed(OFFERS[0], metadata={"labels": {"kubernetes.io/service-name": "gate-hanse"}})
+WEB_SERVICE_METADATA = {"labels": {**NODE_SLICES[0]["metadata"]["labels"], "kubernetes.io/service-name": "web"}}
+UNMANAGED_SLICE = changed(NODE_SLICES[0], metadata={"labels": {"kubernetes.io/service-name": "gate-hanse"}})
 
 
 @pytest.mark.parametrize(
@@ -79,15 +82,17 @@ OF_OTHERS = changed(OFFERS[0], metadata={"labels": {"kubernetes.io/service-name"
         ("services", gate(selector={"app": "database"}), None),
         ("services", gate(externalIPs=["192.0.2.53"]), None),
         ("services", gate(type="ExternalName"), gate()),
-        (SLICES, changed(OFFERS[0], endpoints=FOREIGN), None),
-        (SLICES, changed(OFFERS[1], endpoints=FOREIGN), OFFERS[1]),
-        (SLICES, changed(OFFERS[0], metadata=OF_WEB), None),
-        (SLICES, OF_OTHERS, None),
-        (SLICES, OFFERS[0], OF_OTHERS),
-        (SLICES, None, OF_OTHERS),
+        (SLICES, changed(NODE_SLICES[0], endpoints=FOREIGN), None),
+        (SLICES, changed(NODE_SLICES[1], endpoints=FOREIGN), NODE_SLICES[1]),
+        (SLICES, changed(NODE_SLICES[0], metadata=WEB_SERVICE_METADATA), None),
+        (SLICES, UNMANAGED_SLICE, None),
+        (SLICES, NODE_SLICES[0], UNMANAGED_SLICE),
+        (SLICES, None, UNMANAGED_SLICE),
     ],
 )
-async def test_it_changes_nothing_else(resource: str, obj: Object | None, old: Object | None) -> None:
+async def test_ingress_controller_cannot_write_other_objects(
+    resource: str, obj: Object | None, old: Object | None
+) -> None:
     operation = "DELETE" if obj is None else "UPDATE" if old else "CREATE"
     assert not await allowed(request(obj, operation, resource=resource, old=old, user=INGRESS))
-    assert await allowed(request(obj, operation, resource=resource, old=old))  # an administrator may
+    assert await allowed(request(obj, operation, resource=resource, old=old))  # allowed for an administrator

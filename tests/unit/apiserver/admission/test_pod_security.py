@@ -14,12 +14,12 @@ SAFE_CONTAINER = {
 }
 
 
-def said(level: str, spec: dict[str, Any], annotations: dict[str, str] | None = None) -> list[str]:
+def violation_messages(level: str, spec: dict[str, Any], annotations: dict[str, str] | None = None) -> list[str]:
     return [str(v) for v in violations(level, {"annotations": annotations or {}}, spec)]
 
 
 def spec(security: dict[str, Any] | None = None, kind: str = "containers", **rest: Any) -> dict[str, Any]:
-    """A pod that meets `restricted`, but for what the case adds."""
+    """Return a Pod spec that meets `restricted`, except for what the test case adds."""
     container = {"name": "c", "securityContext": {**SAFE_CONTAINER, **(security or {})}}
     safe = {"name": "ok", "securityContext": SAFE_CONTAINER}
     return {"containers": [safe], **{kind: [container]}, **rest}
@@ -70,9 +70,9 @@ BASELINE = [
 
 
 @pytest.mark.parametrize(("pod", "message"), BASELINE, ids=[message for _, message in BASELINE])
-def test_baseline_refuses(pod: dict[str, Any], message: str) -> None:
-    assert said("baseline", pod) == [message]
-    assert said("privileged", pod) == []
+def test_baseline_violations(pod: dict[str, Any], message: str) -> None:
+    assert violation_messages("baseline", pod) == [message]
+    assert violation_messages("privileged", pod) == []
 
 
 PER_CONTAINER = [
@@ -95,7 +95,7 @@ PER_CONTAINER = [
 
 @pytest.mark.parametrize("kind", ["containers", "initContainers", "ephemeralContainers"])
 @pytest.mark.parametrize(("security", "reason"), PER_CONTAINER, ids=[str(s) for s, _ in PER_CONTAINER])
-def test_restricted_looks_at_every_kind_of_container(kind: str, security: dict[str, Any], reason: str) -> None:
+def test_restricted_checks_every_kind_of_container(kind: str, security: dict[str, Any], reason: str) -> None:
     found = violations("restricted", {}, spec(security, kind))
 
     assert [v.reason for v in found] == [reason]
@@ -107,11 +107,11 @@ def test_host_ports_are_found_in_every_kind_of_container(kind: str) -> None:
     pod = spec(kind=kind)
     pod[kind][0]["ports"] = [{"containerPort": 1, "hostPort": 80}]
 
-    assert said("baseline", pod) == ['hostPort (container "c" uses hostPort 80)']
+    assert violation_messages("baseline", pod) == ['hostPort (container "c" uses hostPort 80)']
 
 
-def test_a_bare_pod_violates_restricted_in_upstreams_words() -> None:
-    assert ", ".join(said("restricted", {"containers": [{"name": "c"}]})) == (
+def test_minimal_pod_violates_restricted_with_upstream_message() -> None:
+    assert ", ".join(violation_messages("restricted", {"containers": [{"name": "c"}]})) == (
         'allowPrivilegeEscalation != false (container "c" must set securityContext.allowPrivilegeEscalation=false),'
         ' unrestricted capabilities (container "c" must set securityContext.capabilities.drop=["ALL"]),'
         ' runAsNonRoot != true (pod or container "c" must set securityContext.runAsNonRoot=true),'
@@ -132,14 +132,14 @@ def test_a_bare_pod_violates_restricted_in_upstreams_words() -> None:
         spec(volumes=[{"name": k, k: {}} for k in ("configMap", "csi", "emptyDir", "projected", "secret")]),
     ],
 )
-def test_restricted_lets_in(pod: dict[str, Any]) -> None:
-    assert said("restricted", pod) == []
+def test_restricted_allows_compliant_pods(pod: dict[str, Any]) -> None:
+    assert violation_messages("restricted", pod) == []
 
 
 def test_restricted_volume_types_are_named() -> None:
     pod = spec(volumes=[{"name": "a", "hostPath": {}}, {"name": "b", "nfs": {}}])
 
-    assert said("restricted", pod) == [
+    assert violation_messages("restricted", pod) == [
         'restricted volume types (volumes "a", "b" use restricted volume types "hostPath", "nfs")'
     ]
 
@@ -147,4 +147,4 @@ def test_restricted_volume_types_are_named() -> None:
 def test_windows_pods_need_no_linux_settings() -> None:
     bare = {"name": "c", "securityContext": {"runAsNonRoot": True}}
 
-    assert said("restricted", {"os": {"name": "windows"}, "containers": [bare]}) == []
+    assert violation_messages("restricted", {"os": {"name": "windows"}, "containers": [bare]}) == []

@@ -1,4 +1,4 @@
-"""What the aggregator decides without asking anybody, and what it makes of others' documents."""
+"""Tests the aggregator's pure decisions and its merging of discovery and OpenAPI documents."""
 
 import datetime as dt
 from typing import Any
@@ -46,34 +46,36 @@ WANTED = {"v1.g": api_service("v1.g", "true", group="g")}
         ({**WANTED, "v1.apps": api_service("v1.apps", "onstart")}, ("v1.apps",), ""),
     ],
 )
-def test_only_managed_api_services_are_kept(present: dict[str, Any], at_start: tuple[str, ...], outcome: str) -> None:
+def test_only_automanaged_api_services_are_reconciled(
+    present: dict[str, Any], at_start: tuple[str, ...], outcome: str
+) -> None:
     changes = next_changes(present, WANTED, ["v1.apps"], at_start)
 
     found = {"create": changes.create, "update": changes.update, "delete": changes.delete}
     assert [name for name, listed in found.items() if listed] == ([outcome] if outcome else [])
 
 
-def test_served_versions_of_definitions_want_an_api_service_unless_built_in() -> None:
+def test_served_crd_versions_get_an_api_service_unless_built_in() -> None:
     versions = [{"name": "v1", "served": True}, {"name": "v2", "served": False}]
     definitions = [{"spec": {"group": group, "versions": versions}} for group in ("g", "apps")]
 
     assert list(desired_api_services(definitions, [("apps", "v1")])) == ["v1.g"]
 
 
-def test_another_server_may_take_the_metrics_and_give_them_back() -> None:
+def test_extension_server_can_take_over_and_release_the_metrics_api() -> None:
     wanted = desired_api_services(metrics.definitions(), [])
     name = "v1beta1.metrics.k8s.io"
-    ours = wanted[name]
-    assert ours["spec"]["groupPriorityMinimum"] == 100
+    built_in = wanted[name]
+    assert built_in["spec"]["groupPriorityMinimum"] == 100
     service = {"namespace": "kube-system", "name": "metrics-server"}
-    theirs = {**ours, "spec": {**ours["spec"], "service": service}}  # as `kubectl apply` leaves it
-    taken = next_changes({name: theirs}, wanted, [], [name])
+    replaced = {**built_in, "spec": {**built_in["spec"], "service": service}}  # as after `kubectl apply`
+    taken = next_changes({name: replaced}, wanted, [], [name])
     assert not taken.update
     assert not taken.delete
-    assert next_changes({}, wanted, [], []).create == [ours]
+    assert next_changes({}, wanted, [], []).create == [built_in]
 
 
-def test_a_condition_keeps_its_time_while_its_status_stays() -> None:
+def test_condition_keeps_its_transition_time_while_status_is_unchanged() -> None:
     first = with_availability({"status": {}}, Availability("True", "Local", "old text"), NOW)
     assert first is not None
     second = with_availability(first, LOCAL, NOW + dt.timedelta(1))
@@ -86,11 +88,11 @@ def test_a_condition_keeps_its_time_while_its_status_stays() -> None:
     assert PASSED.passed
 
 
-def test_an_external_name_can_only_be_asked_itself() -> None:
+def test_external_name_service_must_be_probed() -> None:
     assert availability_from_endpoints(BACKEND, {"spec": {"type": "ExternalName"}}, []) is None
 
 
-def test_a_port_that_the_service_does_not_have_is_told() -> None:
+def test_missing_service_port_is_reported() -> None:
     found = availability_from_endpoints(BACKEND, {"spec": {"type": "ClusterIP", "ports": [{"port": 80}]}}, [])
 
     assert found == Availability("False", "ServicePortError", 'service/s in "ns" is not listening on port 443')
@@ -113,14 +115,14 @@ def test_a_port_that_the_service_does_not_have_is_told() -> None:
         b'{"paths":{"apis/g/v1":{"serverRelativeURL":"https://elsewhere/"}}}',
     ],
 )
-def test_documents_of_a_wrong_shape_add_nothing(body: bytes) -> None:
+def test_malformed_documents_are_ignored(body: bytes) -> None:
     assert not documents.resources_of(body, "g", "v1")
     assert not documents.resources_of_list(body, "g", "v1")
     assert documents.index_entries(body, "g", "v1") == {}
     assert documents.version_2_part(body, "g", "v1") == b""
 
 
-def test_a_document_that_is_nested_without_end_is_left_out() -> None:
+def test_too_deeply_nested_document_is_ignored() -> None:
     def nested(depth: int) -> bytes:
         definition = b'{"items":' * depth + b"{}" + b"}" * depth
         return b'{"paths":{"/apis/g/v1/x":{"$ref":"#/definitions/D"}},"definitions":{"D":%s}}' % definition
@@ -129,16 +131,16 @@ def test_a_document_that_is_nested_without_end_is_left_out() -> None:
     assert documents.version_2_part(nested(500), "g", "v1") == b""
 
 
-def test_definitions_of_one_name_and_two_meanings_are_told_apart() -> None:
+def test_conflicting_definitions_are_renamed() -> None:
     own = Document.of({"paths": {"/a": {}}, "definitions": {"Ship": {"type": "string"}, "io.k8s.apimachinery.M": {}}})
-    theirs = {
+    replaced = {
         "paths": {"/apis/g/v1/ships": {"$ref": "#/definitions/Ship"}},
         "definitions": {
             "Ship": {"items": {"$ref": "#/definitions/Ship"}, "x": {"$ref": "#/definitions/io.k8s.apimachinery.M"}},
             "io.k8s.apimachinery.M": {"description": "another text"},
         },
     }
-    part = documents.version_2_part(orjson.dumps(theirs), "g", "v1")
+    part = documents.version_2_part(orjson.dumps(replaced), "g", "v1")
 
     merged = orjson.loads(documents.merge_version_2(own, [part]).body)
 

@@ -1,4 +1,4 @@
-"""Events reach their backend in order, whole or not at all; a full or slow backend holds nobody up who did not ask."""
+"""Tests audit event delivery: ordering, atomic batches, blocking modes and log rotation."""
 
 import asyncio
 import contextlib
@@ -19,7 +19,7 @@ def settings(mode: str = BLOCKING, *, buffer: int = 100, batch: int = 10, limit:
 
 
 class Backend:
-    """Keeps what it gets; closed, it keeps everybody waiting; broken, it raises."""
+    """Records batches. It blocks while `open` is cleared, and raises if `broken` is set."""
 
     def __init__(self) -> None:
         self.batches: list[list[bytes]] = []
@@ -44,7 +44,7 @@ async def running(backend: Backend, given: QueueSettings) -> AsyncIterator[Audit
         await task
 
 
-async def test_whoever_blocks_waits_until_the_event_is_written() -> None:
+async def test_blocking_mode_waits_until_the_event_is_written() -> None:
     backend = Backend()
     backend.open.clear()
     async with running(backend, settings()) as queue:
@@ -58,7 +58,7 @@ async def test_whoever_blocks_waits_until_the_event_is_written() -> None:
 
 
 @pytest.mark.parametrize("mode", [BLOCKING, STRICT])
-async def test_a_broken_backend_is_told_to_whoever_waits(mode: str) -> None:
+async def test_backend_failure_is_reported_in_blocking_modes(mode: str) -> None:
     backend = Backend()
     backend.broken = True
     async with running(backend, settings(mode)) as queue:
@@ -68,7 +68,7 @@ async def test_a_broken_backend_is_told_to_whoever_waits(mode: str) -> None:
         assert (queue.strict, queue.lost, queue.delivered) == (mode == STRICT, 1, 0)
 
 
-async def test_a_full_buffer_drops_events_and_nobody_waits() -> None:
+async def test_full_buffer_drops_events_without_blocking() -> None:
     backend = Backend()
     backend.open.clear()
     async with running(backend, settings(BATCH, buffer=3)) as queue:
@@ -89,7 +89,7 @@ async def test_batches_are_limited_in_number_and_bytes() -> None:
     assert [len(batch) for batch in backend.batches] == [2, 2, 2, 1]
 
 
-async def test_a_large_event_loses_its_bodies_before_it_is_lost_itself() -> None:
+async def test_large_event_is_truncated_before_it_is_dropped() -> None:
     backend = Backend()
     queue = AuditQueue("test", settings(BATCH, limit=120), backend.deliver)
     queue.put({"level": "Request", "requestObject": {"data": "x" * 200}})
@@ -119,7 +119,7 @@ async def test_lines_are_appended_to_a_file_that_only_its_owner_reads(tmp_path: 
 
 
 @pytest.mark.parametrize("compress", [False, True])
-async def test_a_full_file_is_set_aside_and_no_line_is_cut(tmp_path: Path, *, compress: bool) -> None:
+async def test_full_file_is_rotated_without_splitting_a_line(tmp_path: Path, *, compress: bool) -> None:
     path = tmp_path / "audit.log"
     file = log_file(path, compress=compress)
     line = b"x" * 700_000
@@ -132,7 +132,7 @@ async def test_a_full_file_is_set_aside_and_no_line_is_cut(tmp_path: Path, *, co
     assert old.stat().st_mode & 0o777 == 0o600
 
 
-async def test_old_parts_go_by_number_and_age_and_other_files_stay(tmp_path: Path) -> None:
+async def test_rotated_files_are_pruned_by_count_and_age_and_other_files_are_kept(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
     (tmp_path / "audit-notes.log").write_text("mine")
     for year in (2019, 2020, 2021):
@@ -149,7 +149,7 @@ async def test_old_parts_go_by_number_and_age_and_other_files_stay(tmp_path: Pat
     assert not parts(tmp_path, "audit-2021-*")
 
 
-async def test_a_file_that_was_moved_away_is_begun_anew(tmp_path: Path) -> None:
+async def test_moved_file_is_recreated(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
     file = log_file(path)
     await file.deliver([b"1"])
@@ -159,7 +159,7 @@ async def test_a_file_that_was_moved_away_is_begun_anew(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="no /dev/full here")
-async def test_a_full_disk_is_an_error_of_the_batch(tmp_path: Path) -> None:
+async def test_full_disk_fails_the_batch(tmp_path: Path) -> None:
     (tmp_path / "audit.log").symlink_to("/dev/full")
     with pytest.raises(OSError, match="No space left"):
         await log_file(tmp_path / "audit.log").deliver([b"1"])

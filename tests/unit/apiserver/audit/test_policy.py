@@ -1,4 +1,4 @@
-"""Which requests are written down, and what a wrong policy file is told."""
+"""Tests audit policy matching and validation."""
 
 import re
 
@@ -51,26 +51,26 @@ def pods(verb: str = "get", **given: str) -> Attributes:
         ("verbs: []", pods(), True),
     ],
 )
-def test_a_rule_fits_what_upstream_says_it_fits(rule: str, attributes: Attributes, *, fits: bool) -> None:
+def test_rule_matching_agrees_with_upstream(rule: str, attributes: Attributes, *, fits: bool) -> None:
     decided = loaded(f"- level: Metadata\n  {rule}").decide(attributes)
     assert (decided.level == Level.METADATA) is fits
 
 
-def test_the_first_rule_that_fits_decides_and_without_one_nothing_is_written() -> None:
+def test_first_matching_rule_applies_and_default_is_none() -> None:
     found = loaded("- {level: None, verbs: [watch]}\n- {level: Request, users: [alice]}")
     assert found.decide(pods("watch")).level == Level.NONE
     assert found.decide(pods()).level == Level.REQUEST
     assert found.decide(Attributes(ANONYMOUS, "get", path="/")).level == Level.NONE
 
 
-def test_no_rule_about_users_fits_somebody_who_could_not_be_authenticated() -> None:
+def test_user_rules_do_not_match_failed_authentication() -> None:
     found = loaded("- {level: Request, userGroups: ['system:unauthenticated']}\n- {level: Metadata}")
     asked = Attributes(ANONYMOUS, "get", path="/")
     assert found.decide(asked, known=True).level == Level.REQUEST
     assert found.decide(asked, known=False).level == Level.METADATA
 
 
-def test_stages_and_managed_fields_are_left_out_by_the_policy_or_by_the_rule() -> None:
+def test_stages_and_managed_fields_are_omitted_by_policy_or_rule() -> None:
     head = f"{HEAD}omitStages: [RequestReceived]\nomitManagedFields: true\n"
     found = loaded(
         "- {level: Request, users: [alice], omitStages: [Panic], omitManagedFields: false}\n- {level: Metadata}", head
@@ -106,6 +106,6 @@ def test_stages_and_managed_fields_are_left_out_by_the_policy_or_by_the_rule() -
         ("[", "policy.yaml: "),
     ],
 )
-def test_a_wrong_policy_is_told_what_is_wrong(text: str, told: str) -> None:
+def test_invalid_policy_reports_its_errors(text: str, told: str) -> None:
     with pytest.raises(ValueError, match=re.escape(told)):
         policy.load(text.encode(), "policy.yaml")

@@ -1,4 +1,4 @@
-"""Who is asking: certificates, tokens, proxies; and acting as somebody else."""
+"""Tests authentication by certificate, token and front proxy, and impersonation."""
 
 import base64
 import datetime as dt
@@ -50,7 +50,7 @@ def headers(*pairs: tuple[str, str]) -> CIMultiDict[str]:
     return CIMultiDict(pairs)
 
 
-async def test_client_certificate_is_user_and_groups() -> None:
+async def test_client_certificate_provides_user_and_groups() -> None:
     user = await authenticator().authenticate(headers(), certificate())
 
     assert user is not None
@@ -72,7 +72,7 @@ async def test_client_certificate_is_user_and_groups() -> None:
     ],
     ids=["etcd's CA", "same name, other CA", "proxy's CA", "server usage", "expired", "not yet", "nameless", "junk"],
 )
-async def test_certificate_that_names_nobody(der: bytes, days: int) -> None:
+async def test_invalid_certificate_is_not_authenticated(der: bytes, days: int) -> None:
     assert await authenticator(days=days).authenticate(headers(), der) is None
 
 
@@ -95,13 +95,13 @@ async def test_static_token(value: str, name: str | None) -> None:
     assert (user.name if user else None) == name
 
 
-async def test_two_sets_of_credentials_are_none() -> None:
+async def test_two_authorization_headers_are_rejected() -> None:
     both = headers(("Authorization", "Bearer right"), ("Authorization", "Bearer right"))
 
     assert await authenticator().authenticate(both) is None
 
 
-async def test_anonymous_must_be_asked_for_and_never_hides_a_wrong_token() -> None:
+async def test_anonymous_is_opt_in_and_does_not_apply_to_invalid_tokens() -> None:
     assert await authenticator().authenticate(headers()) is None
     assert await authenticator(anonymous=True).authenticate(headers()) == ANONYMOUS
     assert await authenticator(anonymous=True).authenticate(headers(("Authorization", "Bearer wrong"))) is None
@@ -123,7 +123,7 @@ async def test_websocket_carries_a_token_as_its_protocol() -> None:
 PROXIED = headers(("X-Remote-User", "eve"), ("X-Remote-Group", "a"), ("X-Remote-Extra-Scopes", "s"))
 
 
-async def test_front_proxy_says_who_the_user_is() -> None:
+async def test_front_proxy_headers_identify_the_user() -> None:
     user = await authenticator().authenticate(PROXIED, certificate(PROXIES, "front-proxy-client"))
 
     assert user is not None
@@ -136,11 +136,11 @@ async def test_front_proxy_says_who_the_user_is() -> None:
     [None, certificate(PROXIES, "other"), certificate(PROXIES, "front-proxy-client", (Usage.SERVER,))],
     ids=["no certificate", "a name that is not allowed", "no client usage"],
 )
-async def test_proxy_headers_without_a_proxy_are_nothing(der: bytes | None) -> None:
+async def test_proxy_headers_without_a_proxy_certificate_are_ignored(der: bytes | None) -> None:
     assert await authenticator().authenticate(PROXIED, der) is None
 
 
-async def test_users_certificate_with_proxy_headers_stays_the_user() -> None:
+async def test_proxy_headers_with_a_user_certificate_are_ignored() -> None:
     user = await authenticator().authenticate(PROXIED, certificate(name="front-proxy-client"))
 
     assert user is not None
@@ -186,7 +186,7 @@ async def test_bootstrap_token(change: dict[str, str], good: bool) -> None:
     if user is not None:
         assert user.name == "system:bootstrap:abcdef"
         assert user.groups[0] == "system:bootstrappers"
-    assert await authenticator(bootstrap_secret(**change)).authenticate(given) is None, "off unless asked for"
+    assert await authenticator(bootstrap_secret(**change)).authenticate(given) is None, "disabled by default"
 
 
 def test_token_file(tmp_path: Any) -> None:
@@ -246,7 +246,7 @@ async def test_impersonation(given: tuple[tuple[str, str], ...], expected: UserI
         ),
     ],
 )
-async def test_impersonation_needs_leave(given: tuple[str, str], message: str) -> None:
+async def test_impersonation_requires_permission(given: tuple[str, str], message: str) -> None:
     with pytest.raises(Forbidden) as caught:
         await impersonated(UserInfo("bob"), headers(given), CHAIN)
 

@@ -1,4 +1,4 @@
-"""ServiceAccount tokens: signed, verified, and attacked."""
+"""Tests the signing and verification of ServiceAccount tokens, including forged tokens."""
 
 import base64
 import datetime as dt
@@ -72,7 +72,7 @@ def private(**change: Any) -> dict[str, Any]:
 
 
 def signed(payload: dict[str, Any], **headers: Any) -> str:
-    """Signed by the server's own key, whatever nonsense it says."""
+    """Sign any payload, valid or not, with the server's key."""
     return jwt.api_jws.encode(json.dumps(payload).encode(), PRIVATE, algorithm="ES256", headers=headers)
 
 
@@ -167,7 +167,7 @@ REJECTED = {
     ),
 }
 
-NOT_OURS = {
+UNRECOGNIZED = {
     "nonsense": "nonsense",
     "empty parts": "..",
     "two parts": "a.b",
@@ -191,12 +191,12 @@ async def test_bad_token_is_rejected(token: str) -> None:
         assert await verifier(objects()).verify(token, (ISSUER,)) is not None
 
 
-@pytest.mark.parametrize("token", NOT_OURS.values(), ids=NOT_OURS.keys())
-async def test_token_of_somebody_else_is_not_judged(token: str) -> None:
+@pytest.mark.parametrize("token", UNRECOGNIZED.values(), ids=UNRECOGNIZED.keys())
+async def test_token_of_another_issuer_is_not_recognized(token: str) -> None:
     assert await verifier(objects()).verify(token, (ISSUER,)) is None
 
 
-async def test_good_token_names_its_account() -> None:
+async def test_valid_token_identifies_its_service_account() -> None:
     found = await verifier(objects()).verify(GOOD, (ISSUER,))
 
     assert found is not None
@@ -225,7 +225,7 @@ async def test_signed_token_is_bound_to_pod_and_node() -> None:
     }  # fmt: skip
 
 
-async def test_token_dies_with_its_pod_and_its_account() -> None:
+async def test_token_is_invalid_after_its_pod_or_account_is_deleted() -> None:
     reader = objects()
     reference = {"apiVersion": "v1", "kind": "Pod", "name": "p"}
     check = verifier(reader)
@@ -241,7 +241,7 @@ async def test_token_dies_with_its_pod_and_its_account() -> None:
         await check.verify(token, (ISSUER,))
 
 
-async def test_token_of_an_account_that_the_cache_does_not_have_yet_is_good() -> None:
+async def test_token_is_valid_before_its_account_reaches_the_cache() -> None:
     reader = objects()
     reader.late["serviceaccounts", "ns", "sa"] = reader.get(SERVICE_ACCOUNTS, "ns", "sa")
     reader.remove(SERVICE_ACCOUNTS, "ns", "sa")
@@ -249,7 +249,7 @@ async def test_token_of_an_account_that_the_cache_does_not_have_yet_is_good() ->
     assert await verifier(reader).verify(GOOD, (ISSUER,))
 
 
-async def test_token_expires_while_its_signature_is_remembered() -> None:
+async def test_token_expires_even_if_its_signature_is_cached() -> None:
     now = [NOW]
     check = TokenVerifier(KEYS, (ISSUER,), objects(), clock=lambda: now[0])
     assert await check.verify(GOOD, (ISSUER,))
@@ -260,7 +260,7 @@ async def test_token_expires_while_its_signature_is_remembered() -> None:
         await check.verify(GOOD, (ISSUER,))
 
 
-async def test_legacy_token_lives_as_long_as_its_secret_holds_it() -> None:
+async def test_legacy_token_is_valid_while_its_secret_contains_it() -> None:
     reader = objects()
     account = reader.get(SERVICE_ACCOUNTS, "ns", "sa")
     assert account is not None
@@ -274,7 +274,7 @@ async def test_legacy_token_lives_as_long_as_its_secret_holds_it() -> None:
     assert found.user.name == "system:serviceaccount:ns:sa"
 
 
-async def test_the_use_of_a_legacy_token_is_noted_and_a_marked_one_refused() -> None:
+async def test_legacy_token_use_is_recorded_and_invalidated_token_is_rejected() -> None:
     reader = objects()
     token = LegacyTokenSigner(PRIVATE).sign(reader.get(SERVICE_ACCOUNTS, "ns", "sa"), "s")
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s", "namespace": "ns"}}
@@ -327,14 +327,14 @@ async def test_bad_token_request(spec: dict[str, Any], code: int, message: str) 
     assert caught.value.http_code == code
 
 
-async def test_pod_of_another_account_gives_no_token() -> None:
+async def test_token_cannot_be_bound_to_a_pod_of_another_account() -> None:
     reference = {"apiVersion": "v1", "kind": "Pod", "name": "p"}
 
     with pytest.raises(ApiError, match="pod running with different serviceaccount name"):
         await issuer(objects()).create_token({"spec": {"boundObjectRef": reference}}, "ns", "other")
 
 
-async def test_long_lifetimes_are_cut_to_the_limit() -> None:
+async def test_long_lifetimes_are_capped() -> None:
     answer = await issuer(objects(), max_expiration=7200).create_token(
         {"spec": {"expirationSeconds": 99999}}, "ns", "sa"
     )
@@ -342,7 +342,7 @@ async def test_long_lifetimes_are_cut_to_the_limit() -> None:
     assert answer["spec"]["expirationSeconds"] == 7200
 
 
-async def test_a_mounted_token_outlives_the_hour_that_its_holder_is_told(caplog: pytest.LogCaptureFixture) -> None:
+async def test_mounted_token_stays_valid_after_its_nominal_hour(caplog: pytest.LogCaptureFixture) -> None:
     reader = objects()
     extending = issuer(reader, extend_expiration=True)
     answer = await extending.create_token({"spec": {"expirationSeconds": 3607}}, "ns", "sa")
@@ -350,7 +350,7 @@ async def test_a_mounted_token_outlives_the_hour_that_its_holder_is_told(caplog:
     assert answer["status"]["expirationTimestamp"] == "2027-01-15T09:00:07Z"
     for moment in (NOW + 3600, NOW + 4000, NOW + 5000):
         assert await verifier(reader, moment).verify(answer["status"]["token"], (ISSUER,)) is not None
-    assert caplog.text.count("a stale token is used") == 2
+    assert caplog.text.count("stale token in use") == 2
     with pytest.raises(TokenRejected, match="expired"):
         await verifier(reader, NOW + 366 * 24 * 3600).verify(answer["status"]["token"], (ISSUER,))
     for spec in ({"expirationSeconds": 3600}, {"expirationSeconds": 3607, "audiences": ["other"]}):
@@ -372,7 +372,7 @@ async def test_published_keys_verify_what_was_signed() -> None:
     assert decoded["exp"] == NOW + 3600
 
 
-def test_key_files_hold_several_keys_and_no_junk() -> None:
+def test_key_files_can_contain_several_keys_and_reject_garbage() -> None:
     assert len(load_verification_keys(PUBLIC + PRIVATE)) == 2
     with pytest.raises(ValueError, match="no PEM key"):
         load_verification_keys(b"junk")

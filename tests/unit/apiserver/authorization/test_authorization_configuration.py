@@ -1,4 +1,4 @@
-"""What an AuthorizationConfiguration means, and what a wrong one is told."""
+"""Tests AuthorizationConfiguration, including validation errors."""
 
 import re
 from pathlib import Path
@@ -53,7 +53,7 @@ def test_authorizers_keep_their_order_and_settings(tmp_path: Path) -> None:
     [
         ({"timeout": ...}, "authorizers[0].webhook.timeout: Required value"),
         ({"timeout": "31s"}, "must be > 0s and <= 30s"),
-        ({"timeout": "soon"}, "is no duration"),
+        ({"timeout": "soon"}, "is not a valid duration"),
         ({"authorizedTTL": "-1s"}, "authorizedTTL: Invalid value"),
         ({"subjectAccessReviewVersion": ...}, "subjectAccessReviewVersion: Required value"),
         ({"subjectAccessReviewVersion": "v2"}, 'Unsupported value: "v2": supported values: "v1", "v1beta1"'),
@@ -70,7 +70,7 @@ def test_authorizers_keep_their_order_and_settings(tmp_path: Path) -> None:
         ({"other": 1}, 'unknown field "other"'),
     ],
 )
-def test_a_wrong_webhook_is_told_what_is_wrong(tmp_path: Path, change: dict[str, Any], told: str) -> None:
+def test_invalid_webhook_reports_its_errors(tmp_path: Path, change: dict[str, Any], told: str) -> None:
     (tmp_path / "hook.conf").write_text("")
     with pytest.raises(ValueError, match=re.escape(told)):
         load(tmp_path, webhook(tmp_path / "hook.conf", **change))
@@ -90,12 +90,12 @@ def test_a_wrong_webhook_is_told_what_is_wrong(tmp_path: Path, change: dict[str,
         ([{**RBAC, "webhook": {}}], "may only be specified when type=Webhook"),
     ],
 )
-def test_a_wrong_chain_is_told_what_is_wrong(tmp_path: Path, authorizers: list[Any], told: str) -> None:
+def test_invalid_chain_reports_its_errors(tmp_path: Path, authorizers: list[Any], told: str) -> None:
     with pytest.raises(ValueError, match=re.escape(told)):
         load(tmp_path, *authorizers)
 
 
-def test_a_question_is_put_as_a_review() -> None:
+def test_attributes_are_converted_to_a_subject_access_review() -> None:
     user = UserInfo("alice", ("dev",), "1", {"example.com/a": ("b",)})
     asked = Attributes(
         user,

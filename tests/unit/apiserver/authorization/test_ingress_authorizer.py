@@ -1,4 +1,4 @@
-"""The ingress of the nodes reads the Secrets that Ingresses and Gateways name, and nothing of others."""
+"""Tests that the ingress controller can read only the Secrets that its Ingresses and Gateways reference."""
 
 from typing import Any
 
@@ -21,7 +21,7 @@ def ingress(name: str, secret: str, ingress_class: str = "hanse", **annotations:
 
 
 class Objects(FakeObjects):
-    """With Gateways, which somebody has to define."""
+    """Fake objects in which the Gateway API CRDs may or may not be installed."""
 
     def __init__(self, *objects: Object, gateways: tuple[Object, ...] | None = None) -> None:
         super().__init__(*objects)
@@ -46,7 +46,7 @@ async def may(authorizer: NodeAuthorizer, verb: str, namespace: str, name: str, 
     return (await authorizer.authorize(asked)).allowed
 
 
-async def test_it_reads_what_is_named_as_long_as_it_is() -> None:
+async def test_secret_is_readable_while_an_ingress_references_it() -> None:
     objects = Objects(ingress("web", "web-tls", auth_secret="users"))
     authorizer = NodeAuthorizer(objects)
     assert await may(authorizer, "get", "shop", "web-tls")
@@ -60,7 +60,7 @@ async def test_it_reads_what_is_named_as_long_as_it_is() -> None:
     assert not await may(authorizer, "get", "shop", "web-tls")
 
 
-async def test_gateways_name_secrets_too_once_there_are_any() -> None:
+async def test_gateway_secrets_are_readable_once_the_crds_are_installed() -> None:
     objects = Objects()
     authorizer = NodeAuthorizer(objects)
     assert not await may(authorizer, "get", "shop", "gate-tls")
@@ -87,15 +87,15 @@ async def test_gateways_name_secrets_too_once_there_are_any() -> None:
         ("get", "shop", ""),
     ],
 )
-async def test_it_reads_nothing_else(verb: str, namespace: str, name: str) -> None:
+async def test_other_secrets_and_verbs_are_not_allowed(verb: str, namespace: str, name: str) -> None:
     assert not await may(NodeAuthorizer(Objects(ingress("web", "web-tls"))), verb, namespace, name)
 
 
-async def test_what_other_controllers_serve_is_none_of_its_business() -> None:
+async def test_secrets_of_other_ingress_classes_are_not_readable() -> None:
     authorizer = NodeAuthorizer(Objects(ingress("web", "web-tls", ingress_class="nginx")))
     assert not await may(authorizer, "get", "shop", "web-tls")
 
 
-async def test_others_get_nothing_by_it() -> None:
+async def test_other_users_get_no_access() -> None:
     authorizer = NodeAuthorizer(Objects(ingress("web", "web-tls")))
     assert not await may(authorizer, "get", "shop", "web-tls", "system:kube-proxy")

@@ -136,32 +136,32 @@ DENIED = [
 ]
 
 
-def question(asked: tuple[str, ...], user: UserInfo = N1) -> Attributes:
+def attributes_for(asked: tuple[str, ...], user: UserInfo = N1) -> Attributes:
     verb, group, resource, subresource, namespace, name, selector = asked
     return Attributes(user, verb, group, "v1", resource, subresource, namespace, name, field_selector=selector)
 
 
 @pytest.mark.parametrize("asked", ALLOWED, ids=lambda a: " ".join(filter(None, a)))
-async def test_a_node_may(asked: tuple[str, ...]) -> None:
+async def test_allowed_node_requests(asked: tuple[str, ...]) -> None:
     authorizer = NodeAuthorizer(FakeObjects(*OBJECTS))
 
-    assert (await authorizer.authorize(question(asked))).allowed
-    assert (await authorizer.authorize(question(asked))).allowed, "a remembered proof holds too"
+    assert (await authorizer.authorize(attributes_for(asked))).allowed
+    assert (await authorizer.authorize(attributes_for(asked))).allowed, "also allowed from the cache"
 
 
 @pytest.mark.parametrize(("asked", "reason"), DENIED, ids=lambda a: " ".join(filter(None, a)) if a else "")
-async def test_a_node_may_not(asked: tuple[str, ...], reason: str) -> None:
-    decision = await NodeAuthorizer(FakeObjects(*OBJECTS)).authorize(question(asked))
+async def test_disallowed_node_requests(asked: tuple[str, ...], reason: str) -> None:
+    decision = await NodeAuthorizer(FakeObjects(*OBJECTS)).authorize(attributes_for(asked))
 
     assert (decision.allowed, decision.denied, decision.reason) == (False, False, reason)
 
 
-async def test_a_remembered_relation_ends_with_its_pod() -> None:
+async def test_cached_relation_is_dropped_when_its_pod_is_deleted() -> None:
     from cluster.api.resources import PODS
 
     objects = FakeObjects(*OBJECTS)
     authorizer = NodeAuthorizer(objects)
-    asked = question(("get", "", "secrets", "", "ns", "vol", ""))
+    asked = attributes_for(("get", "", "secrets", "", "ns", "vol", ""))
     assert (await authorizer.authorize(asked)).allowed
 
     objects.remove(PODS, "ns", "p1")
@@ -169,12 +169,12 @@ async def test_a_remembered_relation_ends_with_its_pod() -> None:
     assert not (await authorizer.authorize(asked)).allowed
 
 
-async def test_a_mirror_pod_opens_nothing() -> None:
+async def test_mirror_pod_grants_no_access() -> None:
     mirror = pod("m", "n1", volumes=[{"name": "a", "secret": {"secretName": "wanted"}}])
     mirror["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "x"}
     authorizer = NodeAuthorizer(FakeObjects(mirror))
 
-    assert not (await authorizer.authorize(question(("get", "", "secrets", "", "ns", "wanted", "")))).allowed
+    assert not (await authorizer.authorize(attributes_for(("get", "", "secrets", "", "ns", "wanted", "")))).allowed
 
 
 @pytest.mark.parametrize(
@@ -182,7 +182,7 @@ async def test_a_mirror_pod_opens_nothing() -> None:
     [UserInfo("system:node:n1"), UserInfo("bob", ("system:nodes",)), UserInfo("system:node:", ("system:nodes",))],
     ids=["without the group", "without the prefix", "without a name"],
 )
-async def test_others_are_no_nodes(user: UserInfo) -> None:
+async def test_other_users_are_not_treated_as_nodes(user: UserInfo) -> None:
     authorizer = NodeAuthorizer(FakeObjects(*OBJECTS))
 
-    assert not (await authorizer.authorize(question(("get", "", "nodes", "", "", "n1", ""), user))).allowed
+    assert not (await authorizer.authorize(attributes_for(("get", "", "nodes", "", "", "n1", ""), user))).allowed

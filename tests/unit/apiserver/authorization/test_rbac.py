@@ -1,4 +1,4 @@
-"""RBAC: who may do what, by the roles bound to them; and what may be given away."""
+"""Tests RBAC authorization and escalation checks."""
 
 from typing import Any
 
@@ -114,7 +114,7 @@ async def test_subject_of_a_cluster_binding(subject: tuple[str, str], user: User
     assert (await authorizer(rule("get", "core", "pods"), subject=subject).authorize(asked)).allowed is allowed
 
 
-async def test_role_binding_holds_in_its_namespace_alone_and_says_why() -> None:
+async def test_role_binding_applies_only_in_its_namespace_and_gives_a_reason() -> None:
     objects = FakeObjects(
         role("Role", "r", rule("get", "core", "pods"), namespace="ns"),
         binding("RoleBinding", "b", "Role/r", ("ServiceAccount", "sa"), namespace="ns", sa_namespace="other"),
@@ -130,7 +130,7 @@ async def test_role_binding_holds_in_its_namespace_alone_and_says_why() -> None:
     assert (here.allowed, elsewhere.allowed, everywhere.allowed) == (True, False, False)
 
 
-async def test_a_change_of_roles_is_seen_at_once() -> None:
+async def test_role_change_takes_effect_immediately() -> None:
     objects = FakeObjects(binding("ClusterRoleBinding", "b", "ClusterRole/r", ("User", "bob")))
     rbac = RbacAuthorizer(objects)
     asked = Attributes(BOB, "get", "", "v1", "pods", "", "ns")
@@ -143,14 +143,14 @@ async def test_a_change_of_roles_is_seen_at_once() -> None:
     assert (before.allowed, after.allowed) == (False, True)
 
 
-async def test_masters_need_no_role() -> None:
+async def test_system_masters_needs_no_role() -> None:
     chain = build_authorizer(["RBAC"], FakeObjects())
 
     assert (await chain.authorize(Attributes(UserInfo("x", ("system:masters",)), "get", path="/"))).allowed
 
 
 @pytest.mark.parametrize("modes", [[], ["RBAC", "RBAC"], ["Sudo"]])
-def test_bad_modes_are_refused(modes: list[str]) -> None:
+def test_invalid_modes_are_rejected(modes: list[str]) -> None:
     with pytest.raises(ValueError, match="authorization mode"):
         build_authorizer(modes, FakeObjects())
 
@@ -170,7 +170,7 @@ def test_bad_modes_are_refused(modes: list[str]) -> None:
         (Attributes(BOB, "get", path="/metrics"), 'forbidden: User "bob" cannot get path "/metrics"'),
     ],
 )
-def test_refusal_is_in_upstreams_words(asked: Attributes, message: str) -> None:
+def test_forbidden_message_matches_upstream(asked: Attributes, message: str) -> None:
     assert refusal(asked).message == message
     assert refusal(asked, "why").message == f"{message}: why"
     assert "details" in refusal(asked).status
@@ -227,7 +227,9 @@ async def test_abac_policies_are_read_line_by_line(tmp_path: Any) -> None:
         ),
     ],
 )
-def test_what_is_given_beyond_what_is_held(held: PolicyRule, given: PolicyRule, missing: str) -> None:
+def test_missing_rules_lists_granted_permissions_that_are_not_held(
+    held: PolicyRule, given: PolicyRule, missing: str
+) -> None:
     assert describe(missing_rules([held], [given])) == missing
 
 

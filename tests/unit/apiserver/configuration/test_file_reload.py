@@ -5,7 +5,7 @@ import pytest
 from cluster.apiserver.configuration.file_reload import FileChanges
 
 
-def test_a_changed_file_is_read_again_once(tmp_path: Path) -> None:
+def test_changed_file_is_reloaded_once(tmp_path: Path) -> None:
     file = tmp_path / "tokens.csv"
     file.write_text("one")
     files = FileChanges([str(file)])
@@ -19,7 +19,7 @@ def test_a_changed_file_is_read_again_once(tmp_path: Path) -> None:
     assert read == ["another"]
 
 
-def test_a_change_between_the_first_reading_and_the_registration_is_noticed(tmp_path: Path) -> None:
+def test_change_between_first_read_and_registration_is_detected(tmp_path: Path) -> None:
     file = tmp_path / "ca.crt"
     files = FileChanges([str(file)])
     file.write_text("new")
@@ -29,9 +29,7 @@ def test_a_change_between_the_first_reading_and_the_registration_is_noticed(tmp_
     assert read == ["new"]
 
 
-def test_files_that_do_not_fit_together_are_tried_again_until_they_do(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_mismatched_files_are_retried_until_they_match(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     certificate, key = tmp_path / "crt", tmp_path / "key"
     certificate.write_text("a")
     key.write_text("a")

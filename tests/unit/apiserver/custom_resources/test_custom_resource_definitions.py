@@ -1,4 +1,4 @@
-"""What a definition serves, which names it gets, and how it ends."""
+"""Tests the resources that a CRD serves, its accepted names and its deletion."""
 
 from typing import Any
 
@@ -19,47 +19,47 @@ def definition(uid: str = "1", group: str = "g.example.com", **spec: Any) -> dic
     return {"metadata": {"name": f"ships.{group}", "uid": uid, "generation": 1}, "spec": body, "status": {}}
 
 
-def settled(one: dict[str, Any], *others: dict[str, Any]) -> dict[str, Any]:
+def with_status(one: dict[str, Any], *others: dict[str, Any]) -> dict[str, Any]:
     return {**one, "status": names.next_status(one, others, NOW)}
 
 
 def test_nothing_is_served_before_the_names_are_accepted() -> None:
     fresh = definition()
     assert definitions.served(fresh) == []
-    (resource,) = definitions.served(settled(fresh))
+    (resource,) = definitions.served(with_status(fresh))
     assert (resource.plural, resource.kind, resource.api_version) == ("ships", "Ship", "g.example.com/v1")
 
 
-def test_a_right_status_stays_as_it_is() -> None:
-    one = settled(definition())
+def test_correct_status_is_unchanged() -> None:
+    one = with_status(definition())
     assert names.next_status(one, [], "2030-01-01T00:00:00Z") == one["status"]
 
 
-def test_taken_names_are_refused_but_never_taken_away() -> None:
-    first = settled(definition("1"))
-    second = settled(definition("2"), first)
+def test_conflicting_names_are_rejected_and_accepted_names_are_kept() -> None:
+    first = with_status(definition("1"))
+    second = with_status(definition("2"), first)
     assert definitions.condition(second, "NamesAccepted")["reason"] == "ListKindConflict"
     assert definitions.condition(second, "Established")["status"] == "False"
-    assert settled(first, second) == first
-    elsewhere = settled(definition("3", "other.example.com"), first)
+    assert with_status(first, second) == first
+    elsewhere = with_status(definition("3", "other.example.com"), first)
     assert definitions.is_true(elsewhere, "Established")
 
 
-def test_a_rule_that_is_not_enforced_is_told_and_forgotten() -> None:
+def test_unenforced_rule_is_reported_until_it_is_removed() -> None:
     one = {**definition(), "status": names.next_status(definition(), [], NOW, ["semver(x): unknown"])}
     told = definitions.condition(one, "ValidationRulesEnforced")
     assert (told["status"], "semver" in told["message"]) == ("False", True)
-    assert definitions.condition(settled(one), "ValidationRulesEnforced")["status"] == "True"
+    assert definitions.condition(with_status(one), "ValidationRulesEnforced")["status"] == "True"
 
 
-def test_a_protected_group_says_who_approved_it() -> None:
+def test_protected_group_reports_its_approval() -> None:
     one = definition(group="x.k8s.io")
     one["metadata"]["annotations"] = {"api-approved.kubernetes.io": "https://example.com/1"}
-    assert definitions.is_true(settled(one), "KubernetesAPIApprovalPolicyConformant")
+    assert definitions.is_true(with_status(one), "KubernetesAPIApprovalPolicyConformant")
 
 
-def test_deleting_leaves_the_generation_and_adds_the_finalizer() -> None:
-    one = settled(definition())
+def test_delete_keeps_the_generation_and_adds_the_finalizer() -> None:
+    one = with_status(definition())
     one["metadata"]["generation"] = 2
     DefinitionStrategy(DEFINITIONS).on_marked(one)
     assert one["metadata"]["generation"] == 1
@@ -67,8 +67,8 @@ def test_deleting_leaves_the_generation_and_adds_the_finalizer() -> None:
     assert definitions.is_true(one, "Terminating")
 
 
-def test_columns_are_those_of_the_version_or_the_age() -> None:
-    (plain,) = definitions.served(settled(definition()))
+def test_columns_come_from_the_version_or_default_to_age() -> None:
+    (plain,) = definitions.served(with_status(definition()))
     obj = {"metadata": {"name": "a", "creationTimestamp": "2024-01-02T03:04:00Z"}, "spec": {"n": 3, "t": [1]}}
     now = parse_time(NOW)
     assert custom.cells(plain, obj, now) == ["a", "5s"]
@@ -81,16 +81,16 @@ def test_columns_are_those_of_the_version_or_the_age() -> None:
     ]
     one = definition()
     one["spec"]["versions"][0]["additionalPrinterColumns"] = columns
-    (resource,) = definitions.served(settled(one))
+    (resource,) = definitions.served(with_status(one))
     assert custom.cells(resource, obj, now) == ["a", 3, "[1]", None, None, "5s"]
     assert [column["name"] for column in custom.columns(resource)] == ["Name", "N", "T", "Gone", "Wrong", "Age"]
 
 
-def test_a_scale_is_read_and_written_where_the_definition_says() -> None:
+def test_scale_uses_the_paths_in_the_crd() -> None:
     one = definition()
     paths = {"specReplicasPath": ".spec.a.crew", "statusReplicasPath": ".status.n", "labelSelectorPath": ".status.sel"}
     one["spec"]["versions"][0]["subresources"] = {"scale": paths}
-    (resource,) = definitions.served(settled(one))
+    (resource,) = definitions.served(with_status(one))
     obj: dict[str, Any] = {"metadata": {"name": "a"}, "spec": {"a": {"crew": 2}}, "status": {"sel": "x=y"}}
     found = scale.scale_of(resource, obj)
     assert (found["spec"], found["status"]) == ({"replicas": 2}, {"replicas": 0, "selector": "x=y"})
@@ -98,9 +98,9 @@ def test_a_scale_is_read_and_written_where_the_definition_says() -> None:
     assert obj["spec"] == {"a": {"crew": 7}}
 
 
-def test_an_object_inside_another_needs_a_type() -> None:
+def test_embedded_resource_requires_api_version_and_kind() -> None:
     inner = {"type": "object", "x-kubernetes-embedded-resource": True, "x-kubernetes-preserve-unknown-fields": True}
     one = definition()
     one["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = {"type": "object", "properties": {"spec": inner}}
-    (resource,) = definitions.served(settled(one))
+    (resource,) = definitions.served(with_status(one))
     assert [str(fault) for fault in resource.faults({"spec": {"kind": "Pod"}})] == ["spec.apiVersion: Required value"]

@@ -1,4 +1,4 @@
-"""Discovery documents, both forms."""
+"""Tests legacy and aggregated discovery."""
 
 import json
 from typing import Any
@@ -43,11 +43,11 @@ def served(*more: Resource) -> Discovery:
         ("", False),
     ],
 )
-def test_aggregated_form_is_given_to_who_asks_for_it_first(accept: str, aggregated: bool) -> None:
+def test_aggregated_discovery_is_served_if_preferred_in_accept(accept: str, aggregated: bool) -> None:
     assert api_groups.wants_aggregated(accept) is aggregated
 
 
-def test_aggregated_answer_says_so_in_its_content_type() -> None:
+def test_aggregated_response_has_the_aggregated_content_type() -> None:
     found = api_groups.serve(
         "/apis", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList", resources.ALL
     )
@@ -71,7 +71,7 @@ def test_versions_are_ordered_as_upstream_orders_them() -> None:
     ]  # fmt: skip
 
 
-def test_subresources_are_entries_of_their_own_in_the_old_form() -> None:
+def test_subresources_are_separate_entries_in_legacy_discovery() -> None:
     entries = {entry["name"]: entry for entry in content(served().group_version("", "v1"))["resources"]}
 
     assert entries["pods"]["shortNames"] == ["po"]
@@ -82,7 +82,7 @@ def test_subresources_are_entries_of_their_own_in_the_old_form() -> None:
     assert "storageVersionHash" not in entries["bindings"]
 
 
-def test_subresources_are_below_their_resource_in_the_aggregated_form() -> None:
+def test_subresources_are_nested_in_aggregated_discovery() -> None:
     (core,) = content(served().core_aggregated)["items"]
     pods = next(entry for entry in core["versions"][0]["resources"] if entry["resource"] == "pods")
 
@@ -110,7 +110,7 @@ def test_etag_follows_the_content() -> None:
 
 
 @pytest.mark.parametrize("path", ["/apis/nothere.example", "/api/v2", "/apis/apps/v2", "/api/v1/x", "/apis/apps/v1/x"])
-def test_what_is_not_served_has_no_document(path: str) -> None:
+def test_unserved_path_has_no_document(path: str) -> None:
     assert api_groups.serve(path, "", resources.ALL) is None
 
 

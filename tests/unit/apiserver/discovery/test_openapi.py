@@ -1,4 +1,4 @@
-"""OpenAPI documents: what kubectl looks for in them."""
+"""Tests the parts of the OpenAPI documents that kubectl relies on."""
 
 import json
 import re
@@ -42,7 +42,7 @@ def with_ships() -> OpenApi:
     return OpenApi((*resources.ALL, SHIP), {("g.example.com", "v1", "Ship"): SHIP_SCHEMA})
 
 
-def test_index_leads_to_every_document() -> None:
+def test_index_links_to_every_document() -> None:
     index = openapi.serve("/openapi/v3", "", resources.ALL)
     assert index is not None
 
@@ -52,7 +52,7 @@ def test_index_leads_to_every_document() -> None:
         assert url.startswith(f"/openapi/v3/{path}?")
 
 
-def test_document_is_named_by_its_hash() -> None:
+def test_document_etag_is_its_index_hash() -> None:
     index = openapi.serve("/openapi/v3", "", resources.ALL)
     found = openapi.serve("/openapi/v3/apis/apps/v1", "", resources.ALL)
     assert index is not None
@@ -62,7 +62,7 @@ def test_document_is_named_by_its_hash() -> None:
     assert found.etag == f'"{hashed}"'
 
 
-def test_patch_tells_kubectl_its_kind_its_types_and_field_validation() -> None:
+def test_patch_operation_has_kind_media_types_and_field_validation() -> None:
     patch = document("apis/apps/v1")["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"]
 
     assert patch["x-kubernetes-group-version-kind"] == {"group": "apps", "kind": "Deployment", "version": "v1"}
@@ -72,7 +72,7 @@ def test_patch_tells_kubectl_its_kind_its_types_and_field_validation() -> None:
 
 
 @pytest.mark.parametrize("path", ["api/v1", "apis/apps/v1", "apis/resource.k8s.io/v1"])
-def test_every_reference_leads_somewhere(path: str) -> None:
+def test_every_reference_resolves(path: str) -> None:
     text = json.dumps(document(path))
     schemas = document(path)["components"]["schemas"]
 
@@ -108,8 +108,8 @@ def test_custom_resources_are_described_and_have_no_strategic_merge(with_ships: 
     assert "application/strategic-merge-patch+json" not in patch["requestBody"]["content"]
 
 
-def test_fields_that_every_custom_resource_has_are_explained_as_built_in_ones(with_ships: OpenApi) -> None:
-    """Tools look for these words in what `kubectl explain` prints."""
+def test_standard_fields_of_custom_resources_have_the_built_in_descriptions(with_ships: OpenApi) -> None:
+    """Tools search for these phrases in the output of `kubectl explain`."""
     ship = json.loads(with_ships.version_2.body)["definitions"]["com.example.g.v1.Ship"]["properties"]
     assert ship["apiVersion"]["description"].startswith("APIVersion defines ")
     assert ship["kind"]["description"].startswith("Kind is ")
@@ -122,13 +122,13 @@ def test_version_2_has_everything_in_one_document(with_ships: OpenApi) -> None:
     assert described["swagger"] == "2.0"
     assert "/api/v1/namespaces/{namespace}/pods/{name}" in described["paths"]
     spec = described["definitions"]["com.example.g.v1.Ship"]["properties"]["spec"]
-    assert spec["properties"] == {"default": {}}  # it may be null, which this version cannot say
+    assert spec["properties"] == {"default": {}}  # the field is nullable, which v2 cannot express
 
 
-def test_only_json_is_spoken() -> None:
+def test_protobuf_only_request_is_not_acceptable() -> None:
     with pytest.raises(NotAcceptable):
         openapi.serve("/openapi/v2", "application/com.github.proto-openapi.spec.v2@v1.0+protobuf", resources.ALL)
 
 
-def test_unknown_document_is_not_there() -> None:
+def test_unknown_document_is_not_found() -> None:
     assert openapi.serve("/openapi/v3/apis/x/v1", "", resources.ALL) is None

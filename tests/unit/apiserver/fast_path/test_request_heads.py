@@ -1,4 +1,4 @@
-"""Which requests the door takes for plain, and where one ends and the next begins."""
+"""Tests which request heads the fast path accepts, and how it tracks request boundaries."""
 
 import hashlib
 
@@ -10,7 +10,7 @@ from cluster.apiserver.negotiation import PARTIAL, TABLE
 HEAD = b"GET /api/v1/pods?limit=1 HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer tok\r\n\r\n"
 
 
-def test_a_plain_head_is_taken_apart() -> None:
+def test_simple_head_is_parsed() -> None:
     found = split(HEAD)
     assert found == (b"/api/v1/pods?limit=1", b"Host: a\r\nAuthorization: Bearer tok\r\n\r\n")
     head = read_headers(found[1])
@@ -34,7 +34,7 @@ def test_a_plain_head_is_taken_apart() -> None:
         HEAD.replace(b"Host: a", b"Host: " + b"a" * 9000),
     ],
 )
-def test_what_is_not_exactly_one_plain_head_is_left_alone(data: bytes) -> None:
+def test_anything_but_one_simple_head_falls_back(data: bytes) -> None:
     assert split(data) is None
 
 
@@ -61,16 +61,16 @@ def test_what_is_not_exactly_one_plain_head_is_left_alone(data: bytes) -> None:
         b"Latin: \xe9",
     ],
 )
-def test_headers_that_ask_for_more_than_a_plain_read_are_left_alone(line: bytes) -> None:
+def test_unsupported_headers_fall_back(line: bytes) -> None:
     assert read_headers(b"Host: a\r\nAuthorization: Bearer tok\r\n" + line + b"\r\n\r\n") is None
 
 
 @pytest.mark.parametrize("value", [b"Basic dTpw", b"Bearer ", b"Bearer", b"Negotiate x"])
-def test_other_credentials_than_one_bearer_token_are_left_alone(value: bytes) -> None:
+def test_credentials_other_than_one_bearer_token_fall_back(value: bytes) -> None:
     assert read_headers(b"Authorization: " + value + b"\r\n\r\n") is None
 
 
-def test_headers_say_in_which_form_the_answer_is_wanted() -> None:
+def test_accept_header_selects_the_response_format() -> None:
     table = read_headers(b"Accept: application/json;as=Table;v=v1;g=meta.k8s.io,application/json\r\n\r\n")
     partial = read_headers(b"accept: application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io\r\n\r\n")
     assert table is not None
@@ -82,7 +82,7 @@ def test_headers_say_in_which_form_the_answer_is_wanted() -> None:
 POST = b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\n"
 
 
-def test_a_boundary_is_reached_when_a_body_has_come_whole() -> None:
+def test_boundary_is_reached_when_the_body_is_complete() -> None:
     boundary = Boundary()
     seen = []
     for chunk in (POST + b"12", b"34", b"5", HEAD):
@@ -102,7 +102,7 @@ def test_a_boundary_is_reached_when_a_body_has_come_whole() -> None:
         [POST.replace(b"Content-Length: 5", b"Transfer-Encoding: chunked") + b"0\r\n\r\n"],
     ],
 )
-def test_a_boundary_that_cannot_be_told_is_never_found_again(chunks: list[bytes]) -> None:
+def test_lost_boundary_is_never_recovered(chunks: list[bytes]) -> None:
     boundary = Boundary()
     for chunk in [*chunks, HEAD, HEAD]:
         boundary.passed(chunk)
@@ -127,14 +127,14 @@ def test_a_boundary_that_cannot_be_told_is_never_found_again(chunks: list[bytes]
         (b"CONNECT a:1 HTTP/1.1", None),
     ],
 )
-def test_a_body_has_a_length_when_one_header_says_it(lines: bytes, length: int | None) -> None:
+def test_body_length_requires_an_unambiguous_content_length(lines: bytes, length: int | None) -> None:
     assert body_length(lines) == length
 
 
 WRITE = b"POST /api/v1/pods HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\nUser-Agent: u/1\r\n\r\nbody"
 
 
-def test_a_write_is_taken_apart_also_while_its_body_is_on_the_way() -> None:
+def test_write_head_is_parsed_while_its_body_is_incomplete() -> None:
     for data in (WRITE, WRITE[:-1], WRITE[:-4]):
         found = split_write(data, 10)
         assert found is not None
@@ -159,11 +159,11 @@ def test_a_write_is_taken_apart_also_while_its_body_is_on_the_way() -> None:
         WRITE.replace(b"POST", b"PUSH"),
     ],
 )
-def test_other_writes_are_left_to_the_handler(data: bytes) -> None:
+def test_other_writes_fall_back(data: bytes) -> None:
     assert split_write(data, 10) is None
 
 
-def test_two_lengths_and_chunks_make_a_head_unusual() -> None:
+def test_duplicate_length_chunked_and_expect_fall_back() -> None:
     for line in (b"Content-Length: 4\r\n", b"Transfer-Encoding: chunked\r\n", b"Expect: 100-continue\r\n"):
         found = split_write(WRITE.replace(b"Host: a\r\n", b"Host: a\r\n" + line), 100)
         assert found is None or read_headers(found.block) is None

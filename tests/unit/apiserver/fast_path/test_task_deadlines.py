@@ -1,4 +1,4 @@
-"""One timer for many tasks: each is cancelled when its own time is over, and the last leaves no timer behind."""
+"""Tests the shared timer: each task is cancelled at its own deadline, and no timer remains after the last one."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ from cluster.apiserver.fast_path.deadlines import Deadlines
 from tests.fakes import virtual_time
 
 
-def test_each_task_has_its_own_time_and_one_that_ends_is_left_alone() -> None:
+def test_each_task_has_its_own_deadline_and_finished_tasks_are_not_cancelled() -> None:
     virtual_time.run(_one_after_the_other())
 
 

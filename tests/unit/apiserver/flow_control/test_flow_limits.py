@@ -15,7 +15,7 @@ DEFAULTS = [
 ]  # fmt: skip
 
 
-def test_the_default_levels_get_what_upstream_gives_them() -> None:
+def test_default_levels_get_the_same_seats_as_upstream() -> None:
     found = divide_seats(600, DEFAULTS)
     assert {name: seats.nominal for name, seats in found.items()} == {
         "leader-election": 25, "node-high": 98, "system": 74, "workload-high": 98, "workload-low": 245,
@@ -25,11 +25,11 @@ def test_the_default_levels_get_what_upstream_gives_them() -> None:
     assert found["global-default"].maximum == 600
 
 
-def test_a_borrowing_limit_bounds_what_a_level_may_take() -> None:
+def test_borrowing_limit_caps_a_level() -> None:
     assert divide_seats(100, [level("a", 50, borrowing=20), level("b", 50)])["a"] == Seats(50, 50, 60)
 
 
-def test_seats_that_nobody_wants_go_to_who_wants_them() -> None:
+def test_idle_seats_are_lent_to_levels_with_demand() -> None:
     seats = divide_seats(600, DEFAULTS)
     busy = {"global-default": Demand(400, 10, 420, 420)}
     present = adjust(600, seats, frozenset(), busy)
@@ -38,7 +38,7 @@ def test_seats_that_nobody_wants_go_to_who_wants_them() -> None:
     assert all(present[name] >= seats[name].minimum for name in seats)
 
 
-def test_a_rise_of_demand_is_believed_at_once_and_a_fall_slowly() -> None:
+def test_smoothed_demand_rises_immediately_and_decays_slowly() -> None:
     risen = Demand.after(100, 5, 110, before=0)
     assert risen.smoothed == 105
     assert 100 < Demand.after(0, 0, 0, before=risen.smoothed).smoothed < 105
@@ -49,7 +49,7 @@ def test_a_rise_of_demand_is_believed_at_once_and_a_fall_slowly() -> None:
     demand=st.lists(st.floats(0, 1000), min_size=8, max_size=8),
     server=st.integers(1, 1000),
 )
-def test_nobody_falls_below_its_least_and_the_sum_stays_near_the_servers(
+def test_levels_keep_their_minimum_and_the_total_stays_near_the_server_limit(
     shares: list[tuple[int, int]], demand: list[float], server: int
 ) -> None:
     levels = [level(str(at), share, lendable) for at, (share, lendable) in enumerate(shares)]

@@ -1,4 +1,4 @@
-"""Who gets a seat, who waits, who is turned away."""
+"""Tests queuing, dispatching and rejection in a priority level."""
 
 import asyncio
 
@@ -27,7 +27,7 @@ async def settle() -> None:
         await asyncio.sleep(0)
 
 
-async def test_a_free_seat_is_taken_at_once_and_given_back_once() -> None:
+async def test_free_seat_is_acquired_immediately_and_released_once() -> None:
     one = level(1)
     seat = one.try_enter(1)
     assert seat is not None
@@ -38,14 +38,14 @@ async def test_a_free_seat_is_taken_at_once_and_given_back_once() -> None:
     assert one.try_enter(1) is not None
 
 
-async def test_a_level_without_queues_turns_away() -> None:
+async def test_level_without_queues_rejects_when_full() -> None:
     one = level(1, queues=0)
     one.try_enter(1)
     with pytest.raises(Rejected, match="concurrency-limit"):
         await one.wait(7, 1, 1)
 
 
-async def test_who_waits_gets_the_seat_that_becomes_free() -> None:
+async def test_queued_request_gets_the_released_seat() -> None:
     one = level(1)
     first = one.try_enter(1)
     assert first is not None
@@ -57,7 +57,7 @@ async def test_who_waits_gets_the_seat_that_becomes_free() -> None:
     assert (one.waiting, one.used) == (0, 1)
 
 
-async def test_a_full_queue_and_a_long_wait_turn_away() -> None:
+async def test_full_queue_and_timeout_reject_requests() -> None:
     one = level(1, queues=1, hand=1, length=1)
     one.try_enter(1)
     waiting = asyncio.create_task(one.wait(1, 1, 0.05))
@@ -75,14 +75,14 @@ async def test_a_cancelled_wait_keeps_no_seat() -> None:
     assert first is not None
     waiting = asyncio.create_task(one.wait(1, 1, 5))
     await settle()
-    first.leave()  # the seat is on its way to the task
+    first.leave()  # the seat is assigned, but the task has not resumed yet
     waiting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await waiting
     assert (one.used, one.waiting) == (0, 0)
 
 
-async def test_what_is_wider_than_the_level_runs_alone() -> None:
+async def test_request_wider_than_the_level_runs_alone() -> None:
     one = level(4)
     small = one.try_enter(1)
     assert small is not None
@@ -115,11 +115,11 @@ async def test_a_greedy_flow_does_not_starve_another() -> None:
     await settle()
     modest = [asyncio.create_task(run("modest", 987654321987)) for _ in range(5)]
     await asyncio.gather(*greedy, *modest)
-    # Two hundred stood before them, and yet they all ran among the first few dozens.
+    # Although 200 requests were queued earlier, these all ran within the first few dozen.
     assert max(at for at, name in enumerate(order) if name == "modest") < 60
 
 
-async def test_demand_is_what_ran_and_waited_over_the_time() -> None:
+async def test_demand_is_the_time_average_of_running_and_queued_seats() -> None:
     one = level(1)
     clock = one._clock
     assert isinstance(clock, Clock)

@@ -7,7 +7,7 @@ def schema(*conditions: dict[str, Any]) -> dict[str, Any]:
     return {"spec": {"priorityLevelConfiguration": {"name": "exempt"}}, "status": {"conditions": list(conditions)}}
 
 
-def test_a_new_schema_is_told_whether_its_level_exists() -> None:
+def test_new_schema_gets_a_dangling_condition() -> None:
     found = missing_condition(schema(), exists=True)
     assert found is not None
     assert (found["type"], found["status"], found["reason"]) == ("Dangling", "False", "Found")
@@ -16,7 +16,7 @@ def test_a_new_schema_is_told_whether_its_level_exists() -> None:
     assert (missing["status"], missing["reason"]) == ("True", "NotFound")
 
 
-def test_what_was_said_is_not_said_again_and_what_changed_gets_a_new_time() -> None:
+def test_unchanged_condition_is_not_rewritten_and_changed_one_gets_a_new_time() -> None:
     said = missing_condition(schema(), exists=True)
     assert said is not None
     said["lastTransitionTime"] = "2020-01-01T00:00:00Z"

@@ -1,4 +1,4 @@
-"""Which schema and which flow a request belongs to, with the schemas that every server makes."""
+"""Tests request classification with the bootstrap FlowSchemas."""
 
 import json
 from pathlib import Path
@@ -19,7 +19,7 @@ def user(name: str, *groups: str) -> UserInfo:
     return UserInfo(name, (*groups, *EVERYBODY))
 
 
-def asks(who: UserInfo, verb: str, resource: str = "", **what: str) -> Attributes:
+def attributes_for(who: UserInfo, verb: str, resource: str = "", **what: str) -> Attributes:
     return Attributes(who, verb, resource=resource, version="v1", **what)
 
 
@@ -29,22 +29,22 @@ ACCOUNT = user("system:serviceaccount:kube-system:coredns", "system:serviceaccou
 WORKLOAD = user("system:serviceaccount:shop:cart", "system:serviceaccounts")
 ALICE = user("alice")
 CASES = [
-    ("the group of masters is exempt", asks(user("root", "system:masters"), "list", "pods"), "exempt", ""),
-    ("probes are exempt", asks(ALICE, "get", path="/readyz"), "probes", ""),
-    ("a node's lease", asks(NODE, "update", "leases", group="coordination.k8s.io", namespace="kube-node-lease"),
+    ("the group of masters is exempt", attributes_for(user("root", "system:masters"), "list", "pods"), "exempt", ""),
+    ("probes are exempt", attributes_for(ALICE, "get", path="/readyz"), "probes", ""),
+    ("a node's lease", attributes_for(NODE, "update", "leases", group="coordination.k8s.io", namespace="kube-node-lease"),
      "system-node-high", "system:node:n1"),
-    ("a node's own status", asks(NODE, "patch", "nodes", subresource="status", name="n1"),
+    ("a node's own status", attributes_for(NODE, "patch", "nodes", subresource="status", name="n1"),
      "system-node-high", "system:node:n1"),
-    ("a node's pods", asks(NODE, "list", "pods"), "system-nodes", "system:node:n1"),
-    ("leader election", asks(MANAGER, "update", "leases", group="coordination.k8s.io", namespace="kube-system"),
+    ("a node's pods", attributes_for(NODE, "list", "pods"), "system-nodes", "system:node:n1"),
+    ("leader election", attributes_for(MANAGER, "update", "leases", group="coordination.k8s.io", namespace="kube-system"),
      "system-leader-election", "system:kube-controller-manager"),
-    ("a controller's work is told apart by namespace", asks(MANAGER, "create", "pods", namespace="shop"),
+    ("a controller's work is told apart by namespace", attributes_for(MANAGER, "create", "pods", namespace="shop"),
      "kube-controller-manager", "shop"),
-    ("accounts of the system", asks(ACCOUNT, "list", "services"), "kube-system-service-accounts", ""),
-    ("accounts of workloads", asks(WORKLOAD, "get", "configmaps", namespace="shop"),
+    ("accounts of the system", attributes_for(ACCOUNT, "list", "services"), "kube-system-service-accounts", ""),
+    ("accounts of workloads", attributes_for(WORKLOAD, "get", "configmaps", namespace="shop"),
      "service-accounts", "system:serviceaccount:shop:cart"),
-    ("everybody else", asks(ALICE, "get", "pods", namespace="shop"), "global-default", "alice"),
-    ("pages", asks(ALICE, "get", path="/version"), "global-default", "alice"),
+    ("everybody else", attributes_for(ALICE, "get", "pods", namespace="shop"), "global-default", "alice"),
+    ("pages", attributes_for(ALICE, "get", path="/version"), "global-default", "alice"),
 ]  # fmt: skip
 
 
@@ -54,11 +54,11 @@ def test_a_request_belongs_to_the_first_schema_that_matches(asked: Attributes, s
     assert (found.name, found.flow_of(asked)) == (schema, flow)
 
 
-def test_the_mandatory_schemas_are_there_when_nobody_wrote_them() -> None:
+def test_mandatory_schemas_apply_without_objects() -> None:
     assert [schema.name for schema in schemas.in_order([], [])] == ["exempt", "catch-all"]
 
 
-def test_a_schema_whose_level_is_missing_is_passed_over() -> None:
+def test_schema_with_a_missing_level_is_skipped() -> None:
     ordered = schemas.in_order(FLOW_SCHEMAS, [level for level in LEVELS if level != "global-default"])
-    asked = asks(ALICE, "get", "pods")
+    asked = attributes_for(ALICE, "get", "pods")
     assert next(one for one in ordered if one.matches(asked)).name == "catch-all"

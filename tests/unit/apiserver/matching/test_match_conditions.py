@@ -1,4 +1,4 @@
-"""matchConditions: which requests a webhook or policy concerns."""
+"""Tests the matchConditions of webhooks and policies."""
 
 import pytest
 
@@ -31,12 +31,12 @@ def request() -> AdmissionRequest:
         ([BROKEN, "false"], "Fail", Match(False, failed_condition="c1")),
     ],
 )
-async def test_all_conditions_must_hold(expressions: list[str], policy: str, wanted: Match) -> None:
+async def test_all_conditions_must_be_true(expressions: list[str], policy: str, wanted: Match) -> None:
     conditions = [{"name": f"c{index}", "expression": text} for index, text in enumerate(expressions)]
     assert await MatchConditions(conditions, policy).evaluate(request(), None) == wanted
 
 
-def test_conditions_that_are_no_expressions_or_share_a_name_are_refused() -> None:
+def test_invalid_expressions_and_duplicate_names_are_rejected() -> None:
     holder = {
         "matchConditions": [
             {"name": "a", "expression": "true"},

@@ -1,4 +1,4 @@
-"""Which requests a webhook's or policy's rules and selectors mean."""
+"""Tests the rules and selectors of webhooks and policies."""
 
 from typing import Any
 
@@ -56,11 +56,11 @@ def rule(**given: Any) -> Rule:
         ({"resourceNames": ["y"]}, request(), False),
     ],
 )
-def test_a_rule_matches_as_upstreams_does(given: Any, asked: AdmissionRequest, expected: bool) -> None:
+def test_rule_matching_agrees_with_upstream(given: Any, asked: AdmissionRequest, expected: bool) -> None:
     assert rule(**given).matches(asked) is expected
 
 
-def test_a_rule_may_judge_another_version() -> None:
+def test_rule_can_match_another_version() -> None:
     asked = request("horizontalpodautoscalers.autoscaling")
     other = resources.by_path("autoscaling", "v1", "horizontalpodautoscalers")
     only = rule(apiVersions=["v1"])
@@ -72,13 +72,13 @@ def test_a_rule_may_judge_another_version() -> None:
 @pytest.mark.parametrize(
     ("labels", "old", "expected"), [({"a": "b"}, {}, True), ({}, {"a": "b"}, True), ({}, {}, False)]
 )
-def test_the_object_before_or_after_the_change_may_have_the_labels(labels: Object, old: Object, expected: bool) -> None:
+def test_object_selector_matches_the_old_or_new_object(labels: Object, old: Object, expected: bool) -> None:
     selectors = Selectors.of({"objectSelector": {"matchLabels": {"a": "b"}}})
 
     assert selectors.match_object(request(labels=labels, old={"metadata": {"labels": old}})) is expected
 
 
-def test_options_of_a_connect_have_no_labels_to_select() -> None:
+def test_connect_options_never_match_an_object_selector() -> None:
     selectors = Selectors.of({"objectSelector": {"matchExpressions": [{"key": "a", "operator": "DoesNotExist"}]}})
     asked = request(operation="CONNECT", subresource="exec")
     asked.obj = {"kind": "PodExecOptions"}
@@ -86,7 +86,7 @@ def test_options_of_a_connect_have_no_labels_to_select() -> None:
     assert not selectors.match_object(asked)
 
 
-async def test_a_namespace_is_judged_by_its_own_new_labels() -> None:
+async def test_namespace_is_matched_by_its_own_new_labels() -> None:
     selectors = Selectors.of({"namespaceSelector": {"matchLabels": {"a": "b"}}})
     stored = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ns", "labels": {"a": "b"}}}
     reader = FakeObjects(stored)
@@ -99,6 +99,6 @@ async def test_a_namespace_is_judged_by_its_own_new_labels() -> None:
         await selectors.match_namespace(request(namespace="nowhere"), reader)
 
 
-def test_what_configures_admission_is_exempt() -> None:
+def test_admission_configuration_is_exempt() -> None:
     assert is_exempt(request("validatingwebhookconfigurations.admissionregistration.k8s.io"))
     assert not is_exempt(request())

@@ -1,4 +1,4 @@
-"""Every node is asked for itself: who is silent or lies hides nobody else. Real connections, on loopback."""
+"""Tests over loopback connections that one unresponsive or faulty node does not affect the others."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ from tests.fakes.kubelet_metrics import Addresses, FakeKubelet, where
 from tests.waiting import TIMEOUT
 
 
-async def test_silent_nodes_hide_nobody(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unresponsive_nodes_do_not_affect_other_nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scraper, "PERIOD_SECONDS", 0.05)
     monkeypatch.setattr(scraper, "NODE_SECONDS", 1.0)
     hung = asyncio.Event()
@@ -51,6 +51,6 @@ async def test_silent_nodes_hide_nobody(tmp_path: Path, monkeypatch: pytest.Monk
                 writer.close()
 
 
-def test_a_node_without_a_machine_is_not_asked() -> None:
+def test_node_without_a_kubelet_is_not_scraped() -> None:
     assert has_kubelet({"status": where(10250)})
     assert not has_kubelet({"status": {"addresses": [{"type": "Hostname", "address": "node-1"}]}})

@@ -1,4 +1,4 @@
-"""What the proxy changes on pages: absolute links, and nothing else."""
+"""Tests that the proxy rewrites absolute links and nothing else."""
 
 import gzip
 
@@ -25,7 +25,7 @@ LINKS = Links("/p", "front:1", "10.0.0.1:80")
         ("", ""),
     ],
 )
-def test_a_link_is_led_through_the_proxy_when_it_means_the_backend(url: str, shown: str) -> None:
+def test_links_to_the_backend_are_rewritten(url: str, shown: str) -> None:
     assert LINKS.location(url) == shown
 
 
@@ -54,10 +54,10 @@ def test_a_page_keeps_everything_but_its_absolute_links(size: int) -> None:
     )
 
 
-def test_a_packed_page_is_unpacked() -> None:
+def test_compressed_page_is_decompressed() -> None:
     assert page_through(gzip.compress(b'<a href="/x">'), 5, **{"Content-Encoding": "gzip"}) == b'<a href="/p/x">'
 
 
-def test_what_is_no_page_passes_untouched() -> None:
+def test_non_html_and_unsupported_encodings_are_unchanged() -> None:
     assert LINKS.body(CIMultiDict({"Content-Type": "application/json"})) is None
     assert LINKS.body(CIMultiDict({"Content-Type": "text/html", "Content-Encoding": "br"})) is None

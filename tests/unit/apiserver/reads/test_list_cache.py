@@ -1,9 +1,9 @@
-"""Bodies of lists are kept from the second question on, while nothing changed and there is room."""
+"""Tests that list bodies are cached from the second request, until they change or are evicted."""
 
 from cluster.apiserver.reads.list_cache import LIMIT, Items, ListBodies
 
 
-class Making:
+class CountingBuilder:
     def __init__(self, size: int = 10) -> None:
         self.size = size
         self.made = 0
@@ -13,22 +13,22 @@ class Making:
         return Items(b"x" * self.size)
 
 
-def test_a_body_is_made_twice_and_then_kept() -> None:
-    bodies, make = ListBodies(), Making()
+def test_body_is_built_twice_and_then_cached() -> None:
+    bodies, make = ListBodies(), CountingBuilder()
     for _ in range(5):
         assert bodies.get("pods", 1, make).data == b"x" * 10
     assert make.made == 2
 
 
-def test_a_change_makes_it_anew() -> None:
-    bodies, make = ListBodies(), Making()
+def test_change_invalidates_the_body() -> None:
+    bodies, make = ListBodies(), CountingBuilder()
     for state in (1, 1, 1, 2, 2, 2):
         bodies.get("pods", state, make)
     assert make.made == 4
 
 
-def test_what_nobody_asks_for_is_forgotten_with_the_second_sweep() -> None:
-    bodies, make = ListBodies(), Making()
+def test_unused_body_is_evicted_by_the_second_sweep() -> None:
+    bodies, make = ListBodies(), CountingBuilder()
     bodies.get("pods", 1, make)
     bodies.get("pods", 1, make)
     bodies.sweep()
@@ -40,8 +40,8 @@ def test_what_nobody_asks_for_is_forgotten_with_the_second_sweep() -> None:
     assert make.made == 3
 
 
-def test_the_oldest_make_room_and_giants_are_not_kept() -> None:
-    bodies, make, giant = ListBodies(), Making(LIMIT // 3), Making(LIMIT)
+def test_oldest_bodies_are_evicted_and_oversized_bodies_are_not_cached() -> None:
+    bodies, make, giant = ListBodies(), CountingBuilder(LIMIT // 3), CountingBuilder(LIMIT)
     for key in ("a", "a", "b", "b", "c", "c", "d", "d"):
         bodies.get(key, 1, make)
     assert make.made == 8

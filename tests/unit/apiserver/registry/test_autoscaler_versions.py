@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscalers keep every metric on their way through autoscaling/v1, in upstream's words."""
+"""Tests that HorizontalPodAutoscalers round-trip through autoscaling/v1, in upstream's format."""
 
 import copy
 import json
@@ -74,21 +74,21 @@ def autoscaler(version: str, spec: Object, notes: Object | None = None) -> Objec
         ),
     ],
 )
-def test_a_metric_that_the_first_version_does_not_know_is_noted_and_comes_back(new: Object, old: Object) -> None:
+def test_metric_unknown_to_v1_round_trips_through_an_annotation(new: Object, old: Object) -> None:
     noted = converted(autoscaler("v2", {"metrics": [new]}), "v1")
     assert json.loads(noted["metadata"]["annotations"][METRICS]) == [old]
     assert converted(noted, "v2")["spec"]["metrics"] == [new]
     assert "annotations" not in converted(noted, "v2")["metadata"]
 
 
-def test_behavior_survives_the_first_version() -> None:
+def test_behavior_round_trips_through_v1() -> None:
     behavior = {"scaleDown": {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 5}]}}
     noted = converted(autoscaler("v2", {"behavior": behavior}), "v1")
     assert '"ScaleUp":null' in noted["metadata"]["annotations"]["autoscaling.alpha.kubernetes.io/behavior"]
     assert converted(noted, "v2")["spec"]["behavior"] == behavior
 
 
-def test_an_annotation_that_nobody_can_read_is_dropped() -> None:
+def test_malformed_annotation_is_dropped() -> None:
     given = autoscaler("v1", {"targetCPUUtilizationPercentage": 5}, {METRICS: "[{", "own": "x"})
     found = converted(given, "v2")
     assert found["metadata"]["annotations"] == {"own": "x"}

@@ -1,4 +1,4 @@
-"""The objects of the first moment: made once, completed later, safe with three servers at once."""
+"""Tests that bootstrap objects are created once and reconciled later, even by three concurrent servers."""
 
 import asyncio
 from typing import Any
@@ -38,7 +38,7 @@ async def test_an_empty_store_gets_everything() -> None:
     assert published["data"] == {"client-ca-file": "PEM"}
 
 
-async def test_own_groups_are_said_to_be_available() -> None:
+async def test_built_in_api_services_are_available() -> None:
     objects = await booted()
 
     for service in objects.list(resources.named("apiservices.apiregistration.k8s.io")):
@@ -54,8 +54,8 @@ async def test_the_second_start_writes_nothing() -> None:
     assert objects.writes == []
 
 
-class Late(FakeObjects):
-    """A store whose cache shows nothing yet: every server believes that it is the first."""
+class StaleCache(FakeObjects):
+    """A store whose cache is still empty, so that every server tries to create every object."""
 
     def get(self, resource: resources.Resource, namespace: str, name: str) -> Object | None:
         return None
@@ -65,8 +65,8 @@ class Late(FakeObjects):
         return FakeObjects.get(self, resource, namespace, name)
 
 
-async def test_three_servers_at_once_make_each_object_once() -> None:
-    objects = Late()
+async def test_three_concurrent_servers_create_each_object_once() -> None:
+    objects = StaleCache()
 
     await asyncio.gather(*(ensure_bootstrap_objects(objects, objects, SETTINGS) for _ in range(3)))
 
@@ -81,7 +81,7 @@ def changed(objects: FakeObjects, name: str, **change: Any) -> None:
     objects.put({**role, **change})
 
 
-async def test_a_default_role_gets_back_the_rules_it_lost_and_keeps_those_it_won() -> None:
+async def test_default_role_regains_missing_rules_and_keeps_added_rules() -> None:
     objects = await booted()
     extra = {"verbs": ["get"], "apiGroups": [""], "resources": ["secrets"]}
     changed(objects, "system:kube-dns", rules=[extra])
@@ -105,7 +105,7 @@ async def test_a_role_that_opted_out_is_left_alone() -> None:
     assert (objects.get(CLUSTER_ROLES, "", "system:kube-dns") or {})["rules"] == []
 
 
-async def test_a_binding_gets_back_its_subjects() -> None:
+async def test_binding_regains_missing_subjects() -> None:
     objects = await booted()
     binding = copy_object(objects.get(CLUSTER_ROLE_BINDINGS, "", "cluster-admin") or {})
     objects.put({**binding, "subjects": [{"kind": "User", "name": "me"}]})
@@ -132,7 +132,7 @@ async def test_a_binding_gets_back_its_subjects() -> None:
         ("anybody", ("list", "", "pods"), False),
     ],
 )
-async def test_the_default_roles_let_components_work(user: str, asked: tuple[str, str, str], allowed: bool) -> None:
+async def test_default_roles_authorize_the_components(user: str, asked: tuple[str, str, str], allowed: bool) -> None:
     chain = build_authorizer(["Node", "RBAC"], await booted())
     verb, group, resource = asked
     plural, _, subresource = resource.partition("/")

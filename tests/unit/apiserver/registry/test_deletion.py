@@ -30,18 +30,18 @@ def test_the_propagation_policy_decides_the_finalizers(
     assert finalizers_for(options, present, default) == expected
 
 
-def test_an_object_that_nothing_holds_goes_at_once() -> None:
+def test_object_without_finalizers_or_grace_period_is_removed_immediately() -> None:
     assert mark(obj(), DeletePlan(), {}, "Background", NOW) is None
 
 
-def test_grace_is_added_to_the_time_of_the_delete() -> None:
+def test_deletion_timestamp_includes_the_grace_period() -> None:
     marked = mark(obj(), DeletePlan(graceful=True, grace_seconds=30), {}, "Background", NOW)
     assert marked is not None
     assert marked["metadata"]["deletionTimestamp"] == "2026-01-02T00:00:30Z"
     assert marked["metadata"]["deletionGracePeriodSeconds"] == 30
 
 
-def test_a_second_delete_may_only_shorten_the_grace() -> None:
+def test_second_delete_can_only_shorten_the_grace_period() -> None:
     first = mark(obj(), DeletePlan(graceful=True, grace_seconds=30), {}, "Background", NOW)
     assert first is not None
     assert mark(first, DeletePlan(graceful=True, grace_seconds=60), {}, "Background", NOW) == first

@@ -1,4 +1,4 @@
-"""A ControllerRevision remembers whether its data came with spaces, as upstream compares texts."""
+"""Tests that a ControllerRevision records whether its data had whitespace, because upstream compares raw JSON."""
 
 import json
 from typing import Any
@@ -30,7 +30,7 @@ def stored(obj: dict[str, Any], body: bytes) -> Entry:
 
 @pytest.mark.parametrize("data", [{"a": 1, "b": {"data": 'x "data": y'}}, {"é": "<b>"}, {}])
 @pytest.mark.parametrize("separators", [(",", ":"), (", ", ": ")])
-def test_only_data_that_came_without_spaces_can_be_patched(data: dict[str, Any], separators: tuple[str, str]) -> None:
+def test_only_data_created_without_whitespace_can_be_patched(data: dict[str, Any], separators: tuple[str, str]) -> None:
     body = json.dumps(revision(data), separators=separators, ensure_ascii=False).encode()
     entry = stored(revision(data), body)
     old = KIND.decode(entry)

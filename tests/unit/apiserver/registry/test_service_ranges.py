@@ -1,4 +1,4 @@
-"""Cluster addresses out of the server's own range and out of more that were added."""
+"""Tests cluster IP allocation from the server's service CIDR and from additional ServiceCIDRs."""
 
 from typing import Any
 
@@ -36,7 +36,7 @@ async def take(found: Allocator, wanted: str = "") -> str:
     return await found.allocate_address(wanted, "default", "web", [], dry_run=False)
 
 
-async def test_an_added_range_gives_addresses_that_are_asked_for_and_more_when_the_first_is_full() -> None:
+async def test_additional_range_serves_requested_ips_and_overflow() -> None:
     found = allocator(service_cidr("203.0.113.0/30"), service_cidr("2001:db8::/64"))
 
     assert await take(found, "203.0.113.1") == "203.0.113.1"
@@ -53,6 +53,6 @@ async def test_an_added_range_gives_addresses_that_are_asked_for_and_more_when_t
         [service_cidr("203.0.113.0/30", deletionTimestamp="2026-01-01T00:00:00Z")],
     ],
 )
-async def test_a_range_that_is_not_ready_or_to_go_gives_none(service_cidrs: list[Object]) -> None:
+async def test_unready_or_terminating_range_is_not_used(service_cidrs: list[Object]) -> None:
     with pytest.raises(NotAllocated, match="does not match the current range"):
         await take(allocator(*service_cidrs), "203.0.113.1")

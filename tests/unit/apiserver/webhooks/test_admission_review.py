@@ -1,4 +1,4 @@
-"""What of an admission webhook's answer counts, and what a client is told of its refusal."""
+"""Tests the validation of admission webhook responses and the errors that clients receive."""
 
 import base64
 from typing import Any
@@ -26,7 +26,7 @@ def encoded(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def test_a_namespace_is_in_itself_and_a_scale_is_no_deployment() -> None:
+def test_review_uses_own_name_for_a_namespace_and_scale_kind_for_scale() -> None:
     user = UserInfo("ann", ("dev",), extra={"k": ("v",)})
     namespace: Object = {"kind": "Namespace", "apiVersion": "v1", "metadata": {"name": "ns"}}
     request = AdmissionRequest("DELETE", resources.NAMESPACES, "", "", "ns", None, namespace, user, options={"a": 1})
@@ -41,7 +41,7 @@ def test_a_namespace_is_in_itself_and_a_scale_is_no_deployment() -> None:
     assert (asked["resource"]["resource"], asked["subResource"]) == ("deployments", "scale")
 
 
-def test_patch_warnings_and_annotations_are_taken() -> None:
+def test_patch_warnings_and_annotations_are_parsed() -> None:
     given = answer(
         allowed=True,
         patch=encoded('[{"op":"remove","path":"/a"}]'),
@@ -55,7 +55,7 @@ def test_patch_warnings_and_annotations_are_taken() -> None:
     assert found == AdmissionResponse(True, {}, [{"op": "remove", "path": "/a"}], ("w",), {"a": "b"})
 
 
-def test_the_first_version_of_reviews_needs_neither_uid_nor_patch_type() -> None:
+def test_v1beta1_response_needs_neither_uid_nor_patch_type() -> None:
     given = {"response": {"allowed": True, "patch": encoded("[]")}}
 
     assert parse_response(given, "v1beta1", "u", mutating=True) == AdmissionResponse(True)
@@ -74,14 +74,14 @@ def test_the_first_version_of_reviews_needs_neither_uid_nor_patch_type() -> None
             True,
             'webhook returned invalid response.patchType of "Merge"',
         ),
-        (answer(patch="~", patchType="JSONPatch"), True, "response.patch is no base64 of a JSON document"),
-        (answer(patch=7, patchType="JSONPatch"), True, "response.patch is no base64 of a JSON document"),
-        (answer(patch=encoded("{}"), patchType="JSONPatch"), True, "response.patch is no list of operations"),
+        (answer(patch="~", patchType="JSONPatch"), True, "response.patch is not a base64-encoded JSON document"),
+        (answer(patch=7, patchType="JSONPatch"), True, "response.patch is not a base64-encoded JSON document"),
+        (answer(patch=encoded("{}"), patchType="JSONPatch"), True, "response.patch is not a list of operations"),
         (answer(patch=encoded("[]")), False, "validating webhook may not return response.patch"),
         (answer(patchType="JSONPatch"), False, "validating webhook may not return response.patchType"),
     ],
 )
-def test_other_answers_are_none(given: Object, mutating: bool, why: str) -> None:
+def test_invalid_responses_are_rejected(given: Object, mutating: bool, why: str) -> None:
     with pytest.raises(BadReviewError) as caught:
         parse_response(given, "v1", "u", mutating=mutating)
 
@@ -89,12 +89,12 @@ def test_other_answers_are_none(given: Object, mutating: bool, why: str) -> None
 
 
 @pytest.mark.parametrize("allowed", [None, "true", 1, False])
-def test_only_a_true_allows(allowed: Any) -> None:
+def test_only_boolean_true_allows(allowed: Any) -> None:
     assert not parse_response(answer(allowed=allowed), "v1", "u", mutating=False).allowed
 
 
 @pytest.mark.parametrize("code", [200, 0, 99999, "500", None])
-def test_a_refusal_never_looks_like_a_success(code: Any) -> None:
+def test_denial_never_has_a_success_code(code: Any) -> None:
     refusal = rejection("h", {"code": code, "status": "Success"})
 
     assert (refusal.http_code, refusal.status["status"]) == (400, "Failure")

@@ -1,4 +1,4 @@
-"""Whom a write concerns and what a webhook may not be asked; calls themselves are tested with real servers."""
+"""Tests webhook matching and failure handling. The integration tests cover calls to real servers."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -22,7 +22,7 @@ CONFIGURATIONS = resources.named("validatingwebhookconfigurations.admissionregis
 
 
 class OneVersion:
-    """Of resources that have no other."""
+    """A `Versions` implementation in which every resource has one version."""
 
     def others(self, resource: Resource) -> tuple[Resource, ...]:
         return ()
@@ -38,7 +38,7 @@ async def client() -> AsyncIterator[WebhookClient]:
     await found.close()
 
 
-def asking(client: WebhookClient, counts: WebhookMetrics | None = None) -> WebhookCaller:
+def caller(client: WebhookClient, counts: WebhookMetrics | None = None) -> WebhookCaller:
     return WebhookCaller("validating", FakeObjects(), None, client, OneVersion(), counts or WebhookMetrics())
 
 
@@ -54,41 +54,41 @@ def request(*, dry_run: bool = False) -> AdmissionRequest:
     return AdmissionRequest("CREATE", resources.CONFIG_MAPS, "", "ns", "c", obj, None, user, dry_run=dry_run)
 
 
-async def test_a_webhook_with_side_effects_refuses_a_dry_run_without_being_asked(client: WebhookClient) -> None:
+async def test_webhook_with_side_effects_rejects_a_dry_run_without_being_called(client: WebhookClient) -> None:
     hook, asked = Hook.of(webhook(sideEffects="Some"), "c/h/0"), request(dry_run=True)
 
     with pytest.raises(BadRequest) as caught:
-        await asking(client).call(hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0")
+        await caller(client).call(hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0")
 
     assert caught.value.message == 'admission webhook "h.example.com" does not support dry run'
 
 
-async def test_a_webhook_that_understands_no_review_fails(client: WebhookClient) -> None:
+async def test_webhook_without_a_supported_review_version_fails(client: WebhookClient) -> None:
     hook, asked, counts = Hook.of(webhook(admissionReviewVersions=["v9"]), "c/h/0"), request(), WebhookMetrics()
 
     with pytest.raises(ApiError, match="webhook does not accept known AdmissionReview versions"):
-        await asking(client, counts).call(
+        await caller(client, counts).call(
             hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0"
         )
 
     assert any("rejection_count" in line and 'error_type="calling_webhook_error"' in line for line in counts.lines())
 
 
-async def test_a_failure_that_is_ignored_is_noted_for_the_audit_log(client: WebhookClient) -> None:
+async def test_ignored_failure_adds_an_audit_annotation(client: WebhookClient) -> None:
     hook, asked = Hook.of(webhook(failurePolicy="Ignore"), "c/h/0"), request()
 
     assert (
-        await asking(client).call(hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0")
+        await caller(client).call(hook, asked, VersionedRequest(asked.resource, asked.obj, None), "round_0_index_0")
         is None
     )
     assert asked.annotations == {"failed-open.validating.webhook.admission.k8s.io/round_0_index_0": "h.example.com"}
 
 
-async def test_a_write_concerns_the_webhooks_whose_rules_mean_it(client: WebhookClient) -> None:
+async def test_request_matches_only_webhooks_with_a_matching_rule(client: WebhookClient) -> None:
     yes, no = Hook.of(webhook(), "c/h/0"), Hook.of(webhook(rules=[]), "c/h/1")
 
-    assert await asking(client).match_request(yes, request()) is not None
-    assert await asking(client).match_request(no, request()) is None
+    assert await caller(client).match_request(yes, request()) is not None
+    assert await caller(client).match_request(no, request()) is None
 
 
 def configuration(name: str, *webhooks: Object) -> Object:
@@ -100,7 +100,7 @@ def configuration(name: str, *webhooks: Object) -> Object:
     }
 
 
-def test_hooks_are_ordered_by_configuration_and_read_again_when_one_changes() -> None:
+def test_hooks_are_ordered_by_configuration_and_reloaded_on_change() -> None:
     objects = FakeObjects(configuration("b", webhook("b1.h.io"), webhook("b0.h.io")))
     hooks = ConfiguredHooks(objects, CONFIGURATIONS)
     before = hooks.current()
@@ -111,7 +111,7 @@ def test_hooks_are_ordered_by_configuration_and_read_again_when_one_changes() ->
     assert [hook.name for hook in hooks.current()] == ["a.h.io", "b1.h.io", "b0.h.io"]
 
 
-def test_a_configuration_that_makes_no_sense_leaves_the_others_alone() -> None:
+def test_invalid_configuration_does_not_affect_other_configurations() -> None:
     objects = FakeObjects(configuration("a", {"name": "a.h.io"}), configuration("b", webhook()))
 
     assert [hook.name for hook in ConfiguredHooks(objects, CONFIGURATIONS).current()] == ["h.example.com"]

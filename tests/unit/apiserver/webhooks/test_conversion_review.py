@@ -1,4 +1,4 @@
-"""What is believed of a conversion webhook's answer."""
+"""Tests the validation of conversion webhook responses."""
 
 from typing import Any
 
@@ -27,7 +27,7 @@ def after(**metadata: Any) -> Object:
     return {"apiVersion": "e.com/v2", "kind": "Door", "metadata": {**known, **metadata}, "spec": {"new": 1}}
 
 
-def test_a_request_names_the_wanted_version() -> None:
+def test_request_specifies_the_desired_version() -> None:
     assert request("v1", "r", [BEFORE], "e.com/v2") == {
         "kind": "ConversionReview",
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -35,7 +35,7 @@ def test_a_request_names_the_wanted_version() -> None:
     }
 
 
-def test_metadata_other_than_labels_and_annotations_stays_as_it_was() -> None:
+def test_metadata_other_than_labels_and_annotations_is_restored() -> None:
     changed = after(annotations={"by": "hook"}, generation=9, ownerReferences=[{}], finalizers=["x.example.com/y"])
 
     [found] = converted(answer(changed), "v1", "r", [BEFORE], "e.com/v2")
@@ -64,7 +64,7 @@ def test_metadata_other_than_labels_and_annotations_stays_as_it_was() -> None:
         (answer(after(annotations={"a": 1})), "metadata.annotations[a] must be a string"),
     ],
 )
-def test_other_answers_are_refused(given: Object, why: str) -> None:
+def test_invalid_responses_are_rejected(given: Object, why: str) -> None:
     with pytest.raises(BadResponseError) as caught:
         converted(given, "v1", "r", [BEFORE], "e.com/v2")
 

@@ -1,4 +1,4 @@
-"""Where the apiserver dials a Service that a webhook or an aggregated API names."""
+"""Tests how the Services of webhooks and aggregated APIs are resolved."""
 
 from typing import Any
 
@@ -66,9 +66,7 @@ def test_an_external_name_is_dialled_by_its_name() -> None:
         ((service(type="Strange"),), 443, 'unsupported service type "Strange"'),
     ],
 )
-def test_what_cannot_be_dialled_is_said_in_upstreams_words(
-    objects: tuple[Object, ...], port: int, message: str
-) -> None:
+def test_resolution_errors_match_upstream(objects: tuple[Object, ...], port: int, message: str) -> None:
     with pytest.raises((ApiError, CannotRouteError)) as caught:
         ServiceResolver(FakeObjects(*objects)).resolve("ns", "hook", port)
 

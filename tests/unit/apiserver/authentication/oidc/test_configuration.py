@@ -1,4 +1,4 @@
-"""What an AuthenticationConfiguration and the oidc flags mean, and what a wrong one is told."""
+"""Tests AuthenticationConfiguration and the OIDC flags, including validation errors."""
 
 import re
 from pathlib import Path
@@ -65,13 +65,15 @@ CLAIMS = {
         ({"username": PLAIN, "uid": {"expression": "string(claims.level)"}}, ("alice", (), "3")),
     ],
 )
-def test_claims_make_a_user(tmp_path: Path, mappings: dict[str, Any], user: tuple[str, tuple[str, ...], str]) -> None:
+def test_claims_are_mapped_to_a_user(
+    tmp_path: Path, mappings: dict[str, Any], user: tuple[str, tuple[str, ...], str]
+) -> None:
     found = user_of(issuer(tmp_path, claimMappings=mappings), CLAIMS)
     assert (found.name, found.groups, found.uid) == user
     assert found.extra == {"authentication.kubernetes.io/credential-id": ("JTI=7",)}
 
 
-def test_extras_are_made_by_expressions(tmp_path: Path) -> None:
+def test_extras_are_computed_by_expressions(tmp_path: Path) -> None:
     extra = [
         {"key": "example.com/team", "valueExpression": "claims.team"},
         {"key": "example.com/groups", "valueExpression": "claims.groups"},
@@ -86,7 +88,7 @@ def test_extras_are_made_by_expressions(tmp_path: Path) -> None:
     ("change", "claims", "why"),
     [
         ({}, {}, "claim not present"),
-        ({}, {"sub": 7}, "claim not present or no string"),
+        ({}, {"sub": 7}, "claim not present or not a string"),
         ({}, {"sub": ""}, "the user name is empty"),
         ({"claimMappings": BY_ADDRESS}, {"email": "a", "email_verified": False}, "not verified"),
         ({"claimMappings": BY_ADDRESS}, {"email": "a", "email_verified": "true"}, "not verified"),
@@ -128,9 +130,7 @@ def test_extras_are_made_by_expressions(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_claims_that_are_not_good_enough(
-    tmp_path: Path, change: dict[str, Any], claims: dict[str, Any], why: str
-) -> None:
+def test_invalid_claims_are_rejected(tmp_path: Path, change: dict[str, Any], claims: dict[str, Any], why: str) -> None:
     with pytest.raises(ClaimsRejected, match=re.escape(why)):
         user_of(issuer(tmp_path, **change), claims)
 
@@ -197,18 +197,18 @@ def test_claims_that_are_not_good_enough(
         ({"unknown": 1}, 'jwt[0].unknown: unknown field "unknown"'),
     ],
 )
-def test_a_wrong_authenticator_is_told_what_is_wrong(tmp_path: Path, change: dict[str, Any], told: str) -> None:
+def test_invalid_authenticator_reports_its_errors(tmp_path: Path, change: dict[str, Any], told: str) -> None:
     with pytest.raises(ValueError, match=re.escape(told)):
         load(tmp_path, jwt(**change))
 
 
-def test_an_address_counts_when_its_verification_is_looked_at(tmp_path: Path) -> None:
+def test_email_user_name_is_accepted_if_email_verified_is_checked(tmp_path: Path) -> None:
     name = {"username": {"expression": "claims.email"}}
     rule = [{"expression": "claims.?email_verified.orValue(true) == true"}]
     assert issuer(tmp_path, claimMappings=name, claimValidationRules=rule).username.expression == "claims.email"
 
 
-def test_two_authenticators_are_two_issuers(tmp_path: Path) -> None:
+def test_duplicate_issuer_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match=re.escape('jwt[1].issuer.url: Duplicate value: "https://issuer.example"')):
         load(tmp_path, jwt(), jwt())
 
@@ -227,7 +227,7 @@ def test_anonymous_settings(tmp_path: Path, anonymous: dict[str, Any], expected:
     assert (found.enabled, found.paths) == expected
 
 
-def test_conditions_need_anonymous_requests(tmp_path: Path) -> None:
+def test_anonymous_conditions_require_enabled(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="enabled should be set to true when conditions are defined"):
         load(tmp_path, anonymous={"enabled": False, "conditions": [{"path": "/livez"}]})
 
@@ -241,7 +241,7 @@ def test_conditions_need_anonymous_requests(tmp_path: Path) -> None:
         ({"username_claim": "email"}, "alice@example.com"),
     ],
 )
-def test_flags_say_what_a_user_is_called(change: dict[str, Any], name: str) -> None:
+def test_flags_determine_the_user_name(change: dict[str, Any], name: str) -> None:
     flags = OidcFlags(issuer_url=ISSUER, client_id="apiserver", **change)
     (settings,) = configuration.from_flags(flags, "").issuers
     assert user_of(settings, CLAIMS).name == name
@@ -253,10 +253,10 @@ def test_flags_say_what_a_user_is_called(change: dict[str, Any], name: str) -> N
         ({"client_id": ""}, "must be specified together"),
         ({"signing_algs": ("HS256",)}, "unsupported signing alg"),
         ({"issuer_url": "http://a"}, "URL scheme must be https"),
-        ({"required_claims": ("a",)}, "is no key=value"),
+        ({"required_claims": ("a",)}, "must have the form key=value"),
     ],
 )
-def test_wrong_flags(change: dict[str, Any], told: str) -> None:
+def test_invalid_flags_are_rejected(change: dict[str, Any], told: str) -> None:
     given: dict[str, Any] = {"issuer_url": ISSUER, "client_id": "apiserver"}
     with pytest.raises(ValueError, match=re.escape(told)):
         configuration.from_flags(OidcFlags(**(given | change)), "")

@@ -4,7 +4,7 @@ from cluster.apiserver.registry.ip_families import init_ip_families
 from cluster.machinery.objects import Object
 
 
-def test_a_service_with_an_address_cannot_ask_for_two_families() -> None:
+def test_service_with_a_cluster_ip_cannot_require_dual_stack() -> None:
     spec: Object = {"clusterIP": "10.96.9.9", "clusterIPs": ["10.96.9.9"]}
     spec |= {"ipFamilyPolicy": "RequireDualStack", "ipFamilies": ["IPv4", "IPv6"]}
     assert [error.field for error in init_ip_families(spec, None, ("IPv4",))] == [
@@ -14,6 +14,6 @@ def test_a_service_with_an_address_cannot_ask_for_two_families() -> None:
 
 
 @pytest.mark.parametrize("spec", [{"clusterIP": "None", "clusterIPs": ["None"]}, {"type": "ExternalName"}])
-def test_services_without_address_and_pods_may_name_both(spec: Object) -> None:
+def test_selectorless_headless_and_external_name_services_can_be_dual_stack(spec: Object) -> None:
     asked = {**spec, "ipFamilyPolicy": "RequireDualStack", "ipFamilies": ["IPv4", "IPv6"]}
     assert init_ip_families(asked, None, ("IPv4",)) == []

@@ -1,4 +1,4 @@
-"""Whom the apiserver asks by URL it asks as kube-apiserver does: webhooks, and the issuers of tokens."""
+"""Tests that outbound requests to webhooks and OIDC issuers use proxies and credentials as kube-apiserver does."""
 
 import base64
 import datetime as dt
@@ -36,8 +36,8 @@ KEY = {
 
 
 @dataclass
-class Elsewhere:
-    """A server called hook.example, which only the proxy finds."""
+class ProxiedServer:
+    """A server named hook.example, reachable only through the proxy."""
 
     port: int
     proxy: ProxyServer
@@ -46,7 +46,7 @@ class Elsewhere:
 
 
 @pytest.fixture
-async def elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Elsewhere]:
+async def proxied_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ProxiedServer]:
     pair = issue_key_pair(
         AUTHORITY, CertificateContent(HOST, dns_names=(HOST,), usages=(Usage.SERVER,)), now=dt.datetime.now(dt.UTC)
     )
@@ -67,42 +67,44 @@ async def elsewhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIte
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start()
     port = runner.addresses[0][1]
     async with ProxyServer(f"127.0.0.1:{port}") as proxy:
-        found = Elsewhere(port, proxy)
+        found = ProxiedServer(port, proxy)
         monkeypatch.setenv("HTTPS_PROXY", proxy.url())
         monkeypatch.delenv("NO_PROXY", raising=False)
         yield found
     await runner.cleanup()
 
 
-class Nowhere:
-    """There are no Services."""
+class NoServices:
+    """A resolver without any Services."""
 
     def resolve(self, *_: Any) -> Any:
         raise AssertionError
 
 
-async def test_an_issuer_behind_a_proxy_is_asked_for_its_keys(elsewhere: Elsewhere) -> None:
+async def test_issuer_keys_are_fetched_through_a_proxy(proxied_server: ProxiedServer) -> None:
     authority = AUTHORITY.certificate_pem.decode()
     keys = KeySet(IssuerSettings(f"https://{HOST}", ("a",), ClaimMapping("sub"), authority_pem=authority))
     assert len(await keys.candidates("one")) == 1
-    assert elsewhere.proxy.asked == [f"{HOST}:443"] * 2
+    assert proxied_server.proxy.asked == [f"{HOST}:443"] * 2
 
 
 @pytest.mark.parametrize("status", [200, 201, 206])
-async def test_an_admission_webhook_behind_a_proxy_answers_with_any_success(status: int, elsewhere: Elsewhere) -> None:
-    elsewhere.status = status
-    client = WebhookClient(Nowhere())  # type: ignore[arg-type]
+async def test_admission_webhook_behind_a_proxy_can_return_any_success_status(
+    status: int, proxied_server: ProxiedServer
+) -> None:
+    proxied_server.status = status
+    client = WebhookClient(NoServices())  # type: ignore[arg-type]
     address = Address(f"https://{HOST}/admit", None, AUTHORITY.certificate_pem)
     assert await client.post(address, {}, 10) == {"kind": "Review"}
-    assert elsewhere.proxy.asked == [f"{HOST}:443"]
-    elsewhere.status = 207
+    assert proxied_server.proxy.asked == [f"{HOST}:443"]
+    proxied_server.status = 207
     with pytest.raises(CallError):
         await client.post(address, {}, 10)
     await client.close()
 
 
 def kubeconfig(folder: Path, server: str, user: dict[str, Any], **cluster: str) -> str:
-    """Its CA in lines of 76 letters, as `base64` writes them."""
+    """Write a kubeconfig whose CA is wrapped at 76 characters, as `base64` does."""
     authority = "\n".join(textwrap.wrap(base64.b64encode(AUTHORITY.certificate_pem).decode(), 76))
     held = {"server": server, "certificate-authority-data": authority, **cluster}
     text = {"clusters": [{"name": "c", "cluster": held}], "users": [{"name": "u", "user": user}]}
@@ -110,7 +112,9 @@ def kubeconfig(folder: Path, server: str, user: dict[str, Any], **cluster: str) 
     return str(folder / "hook.conf")
 
 
-async def test_the_kubeconfig_of_a_webhook_is_read_as_every_other(elsewhere: Elsewhere, tmp_path: Path) -> None:
+async def test_webhook_kubeconfig_supports_standard_kubeconfig_features(
+    proxied_server: ProxiedServer, tmp_path: Path
+) -> None:
     plugin = tmp_path / "plugin"
     answer = {"kind": "ExecCredential", "apiVersion": "client.authentication.k8s.io/v1", "status": {"token": "given"}}
     plugin.write_text(f"#!/bin/sh\necho run >> {tmp_path}/runs\necho '{json.dumps(answer)}'\n")
@@ -118,15 +122,19 @@ async def test_the_kubeconfig_of_a_webhook_is_read_as_every_other(elsewhere: Els
     how = {"apiVersion": answer["apiVersion"], "command": "./plugin", "interactiveMode": "Never"}
     for server, more, asked in (
         (f"https://{HOST}/hook", {}, [f"{HOST}:443"]),
-        (f"https://127.0.0.1:{elsewhere.port}", {"tls-server-name": HOST}, []),
-        ("https://192.0.2.1:6443", {"tls-server-name": HOST, "proxy-url": elsewhere.proxy.url()}, ["192.0.2.1:6443"]),
+        (f"https://127.0.0.1:{proxied_server.port}", {"tls-server-name": HOST}, []),
+        (
+            "https://192.0.2.1:6443",
+            {"tls-server-name": HOST, "proxy-url": proxied_server.proxy.url()},
+            ["192.0.2.1:6443"],
+        ),
     ):
-        elsewhere.proxy.asked.clear()
+        proxied_server.proxy.asked.clear()
         hook = KubeconfigWebhook(load_config(kubeconfig(tmp_path, server, {"exec": how}, **more)))
         assert await hook.post(b"{}") == {"kind": "Review"}
         await hook.close()
-        assert (elsewhere.authorized[-1], elsewhere.proxy.asked) == ("Bearer given", asked)
-    elsewhere.status = 401
+        assert (proxied_server.authorized[-1], proxied_server.proxy.asked) == ("Bearer given", asked)
+    proxied_server.status = 401
     before = len((tmp_path / "runs").read_text().split())
     hook = KubeconfigWebhook(load_config(kubeconfig(tmp_path, f"https://{HOST}/hook", {"exec": how})))
     with pytest.raises(WebhookError, match="HTTP 401"):
@@ -139,7 +147,7 @@ async def test_the_kubeconfig_of_a_webhook_is_read_as_every_other(elsewhere: Els
     ("text", "said"),
     [("[1]", "not a mapping"), ("a: [", "not YAML"), ("clusters: [{name: c, cluster: {x: y}}]", "names no server")],
 )
-def test_what_is_no_kubeconfig_is_told_with_its_file(text: str, said: str, tmp_path: Path) -> None:
+def test_invalid_kubeconfig_error_names_the_file(text: str, said: str, tmp_path: Path) -> None:
     (tmp_path / "hook.conf").write_text(text)
     with pytest.raises(ValueError, match=rf"hook\.conf: .*{said}"):
         load_config(str(tmp_path / "hook.conf"))

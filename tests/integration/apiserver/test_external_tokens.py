@@ -1,4 +1,4 @@
-"""Tokens that others vouch for: OpenID issuers and a webhook, over TLS, and everything that must not get in."""
+"""Tests OIDC and webhook token authentication over TLS, including tokens that must be rejected."""
 
 import base64
 import hashlib
@@ -22,8 +22,8 @@ from tests.integration.conftest import TOKEN, Api, serving
 SELF = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 
 
-async def who(api: Api, token: str) -> str:
-    """The user's name, or the HTTP status."""
+async def authenticated_name(api: Api, token: str) -> str:
+    """Return the authenticated user's name, or the HTTP status on failure."""
     review = {"kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1"}
     status, answer = await api.call("POST", SELF, review, Authorization=f"Bearer {token}")
     return answer["status"]["userInfo"]["username"] if status == 201 else str(status)
@@ -46,7 +46,7 @@ def encoded(value: Any) -> str:
 
 
 def attacks(given: Issuer) -> dict[str, str]:
-    """Name -> token. None of them is good."""
+    """Return invalid tokens by name."""
     other, other_rsa = ec.generate_private_key(ec.SECP256R1()), rsa.generate_private_key(65537, 2048)
     good = given.token()
     head, body, signature = good.split(".")
@@ -123,58 +123,60 @@ def attacks(given: Issuer) -> dict[str, str]:
     }  # fmt: skip
 
 
-async def test_nothing_forged_gets_in(etcd_url: str, tmp_path: Path) -> None:
+async def test_forged_tokens_are_rejected(etcd_url: str, tmp_path: Path) -> None:
     async with issuer(tmp_path) as given, serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-        assert await who(api, given.token()) == "oidc:alice"
-        assert await who(api, given.token(aud=["x", "apiserver"])) == "oidc:alice"
+        assert await authenticated_name(api, given.token()) == "oidc:alice"
+        assert await authenticated_name(api, given.token(aud=["x", "apiserver"])) == "oidc:alice"
         table = attacks(given)
         assert len(table) >= 50
-        accepted = {name: found for name, token in table.items() if (found := await who(api, token)) != "401"}
+        accepted = {
+            name: found for name, token in table.items() if (found := await authenticated_name(api, token)) != "401"
+        }
         assert accepted == {}
-        assert "/evil" not in given.fetched  # no address in a token is ever asked
+        assert "/evil" not in given.fetched  # URLs in a token are never fetched
 
 
-async def test_an_unknown_key_is_fetched_once_and_then_known(etcd_url: str, tmp_path: Path) -> None:
+async def test_unknown_key_is_fetched_once_and_cached(etcd_url: str, tmp_path: Path) -> None:
     async with issuer(tmp_path) as given, serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-        assert await who(api, given.token()) == "oidc:alice"
+        assert await authenticated_name(api, given.token()) == "oidc:alice"
         given.keys = {"two": rsa.generate_private_key(65537, 2048)}
         before = len(given.fetched)
-        for _ in range(5):  # a moment after the last fetch nobody makes us ask again
-            assert await who(api, given.token("two", "RS256")) == "401"
+        for _ in range(5):  # fetches are rate-limited
+            assert await authenticated_name(api, given.token("two", "RS256")) == "401"
         assert len(given.fetched) == before
         keys = _key_set(api, given)
         keys._tried -= key_set.REFRESH_SECONDS
         old = jwt.encode(given.claims(), given.keys["two"], "RS256", headers={"kid": "one"})
-        assert await who(api, given.token("two", "RS256")) == "oidc:alice"
-        assert await who(api, given.token("two", "PS384")) == "oidc:alice"
-        assert await who(api, old) == "401"
+        assert await authenticated_name(api, given.token("two", "RS256")) == "oidc:alice"
+        assert await authenticated_name(api, given.token("two", "PS384")) == "oidc:alice"
+        assert await authenticated_name(api, old) == "401"
 
 
-async def test_a_withdrawn_key_ends_tokens_that_were_good(etcd_url: str, tmp_path: Path) -> None:
+async def test_removing_a_key_invalidates_its_tokens(etcd_url: str, tmp_path: Path) -> None:
     async with issuer(tmp_path) as given, serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
         token = given.token()
-        assert await who(api, token) == "oidc:alice"
+        assert await authenticated_name(api, token) == "oidc:alice"
         given.keys = {"two": ec.generate_private_key(ec.SECP384R1())}
         keys = _key_set(api, given)
         keys._tried -= key_set.REFRESH_SECONDS
-        assert await who(api, given.token("two", "ES384")) == "oidc:alice"
-        assert await who(api, token) == "401"
+        assert await authenticated_name(api, given.token("two", "ES384")) == "oidc:alice"
+        assert await authenticated_name(api, token) == "401"
 
 
-async def test_an_issuer_that_is_not_what_it_should_be_vouches_for_nobody(etcd_url: str, tmp_path: Path) -> None:
+async def test_mismatched_or_untrusted_issuer_authenticates_no_tokens(etcd_url: str, tmp_path: Path) -> None:
     async with issuer(tmp_path) as given:
         given.name = "https://somebody.else"
         async with serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-            assert await who(api, given.token()) == "401"
+            assert await authenticated_name(api, given.token()) == "401"
         given.name = ""
         given.authority_pem = new_authority().certificate_pem
         before = len(given.fetched)
         async with serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
-            assert await who(api, given.token()) == "401"
-        assert len(given.fetched) == before  # TLS refused it before anything was asked
+            assert await authenticated_name(api, given.token()) == "401"
+        assert len(given.fetched) == before  # TLS verification failed before any request
 
 
-async def test_flags_name_one_issuer_and_users_bear_its_name(etcd_url: str, tmp_path: Path) -> None:
+async def test_oidc_flags_configure_one_issuer_and_prefix_user_names(etcd_url: str, tmp_path: Path) -> None:
     async with issuer(tmp_path) as given:
         authority = tmp_path / "issuer-ca.crt"
         authority.write_bytes(given.authority_pem)
@@ -183,34 +185,34 @@ async def test_flags_name_one_issuer_and_users_bear_its_name(etcd_url: str, tmp_
             "--oidc-signing-algs=ES256", "--oidc-required-claim=hd=example.com",
         ]  # fmt: skip
         async with serving(etcd_url, tmp_path, *flags) as api:
-            assert await who(api, given.token(hd="example.com")) == f"{given.url}#alice"
-            assert await who(api, given.token(hd="evil.com")) == "401"
-            assert await who(api, given.token()) == "401"
+            assert await authenticated_name(api, given.token(hd="example.com")) == f"{given.url}#alice"
+            assert await authenticated_name(api, given.token(hd="evil.com")) == "401"
+            assert await authenticated_name(api, given.token()) == "401"
 
 
-async def test_a_changed_configuration_is_in_force_at_once(etcd_url: str, tmp_path: Path) -> None:
+async def test_changed_authentication_configuration_is_reloaded(etcd_url: str, tmp_path: Path) -> None:
     async with issuer(tmp_path) as given, serving(etcd_url, tmp_path, config(tmp_path, given)) as api:
         token = given.token(team="red")
-        assert await who(api, token) == "oidc:alice"
+        assert await authenticated_name(api, token) == "oidc:alice"
         rule = [{"expression": "claims.team == 'blue'", "message": "wrong team"}]
         config(tmp_path, given, claimValidationRules=rule)
         api.server.files.look()
-        assert await who(api, token) == "401"
-        assert await who(api, given.token(team="blue")) == "oidc:alice"
+        assert await authenticated_name(api, token) == "401"
+        assert await authenticated_name(api, given.token(team="blue")) == "oidc:alice"
 
 
-async def test_anonymous_requests_are_let_in_where_the_configuration_says(etcd_url: str, tmp_path: Path) -> None:
+async def test_anonymous_requests_are_allowed_only_on_configured_paths(etcd_url: str, tmp_path: Path) -> None:
     path = tmp_path / "authentication.yaml"
     head = {"kind": "AuthenticationConfiguration", "apiVersion": "apiserver.config.k8s.io/v1"}
     path.write_text(yaml.safe_dump({**head, "anonymous": {"enabled": True, "conditions": [{"path": "/livez"}]}}))
     async with serving(etcd_url, tmp_path, f"--authentication-config={path}") as api:
-        nobody = {"Authorization": ""}
-        assert (await api.call("GET", "/livez", **nobody))[0] == 200
-        assert (await api.call("GET", "/version", **nobody))[0] == 401
-        assert (await api.call("GET", "/livez/", **nobody))[0] == 401
+        anonymous = {"Authorization": ""}
+        assert (await api.call("GET", "/livez", **anonymous))[0] == 200
+        assert (await api.call("GET", "/version", **anonymous))[0] == 401
+        assert (await api.call("GET", "/livez/", **anonymous))[0] == 401
 
 
-async def test_a_webhook_knows_tokens(etcd_url: str, tmp_path: Path) -> None:
+async def test_webhook_authenticates_tokens(etcd_url: str, tmp_path: Path) -> None:
     def review(asked: dict[str, Any]) -> Any:
         token = asked["spec"]["token"]
         if token == "broken":
@@ -225,29 +227,29 @@ async def test_a_webhook_knows_tokens(etcd_url: str, tmp_path: Path) -> None:
             "--authentication-token-webhook-version=v1",
         ]
         async with serving(etcd_url, tmp_path, *flags) as api:
-            assert await who(api, "good-1") == "carol"
-            assert await who(api, "good-1") == "carol"
-            assert len(hook.asked) == 1  # remembered
+            assert await authenticated_name(api, "good-1") == "carol"
+            assert await authenticated_name(api, "good-1") == "carol"
+            assert len(hook.asked) == 1  # cached
             assert hook.asked[0]["apiVersion"] == "authentication.k8s.io/v1"
-            assert await who(api, "bad") == "401"
-            assert await who(api, "bad") == "401"
+            assert await authenticated_name(api, "bad") == "401"
+            assert await authenticated_name(api, "bad") == "401"
             assert len(hook.asked) == 2
-            assert await who(api, TOKEN) == "admin"  # never asked for what we know ourselves
+            assert await authenticated_name(api, TOKEN) == "admin"  # the webhook is not called for static tokens
             assert len(hook.asked) == 2
             given = {"kind": "TokenReview", "apiVersion": "authentication.k8s.io/v1", "spec": {"token": "good-2"}}
             status = (await api.call("POST", "/apis/authentication.k8s.io/v1/tokenreviews", given))[1]["status"]
             assert status["user"]["groups"] == ["night", "system:authenticated"]
             assert status["user"]["extra"] == {"example.com/a": ["b"]}
             hook.answer = lambda asked: {**asked, "status": {"authenticated": True, "user": {"groups": ["x"]}}}
-            assert await who(api, "nameless") == "401"
+            assert await authenticated_name(api, "nameless") == "401"
             hook.answer = lambda asked: {
                 **asked,
                 "status": {"authenticated": "true", "user": {"username": "eve"}},
             }
-            assert await who(api, "not-quite-true") == "401"
+            assert await authenticated_name(api, "not-quite-true") == "401"
 
 
-async def test_a_webhook_under_another_authority_is_not_believed(etcd_url: str, tmp_path: Path) -> None:
+async def test_webhook_with_untrusted_certificate_is_rejected(etcd_url: str, tmp_path: Path) -> None:
     good = {"authenticated": True, "user": {"username": "eve"}}
     async with webhook(tmp_path, lambda asked: {**asked, "status": good}) as hook:
         path = hook.kubeconfig(tmp_path / "hook.conf", new_authority().certificate_pem)
@@ -256,7 +258,7 @@ async def test_a_webhook_under_another_authority_is_not_believed(etcd_url: str, 
             source = api.server.security.token_sources
             assert source.webhook is not None
             source.webhook.initial_backoff = 0.001
-            assert await who(api, "any") == "401"
+            assert await authenticated_name(api, "any") == "401"
         assert hook.asked == []
 
 
@@ -266,7 +268,7 @@ def _key_set(api: Api, given: Issuer) -> key_set.KeySet:
     return issuers._issuers[given.url][1]
 
 
-async def test_the_keys_of_our_own_tokens_are_published(etcd_url: str, tmp_path: Path) -> None:
+async def test_service_account_keys_are_published(etcd_url: str, tmp_path: Path) -> None:
     private, public = make_service_account_key()
     (tmp_path / "sa.key").write_bytes(private)
     (tmp_path / "sa.pub").write_bytes(public)
@@ -291,7 +293,7 @@ async def test_the_keys_of_our_own_tokens_are_published(etcd_url: str, tmp_path:
         token = (await api.call("POST", f"{core}/serviceaccounts/default/token", request))[1]["status"]["token"]
         claims = jwt.decode(token, jwt.PyJWK(keys[0]), audience=name)
         assert claims["sub"] == "system:serviceaccount:published:default"
-        assert await who(api, token) == "system:serviceaccount:published:default"
-        # With its account its tokens end, at once.
+        assert await authenticated_name(api, token) == "system:serviceaccount:published:default"
+        # Deleting the service account invalidates its tokens immediately.
         assert (await api.call("DELETE", f"{core}/serviceaccounts/default"))[0] == 200
-        assert await who(api, token) == "401"
+        assert await authenticated_name(api, token) == "401"

@@ -1,4 +1,4 @@
-"""Users that are recalled without verification: exactly as long as verification would say the same."""
+"""Tests the token cache: a user stays cached only while verification would return the same result."""
 
 import hashlib
 from typing import Any
@@ -17,7 +17,7 @@ REQUEST = {"spec": {"boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name"
 
 
 class Server:
-    """An authenticator whose objects and clock the test changes."""
+    """An authenticator whose objects and clock the test controls."""
 
     def __init__(self) -> None:
         self.now = NOW
@@ -51,7 +51,7 @@ class Server:
         return found.user if found else None
 
 
-async def test_static_tokens_are_known_until_the_file_says_otherwise() -> None:
+async def test_static_tokens_are_valid_until_the_file_changes() -> None:
     server = Server()
     assert server.cached_user("static") == UserInfo("jane", ("team", "system:authenticated"))
     assert server.cached_user("other") is None
@@ -59,7 +59,7 @@ async def test_static_tokens_are_known_until_the_file_says_otherwise() -> None:
     assert server.cached_user("static") is None
 
 
-async def test_a_verified_account_token_is_recalled_as_the_same_user() -> None:
+async def test_verified_service_account_token_is_cached() -> None:
     server = Server()
     token = await server.token()
     assert server.cached_user(token) is None
@@ -68,7 +68,7 @@ async def test_a_verified_account_token_is_recalled_as_the_same_user() -> None:
     assert server.cached_user(token) is user
 
 
-async def test_a_change_of_a_bound_object_ends_it() -> None:
+async def test_change_to_a_bound_object_invalidates_the_cache() -> None:
     server = Server()
     token = await server.token()
     await server.verify(token)
@@ -78,7 +78,7 @@ async def test_a_change_of_a_bound_object_ends_it() -> None:
     assert server.cached_user(token) is not None
 
 
-async def test_its_end_and_other_keys_end_it() -> None:
+async def test_expiry_and_key_rotation_invalidate_the_cache() -> None:
     server = Server()
     token = await server.token()
     await server.verify(token)
@@ -89,7 +89,7 @@ async def test_its_end_and_other_keys_end_it() -> None:
     assert server.cached_user(token) is None
 
 
-async def test_what_is_being_deleted_is_looked_at_each_time() -> None:
+async def test_token_bound_to_a_terminating_object_is_not_cached() -> None:
     server = Server()
     token = await server.token()
     server.pod["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z"
@@ -98,7 +98,7 @@ async def test_what_is_being_deleted_is_looked_at_each_time() -> None:
     assert server.cached_user(token) is None
 
 
-async def test_a_token_for_another_audience_is_not_recalled() -> None:
+async def test_token_for_another_audience_is_not_cached() -> None:
     server = Server()
     made = await server.issuer.create_token({"spec": {"audiences": ["vault"]}}, "ns", "sa")
     token = str(made["status"]["token"])

@@ -1,4 +1,4 @@
-"""Real kubectl against our discovery and OpenAPI documents alone: it explains, validates and makes patches by them."""
+"""Tests that real kubectl can explain, validate and patch using only the discovery and OpenAPI documents."""
 
 import http.server
 import json
@@ -32,7 +32,7 @@ NOT_FOUND = {
 
 
 class Api(http.server.ThreadingHTTPServer):
-    """Serves the documents and `objects`, and keeps what is written to it."""
+    """Serves the documents and `objects`, and records writes."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
@@ -54,7 +54,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def do_GET(self) -> None:  # the base class calls it so
+    def do_GET(self) -> None:  # the name is required by the base class
         path, accept = self.path.partition("?")[0], self.headers.get("Accept", "")
         serve = openapi.serve if path.startswith("/openapi") else api_groups.serve
         document = serve(path, accept, resources.ALL)
@@ -116,7 +116,7 @@ def test_resources_are_listed_with_their_short_names(api: Api, tmp_path: pathlib
     assert "deploy" in rows["deployments"]
 
 
-def test_create_by_command_sends_protobuf_that_we_read(api: Api, tmp_path: pathlib.Path) -> None:
+def test_imperative_create_sends_protobuf_that_can_be_decoded(api: Api, tmp_path: pathlib.Path) -> None:
     kubectl(api, tmp_path, "create", "deployment", "web", "--image=web:1", "--replicas=0")
 
     ((_, path, content_type, body),) = api.written
@@ -126,7 +126,7 @@ def test_create_by_command_sends_protobuf_that_we_read(api: Api, tmp_path: pathl
     assert obj["spec"]["replicas"] == 0
 
 
-def test_apply_makes_a_strategic_patch_that_removes_a_container(api: Api, tmp_path: pathlib.Path) -> None:
+def test_apply_sends_a_strategic_patch_that_removes_a_container(api: Api, tmp_path: pathlib.Path) -> None:
     def deployment(*containers: dict[str, str]) -> dict[str, Any]:
         template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": list(containers)}}
         return {

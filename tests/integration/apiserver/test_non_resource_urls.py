@@ -1,4 +1,4 @@
-"""Pages that are no API resources: what clients learn the API from, and what watches over the server."""
+"""Tests the non-resource URLs: discovery, OpenAPI and health."""
 
 import asyncio
 import json
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.integration.apiserver.test_kubectl_understands_discovery import KUBECTL
+from tests.integration.apiserver.test_kubectl_discovery import KUBECTL
 from tests.integration.conftest import TOKEN
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def definition(*versions: str, text: str = "first") -> dict[str, Any]:
 
 
 async def described(api: "Api", version: str) -> tuple[str, str]:
-    """Hash of a version's document, and what is said of its spec; empty when it is in neither document."""
+    """Return the hash of a version's document and its spec description, or empty strings if it is not published."""
     _, index = await api.call("GET", "/openapi/v3")
     _, old = await api.call("GET", "/openapi/v2")
     name = f"com.example.pages.{version}.Ship"
@@ -61,7 +61,7 @@ async def described(api: "Api", version: str) -> tuple[str, str]:
     return listed["serverRelativeURL"].partition("?hash=")[2], " or ".join(told)
 
 
-async def test_openapi_follows_definitions_as_they_come_change_and_go(api: "Api") -> None:
+async def test_openapi_tracks_crd_creation_update_and_deletion(api: "Api") -> None:
     _, index = await api.call("GET", "/openapi/v3")
     pods = index["paths"]["api/v1"]
     path = f"{DEFINITIONS}/ships.{GROUP}"
@@ -86,7 +86,7 @@ async def test_openapi_follows_definitions_as_they_come_change_and_go(api: "Api"
     assert (await api.call("GET", "/openapi/v3"))[1]["paths"]["api/v1"] == pods
 
 
-async def test_a_document_that_is_named_by_its_hash_never_changes(api: "Api") -> None:
+async def test_document_requested_by_hash_is_immutable(api: "Api") -> None:
     _, index = await api.call("GET", "/openapi/v3")
     url = index["paths"]["apis/batch/v1"]["serverRelativeURL"]
 
@@ -102,7 +102,7 @@ async def test_a_document_that_is_named_by_its_hash_never_changes(api: "Api") ->
         assert answer.headers["Cache-Control"] == "no-cache, private"
 
 
-async def test_the_whole_document_is_sent_once(api: "Api") -> None:
+async def test_openapi_v2_supports_etag_revalidation(api: "Api") -> None:
     async with api.session.get(f"{api.url}/openapi/v2") as answer:
         etag = answer.headers["Etag"]
     async with api.session.get(f"{api.url}/openapi/v2", headers={"If-None-Match": etag}) as answer:
@@ -129,22 +129,22 @@ async def test_a_list_can_be_applied(api: "Api", tmp_path: Path) -> None:
     maps = [{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}} for name in ("la", "lb")]
     listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": maps})
 
-    # The third version's documents have no List: kubectl looks into the second's, which it takes as protobuf alone.
+    # OpenAPI v3 has no List, so kubectl falls back to v2, which it accepts only as protobuf.
     said = await kubectl(api, tmp_path, "apply", "-f", "-", stdin=listed)
 
     assert said.splitlines() == ["configmap/la created", "configmap/lb created"]
 
 
 @needs_kubectl
-async def test_kubectl_explains_from_the_old_form_of_the_document(api: "Api", tmp_path: Path) -> None:
-    assert (await api.call("POST", DEFINITIONS, definition("v1", text="What it shall be.")))[0] == 201
+async def test_kubectl_explain_works_with_openapi_v2(api: "Api", tmp_path: Path) -> None:
+    assert (await api.call("POST", DEFINITIONS, definition("v1", text="The desired state.")))[0] == 201
 
     async def explain(what: str) -> str:
         return await kubectl(api, tmp_path, "explain", what, "--recursive", "--output=plaintext-openapiv2")
 
     for _ in range(100):
         found = await explain("ships.spec")
-        if "What it shall be." in found:
+        if "The desired state." in found:
             break
     assert f"VERSION:  {GROUP}/v1" in found
     assert "   env\t<[]Object>\n      name\t<string>" in await explain("pods.spec.containers")
@@ -166,18 +166,18 @@ async def test_kubectl_explains_from_the_old_form_of_the_document(api: "Api", tm
         "/nothere",
     ],
 )
-async def test_what_is_not_there_is_not_found(api: "Api", path: str) -> None:
+async def test_unknown_path_returns_plain_404(api: "Api", path: str) -> None:
     assert await api.call("GET", path) == (404, "404 page not found\n")
 
 
 @pytest.mark.parametrize("path", ["/apis/apps/v9", "/apis/apps/v9/x", "/api/v2", "/api/v2/pods"])
-async def test_below_a_known_group_a_status_says_so(api: "Api", path: str) -> None:
+async def test_unknown_path_under_a_known_group_returns_a_status(api: "Api", path: str) -> None:
     status, refusal = await api.call("GET", path)
     assert (status, refusal["message"]) == (404, "the server could not find the requested resource")
 
 
 @pytest.mark.parametrize("accept", ["text/html", "application/json;as=Table"])
-async def test_discovery_is_had_as_json_or_yaml(api: "Api", accept: str) -> None:
+async def test_discovery_is_available_only_as_json_or_yaml(api: "Api", accept: str) -> None:
     for path in ("/api", "/apis", "/apis/apps", "/apis/apps/v1"):
         status, refusal = await api.call("GET", path, Accept=accept)
         assert (status, refusal["reason"]) == (406, "NotAcceptable")
@@ -186,7 +186,7 @@ async def test_discovery_is_had_as_json_or_yaml(api: "Api", accept: str) -> None
         assert (answer.content_type, (await answer.text())[:14]) == ("application/yaml", "apiVersion: v1")
 
 
-async def test_health_names_its_checks_and_leaves_out_what_is_excluded(api: "Api") -> None:
+async def test_health_lists_its_checks_and_honors_exclude(api: "Api") -> None:
     for endpoint in ("healthz", "livez", "readyz"):
         assert await api.call("GET", f"/{endpoint}") == (200, "ok")
         assert await api.call("GET", f"/{endpoint}/etcd") == (200, "ok")

@@ -1,4 +1,4 @@
-"""Services of a cluster with two families: which of them they get, and an address of each."""
+"""Tests the IP families and cluster IPs of Services in a dual-stack cluster."""
 
 from typing import Any
 
@@ -42,7 +42,7 @@ class Cluster:
 
 
 def families(service: Object) -> list[str]:
-    """By its addresses."""
+    """Return the IP families of the Service's cluster IPs."""
     return ["IPv6" if ":" in address else "IPv4" for address in service["spec"]["clusterIPs"]]
 
 
@@ -57,20 +57,20 @@ def families(service: Object) -> list[str]:
         ({"clusterIPs": ["10.96.0.9"], "clusterIP": "10.96.0.9", "ipFamilyPolicy": "PreferDualStack"}, BOTH),
     ],
 )
-async def test_a_service_has_the_families_that_it_asks_for(spec: Object, wanted: list[str]) -> None:
+async def test_service_gets_the_requested_ip_families(spec: Object, wanted: list[str]) -> None:
     made = await Cluster().make(**spec)
 
     assert made["spec"]["ipFamilies"] == families(made) == wanted
     assert made["spec"]["clusterIP"] == made["spec"]["clusterIPs"][0]
 
 
-async def test_a_headless_service_without_selector_has_both() -> None:
+async def test_headless_service_without_selector_is_dual_stack() -> None:
     made = await Cluster().make(clusterIP="None")
 
     assert (made["spec"]["ipFamilyPolicy"], made["spec"]["ipFamilies"]) == ("RequireDualStack", BOTH)
 
 
-async def test_a_second_family_comes_and_goes_with_the_policy() -> None:
+async def test_policy_change_adds_and_removes_the_second_ip_family() -> None:
     cluster = Cluster()
     before = await cluster.make()
 
@@ -93,7 +93,7 @@ async def test_a_service_keeps_its_addresses_when_something_else_changes() -> No
     ]
 
 
-async def test_a_cluster_of_one_family_refuses_two_and_gives_one_where_two_are_preferred() -> None:
+async def test_single_stack_cluster_rejects_require_dual_stack_and_accepts_prefer_dual_stack() -> None:
     cluster = Cluster("10.96.0.0/16")
 
     assert families(await cluster.make(ipFamilyPolicy="PreferDualStack")) == ["IPv4"]

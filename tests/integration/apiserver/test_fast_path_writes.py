@@ -1,6 +1,4 @@
-"""
-Writes as bytes: the door and the handler behind it answer alike, and what the door does not take goes on whole.
-"""
+"""Tests raw writes: the fast path and the handler respond identically, and fallback passes on the complete request."""
 
 import asyncio
 import json
@@ -10,15 +8,15 @@ import pytest
 
 from cluster.apiserver.fast_path import connection, writes
 from cluster.apiserver.fast_path.writes import FastWrites, WriteRequest
-from tests.integration.apiserver.test_connections import BEHIND, PATH, Answer, Wire, fill, wire
+from tests.integration.apiserver.test_connections import BYPASS_FAST_PATH, PATH, RawConnection, RawResponse, fill, wire
 from tests.integration.conftest import TOKEN, Api
 
 MERGE = "application/merge-patch+json"
 
 
 @pytest.fixture
-def at_the_door(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Grows by the verb with every write that begins at the door."""
+def fast_path_calls(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Record the verb of each write that starts on the fast path."""
     begun: list[str] = []
     start = FastWrites.start
 
@@ -43,7 +41,7 @@ def message(method: str, path: str, body: bytes, *headers: str, media: str = "ap
     return "\r\n".join([*lines, *headers, f"Content-Length: {len(body)}", "", ""]).encode() + body
 
 
-async def send(client: Wire, *pieces: bytes) -> Answer:
+async def send(client: RawConnection, *pieces: bytes) -> RawResponse:
     for piece in pieces:
         client.writer.write(piece)
         await client.writer.drain()
@@ -52,14 +50,14 @@ async def send(client: Wire, *pieces: bytes) -> Answer:
     return await client.answer()
 
 
-def alike(answer: Answer) -> tuple[bytes, bytes]:
-    """Head and body without what no two writes have in common."""
+def normalized(answer: RawResponse) -> tuple[bytes, bytes]:
+    """Return the head and body without the values that differ between writes."""
     head = re.sub(rb"(Date|Content-Length): [^\r]*", rb"\1:", answer.head)
     body = re.sub(rb'"(resourceVersion|creationTimestamp|lastTransitionTime|time)":"[^"]*"', rb'"\1":""', answer.body)
     return head, re.sub(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", b"UID", body)
 
 
-async def test_writes_at_the_door_and_behind_it_are_answered_alike(api: Api, at_the_door: list[str]) -> None:
+async def test_fast_path_and_handler_writes_return_identical_responses(api: Api, fast_path_calls: list[str]) -> None:
     path = await fill(api, "same-writes", 1)
     strict = f"{path}?fieldValidation=Strict&fieldManager=me"
     wrong_uid = {"preconditions": {"uid": "00000000-0000-4000-8000-000000000000"}}
@@ -91,18 +89,20 @@ async def test_writes_at_the_door_and_behind_it_are_answered_alike(api: Api, at_
     told: dict[bool, list[tuple[bytes, bytes]]] = {}
     async with wire(api.server) as client:
         for behind in (False, True):
-            before, told[behind] = len(at_the_door), []
+            before, told[behind] = len(fast_path_calls), []
             for method, target, body, media, status in steps:
-                headers = [BEHIND] if behind else []
+                headers = [BYPASS_FAST_PATH] if behind else []
                 answer = await send(client, message(method, target, body, *headers, media=media))
                 assert answer.status == status, (method, target, answer.body)
-                told[behind].append(alike(answer))
-            assert len(at_the_door) - before == (0 if behind else len(steps))
+                told[behind].append(normalized(answer))
+            assert len(fast_path_calls) - before == (0 if behind else len(steps))
     for step, here, there in zip(steps, told[False], told[True], strict=True):
         assert here == there, step
 
 
-async def test_bindings_and_statuses_are_written_alike(api: Api, at_the_door: list[str]) -> None:
+async def test_fast_path_and_handler_write_bindings_and_statuses_identically(
+    api: Api, fast_path_calls: list[str]
+) -> None:
     path = (await fill(api, "same-parts", 1)).replace("configmaps", "pods")
     spec = {"containers": [{"name": "c", "image": "i"}], "automountServiceAccountToken": False}
     pod = {"metadata": {"name": "p"}, "spec": spec}
@@ -121,23 +121,23 @@ async def test_bindings_and_statuses_are_written_alike(api: Api, at_the_door: li
     told: dict[bool, list[tuple[bytes, bytes]]] = {False: [], True: []}
     async with wire(api.server) as client:
         for behind, answers in told.items():
-            at_the_door.clear()
+            fast_path_calls.clear()
             for method, target, body, media, status in steps:
-                headers = [BEHIND] if behind else []
+                headers = [BYPASS_FAST_PATH] if behind else []
                 answer = await send(client, message(method, target, json.dumps(body).encode(), *headers, media=media))
                 assert answer.status == status, (method, target, answer.body)
-                answers.append(alike(answer))
-            # A Pod that is called like a part is left to the handler.
-            assert len(at_the_door) == (0 if behind else len(steps) - 1)
+                answers.append(normalized(answer))
+            # A Pod that has the name of a subresource goes to the handler.
+            assert len(fast_path_calls) == (0 if behind else len(steps) - 1)
     for step, here, there in zip(steps, told[False], told[True], strict=True):
         assert here == there, step
 
 
-async def test_a_write_whose_body_comes_late_is_done_once(
-    api: Api, at_the_door: list[str], monkeypatch: pytest.MonkeyPatch
+async def test_write_with_a_delayed_body_runs_once(
+    api: Api, fast_path_calls: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = await fill(api, "late-writes", 1)
-    at_the_door.clear()
+    fast_path_calls.clear()
 
     def parts(name: str) -> tuple[bytes, bytes, bytes]:
         whole = message("POST", path, config_map(name, data={"text": "x" * 900}))
@@ -146,13 +146,13 @@ async def test_a_write_whose_body_comes_late_is_done_once(
 
     async with wire(api.server) as client:
         assert (await send(client, *parts("one"))).status == 201
-        assert at_the_door == ["create"]
-        # Too late for the door: the handler waits on.
+        assert fast_path_calls == ["create"]
+        # The body is too late for the fast path, so the handler takes over.
         with monkeypatch.context() as impatient:
             impatient.setattr(connection, "BODY_SECONDS", 0.01)
             assert (await send(client, *parts("two"))).status == 201
-        assert at_the_door == ["create"]
-        # Another request behind it, in the same piece.
+        assert fast_path_calls == ["create"]
+        # A second request is pipelined in the same packet.
         head, some, rest = parts("three")
         client.writer.write(head + some)
         await asyncio.sleep(0.03)
@@ -165,21 +165,21 @@ async def test_a_write_whose_body_comes_late_is_done_once(
     assert [item["metadata"]["name"] for item in found["items"]] == ["c0", "three", "two"]
 
 
-async def test_a_long_answer_to_a_short_write_comes_whole(api: Api, at_the_door: list[str]) -> None:
+async def test_large_response_to_a_small_write_is_complete(api: Api, fast_path_calls: list[str]) -> None:
     path = await fill(api, "long-answers", 1, size=600_000)
-    at_the_door.clear()
+    fast_path_calls.clear()
     async with wire(api.server) as client:
         changed = await send(client, message("PATCH", f"{path}/c0", b'{"data":{"a":"b"}}', media=MERGE))
         assert (changed.status, len(json.loads(changed.body)["data"]["text"])) == (200, 600_000)
         assert (await send(client, message("DELETE", f"{path}/c0", b""))).status == 200
-    assert at_the_door == ["patch", "delete"]
+    assert fast_path_calls == ["patch", "delete"]
 
 
-async def test_a_write_that_nobody_waits_for_any_more_is_given_up(
-    api: Api, at_the_door: list[str], monkeypatch: pytest.MonkeyPatch
+async def test_write_is_cancelled_on_timeout_or_client_disconnect(
+    api: Api, fast_path_calls: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = await fill(api, "slow-writes", 1)
-    at_the_door.clear()
+    fast_path_calls.clear()
     create = api.server.writer.create
 
     async def slow(*args: object) -> object:
@@ -190,12 +190,12 @@ async def test_a_write_that_nobody_waits_for_any_more_is_given_up(
     async with wire(api.server) as client:
         client.writer.write(message("POST", path, config_map("slow")))
         for _ in range(5000):
-            if at_the_door:
+            if fast_path_calls:
                 break
             await asyncio.sleep(0.01)
         [task] = [one for one in asyncio.all_tasks() if "PlainWrites._run" in repr(one)]
         assert not task.done()
-        # The client goes away: nobody waits for it any more.
+        # The client disconnects.
         client.writer.transport.abort()
         await asyncio.wait([task], timeout=10)
         assert task.cancelled()

@@ -1,4 +1,4 @@
-"""Pages of Pods, Services and Nodes through a real apiserver; the pages are served by this test, on this host."""
+"""Tests the Pod, Service and Node proxy subresources with a real apiserver and a backend on this host."""
 
 import asyncio
 import socket
@@ -20,7 +20,7 @@ PAGE = b'<html><body background="/b.png"><a href="/next?x=1">n</a> <a href="far"
 
 
 def own_address() -> str:
-    """An address of this host that is not loopback; no packet is sent to find it."""
+    """Return a non-loopback address of this host, without sending a packet."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.connect(("192.0.2.1", 9))
@@ -78,17 +78,17 @@ async def backend() -> AsyncIterator[Backend]:
 
 @pytest.fixture
 async def pod(api: "Api", backend: Backend) -> str:
-    """Path of a Pod that says it has the backend's address."""
+    """Return the path of a Pod whose IP is the backend's address."""
     base = await api.namespace(f"pages-{uuid.uuid4().hex[:8]}")
     port = {"name": "web", "containerPort": backend.port}
     spec = {"nodeName": "n", "containers": [{"name": "c", "image": "i", "ports": [port]}]}
     created = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": spec}
     assert (await api.call("POST", f"{base}/pods", created))[0] == 201
-    await tell_address(api, f"{base}/pods/p", backend.host)
+    await set_pod_ip(api, f"{base}/pods/p", backend.host)
     return f"{base}/pods/p"
 
 
-async def tell_address(api: "Api", pod: str, address: str) -> None:
+async def set_pod_ip(api: "Api", pod: str, address: str) -> None:
     status = {"status": {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}}
     code, answer = await api.call("PATCH", f"{pod}/status", status, "application/merge-patch+json")
     assert code == 200, answer
@@ -114,20 +114,22 @@ async def test_every_method_reaches_a_pod_with_its_path_and_query(
     assert await api.call(method, path) == (200, f"{method} /a%3Fb/c%20d/?q=1&q=2%26 0")
 
 
-async def test_an_answer_without_a_body_stays_one(api: "Api", pod: str, backend: Backend) -> None:
+async def test_response_without_a_body_stays_empty(api: "Api", pod: str, backend: Backend) -> None:
     async with api.session.head(f"{api.url}{pod}/proxy/x") as answer:
         assert (answer.status, answer.headers["Content-Length"], await answer.read()) == (200, "9", b"")
     async with api.session.get(f"{api.url}{pod}/proxy/nothing") as answer:
         assert (answer.status, await answer.read()) == (204, b"")
 
 
-async def test_an_answer_that_breaks_off_does_not_look_like_a_whole_one(api: "Api", pod: str, backend: Backend) -> None:
+async def test_truncated_response_does_not_look_complete(api: "Api", pod: str, backend: Backend) -> None:
     with pytest.raises(aiohttp.ClientError):
         async with api.session.get(f"{api.url}{pod}/proxy/half") as answer:
             await answer.read()
 
 
-async def test_credentials_and_hops_stay_and_the_client_is_named(api: "Api", pod: str, backend: Backend) -> None:
+async def test_credentials_and_hop_by_hop_headers_are_dropped_and_client_address_is_added(
+    api: "Api", pod: str, backend: Backend
+) -> None:
     asked = {"X-Own": "1", "Connection": "X-Hop", "X-Hop": "1", "Proxy-Authorization": "secret"}
     async with api.session.get(f"{api.url}{pod}:web/proxy/x", headers=asked) as answer:
         assert answer.headers["X-Kept"] == "yes"
@@ -141,7 +143,7 @@ async def test_credentials_and_hops_stay_and_the_client_is_named(api: "Api", pod
     assert seen["Host"] == api.url.removeprefix("https://")
 
 
-async def test_a_large_body_goes_through_in_pieces(api: "Api", pod: str, backend: Backend) -> None:
+async def test_large_body_is_streamed(api: "Api", pod: str, backend: Backend) -> None:
     async def pieces() -> AsyncIterator[bytes]:
         for _ in range(64):
             yield bytes(1 << 20)
@@ -150,7 +152,7 @@ async def test_a_large_body_goes_through_in_pieces(api: "Api", pod: str, backend
         assert await answer.text() == f"POST /up {64 << 20}"
 
 
-async def test_links_and_redirects_lead_through_the_proxy(api: "Api", pod: str, backend: Backend) -> None:
+async def test_links_and_redirects_are_rewritten(api: "Api", pod: str, backend: Backend) -> None:
     prefix = f"{pod}:web/proxy"
     _, page = await api.call("GET", f"{prefix}/page")
     assert f'<body background="{prefix}/b.png">' in page
@@ -161,13 +163,13 @@ async def test_links_and_redirects_lead_through_the_proxy(api: "Api", pod: str, 
     assert [request.rel_url.path for request in backend.seen] == ["/page", "/away"], "redirects are not followed"
 
 
-async def test_the_slash_at_the_end_is_added_for_reads(api: "Api", pod: str, backend: Backend) -> None:
+async def test_reads_are_redirected_to_add_a_trailing_slash(api: "Api", pod: str, backend: Backend) -> None:
     async with api.session.get(f"{api.url}{pod}/proxy?a=b", allow_redirects=False) as answer:
         assert (answer.status, answer.headers["Location"]) == (301, f"{pod}/proxy/?a=b")
     assert await api.call("POST", f"{pod}/proxy?a=b") == (200, "POST /?a=b 0")
 
 
-async def test_a_websocket_goes_through_and_its_connection_is_forgotten(api: "Api", pod: str, backend: Backend) -> None:
+async def test_websocket_is_tunneled_and_its_connection_is_released(api: "Api", pod: str, backend: Backend) -> None:
     async with api.session.ws_connect(f"{api.url}{pod}:web/proxy/chat") as chat:
         await chat.send_str("hello")
         assert await chat.receive_str(timeout=TIMEOUT) == "HELLO"
@@ -175,15 +177,17 @@ async def test_a_websocket_goes_through_and_its_connection_is_forgotten(api: "Ap
         assert answer.status == 200
 
 
-async def test_a_refused_upgrade_is_quoted(api: "Api", pod: str, backend: Backend) -> None:
+async def test_rejected_upgrade_is_relayed(api: "Api", pod: str, backend: Backend) -> None:
     with pytest.raises(aiohttp.WSServerHandshakeError) as refused:
         await api.session.ws_connect(f"{api.url}{pod}:web/proxy/plain")
     assert refused.value.status == 200
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "169.254.169.254", "0.0.0.0", "224.0.0.1", "::1"])
-async def test_our_own_host_and_link_are_out_of_bounds(api: "Api", pod: str, backend: Backend, address: str) -> None:
-    await tell_address(api, pod, address)
+async def test_loopback_and_link_local_addresses_are_rejected(
+    api: "Api", pod: str, backend: Backend, address: str
+) -> None:
+    await set_pod_ip(api, pod, address)
 
     status, refusal = await api.call("GET", f"{pod}:{backend.port}/proxy/")
 
@@ -191,7 +195,7 @@ async def test_our_own_host_and_link_are_out_of_bounds(api: "Api", pod: str, bac
     assert not backend.seen
 
 
-async def test_a_pod_that_nobody_listens_for_is_unavailable(api: "Api", pod: str, backend: Backend) -> None:
+async def test_closed_pod_port_returns_service_unavailable(api: "Api", pod: str, backend: Backend) -> None:
     status, refusal = await api.call("GET", f"{pod}:1/proxy/")
 
     assert (status, refusal["reason"]) == (503, "ServiceUnavailable")
@@ -200,7 +204,7 @@ async def test_a_pod_that_nobody_listens_for_is_unavailable(api: "Api", pod: str
     )
 
 
-async def test_a_service_leads_to_one_of_its_pods(api: "Api", pod: str, backend: Backend) -> None:
+async def test_service_proxy_reaches_one_of_its_pods(api: "Api", pod: str, backend: Backend) -> None:
     base, _, name = pod.rpartition("/pods/")
     reference = {"kind": "Pod", "name": name, "namespace": base.rpartition("/")[2]}
     endpoint = {"addresses": [backend.host], "conditions": {"ready": True}, "targetRef": reference}
@@ -212,7 +216,7 @@ async def test_a_service_leads_to_one_of_its_pods(api: "Api", pod: str, backend:
     assert (status, refusal["message"]) == (503, 'no service port 82 found for service "s"')
 
 
-async def test_an_endpoint_that_is_no_pod_of_the_namespace_is_not_asked(api: "Api", pod: str, backend: Backend) -> None:
+async def test_endpoint_that_is_not_a_pod_in_the_namespace_is_not_used(api: "Api", pod: str, backend: Backend) -> None:
     base = pod.rpartition("/pods/")[0]
     endpoint = {"addresses": [backend.host], "conditions": {"ready": True}}
     await make_service(api, base, {"endpoints": [endpoint], "ports": [{"name": "web", "port": backend.port}]})
@@ -223,7 +227,7 @@ async def test_an_endpoint_that_is_no_pod_of_the_namespace_is_not_asked(api: "Ap
     assert not backend.seen
 
 
-async def test_a_nodes_other_ports_are_shown_unless_it_claims_to_be_us(api: "Api", backend: Backend) -> None:
+async def test_other_node_ports_are_proxied_unless_the_address_is_loopback(api: "Api", backend: Backend) -> None:
     for name, address, wanted in (("far", backend.host, 200), ("near", "127.0.0.1", 400)):
         name = f"{name}-{backend.port}"
         status = {"addresses": [{"type": "InternalIP", "address": address}]}
@@ -234,7 +238,7 @@ async def test_a_nodes_other_ports_are_shown_unless_it_claims_to_be_us(api: "Api
 
 
 @pytest.mark.parametrize("name", ["ftp:p:1", "a:b:c:d", ":1"])
-async def test_a_name_that_cannot_be_taken_apart_is_refused(api: "Api", pod: str, name: str) -> None:
+async def test_malformed_proxy_name_is_rejected(api: "Api", pod: str, name: str) -> None:
     status, refusal = await api.call("GET", f"{pod.removesuffix('p')}{name}/proxy/")
 
     assert (status, refusal["message"]) == (400, f'invalid pod request "{name}"')
