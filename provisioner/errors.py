@@ -35,7 +35,7 @@ class HostUnreachableError(ProvisionError):
     """A host does not respond. The same command resumes once the host is reachable."""
 
     exit_code = 4
-    was_asked = True
+    was_contacted = True
     """False if a key or bastion problem prevented contacting the host, in which case the host may still be up."""
 
 

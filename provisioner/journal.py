@@ -15,7 +15,7 @@ from provisioner.state_files import append_line, known_format
 
 
 @dataclass(frozen=True, slots=True)
-class Made:
+class JournalEntry:
     """
     One resource. `kind` is bridge, nft_table, sysctl, machine or directory; `before` is a sysctl's previous value.
     """
@@ -31,7 +31,7 @@ class Journal:
     def __init__(self, path: Path) -> None:
         self._path = path
 
-    def entries(self) -> list[Made]:
+    def entries(self) -> list[JournalEntry]:
         """
         Return the entries in creation order, without duplicates. Raises NewerVersionError.
 
@@ -39,25 +39,25 @@ class Journal:
         """
         if not self._path.exists():
             return []
-        found: dict[tuple[str, str], Made] = {}
+        found: dict[tuple[str, str], JournalEntry] = {}
         with known_format():
             for told in migrate_lines(JOURNAL, self._path.read_text(), str(self._path)):
                 try:
-                    made = Made(**told)
+                    made = JournalEntry(**told)
                 except TypeError:
                     continue
                 # The first entry has the value from before Hanse's first run.
                 found.setdefault((made.kind, made.name), made)
         return list(found.values())
 
-    def will_make(self, kind: str, name: str, before: str = "") -> None:
+    def record_creation(self, kind: str, name: str, before: str = "") -> None:
         """Record a resource. Call this before creating it."""
-        made = Made(kind, name, before)
+        made = JournalEntry(kind, name, before)
         if any((known.kind, known.name) == (kind, name) for known in self.entries()):
             return
         append_line(self._path, missing_mark(JOURNAL, self._path) + json.dumps(asdict(made)) + "\n")
 
-    def has_removed(self, kind: str, name: str) -> None:
+    def record_removal(self, kind: str, name: str) -> None:
         """Delete a resource's entry. Call this after removing it."""
         rest = [made for made in self.entries() if (made.kind, made.name) != (kind, name)]
         lines = [mark_line(JOURNAL), *(json.dumps(asdict(made)) + "\n" for made in rest)]

@@ -39,7 +39,7 @@ REGION_LABEL, ZONE_LABEL = "topology.kubernetes.io/region", "topology.kubernetes
 TYPE_LABEL = "node.kubernetes.io/instance-type"
 
 
-class WayOut(StrEnum):
+class InternetAccess(StrEnum):
     """How machines reach the Internet to pull images."""
 
     ADDRESSES = "addresses"
@@ -102,7 +102,7 @@ class CloudSettings:
     """CIDRs allowed to reach SSH and the API from outside."""
     is_public: bool = True
     """Whether the operator connects over the Internet, as opposed to a private route such as a VPN."""
-    way_out: str = WayOut.ADDRESSES
+    way_out: str = InternetAccess.ADDRESSES
     load_balancer: str = ""
     """The load balancer's DNS name, once it exists."""
     dns_name: str = ""
@@ -236,7 +236,7 @@ def _ssh(host: str, settings: CloudSettings, key: str) -> SshSettings:
 def _network_faults(machines: int, settings: CloudSettings) -> list[Fault]:
     if len(settings.zones) > MAX_ZONES:
         return [Fault(("zones",), f"at most {MAX_ZONES} zones are supported, got {len(settings.zones)}")]
-    if settings.way_out == WayOut.NAT and len(settings.zones) == MAX_ZONES:
+    if settings.way_out == InternetAccess.NAT and len(settings.zones) == MAX_ZONES:
         return [Fault(("zones",), f"at most {MAX_ZONES - 1} zones are supported with a NAT gateway")]
     try:
         network = ipaddress.ip_network(settings.network)

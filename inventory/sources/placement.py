@@ -67,7 +67,7 @@ def placed_evenly(settings: CloudSettings, hosts: Sequence[HostSpec], new: Colle
     return dataclasses.replace(settings, home_of_host=homes)
 
 
-def placed_elsewhere(settings: CloudSettings, host: HostSpec, home: str) -> CloudSettings | None:
+def with_next_placement(settings: CloudSettings, host: HostSpec, home: str) -> CloudSettings | None:
     """Return settings with this host's next placement, or None if all were tried."""
     known = list(placements(settings, host, home))
     now = placement_of(settings, host)

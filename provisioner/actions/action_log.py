@@ -2,7 +2,7 @@
 
 from cluster.client.rest import ApiClient
 from cluster.stored_formats import LEDGER, mark_line
-from provisioner.execution.carry_out import Told
+from provisioner.execution.execute import EntryCallback
 from provisioner.execution.ledger import HOST_LEDGER, Entry, line_of
 from provisioner.run import Run
 
@@ -17,7 +17,7 @@ def admin_client(run: Run) -> ApiClient:
     return ApiClient.from_kubeconfig(str(run.home.path / "admin.conf"), user_agent="provision")
 
 
-def log_actions(run: Run) -> Told:
+def log_actions(run: Run) -> EntryCallback:
     """Return a callback that prints each completed action and appends each entry to its host's ledger, if connected."""
 
     async def log_entry(entry: Entry) -> None:

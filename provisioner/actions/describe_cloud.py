@@ -6,11 +6,11 @@ import uuid
 from collections.abc import Callable, Iterable, Mapping
 
 from inventory.model import ClusterSpec, Provider
-from inventory.sources.cloud import ANYWHERE, MADE, CloudSettings, WayOut
+from inventory.sources.cloud import ANYWHERE, MADE, CloudSettings, InternetAccess
 from provisioner.errors import InventoryError
 from provisioner.execution.failpoints import reach
 from provisioner.journal import Journal
-from provisioner.machines.aws import choose as aws_choices, things as aws_things
+from provisioner.machines.aws import choose as aws_choices, cluster_resources as aws_things
 from provisioner.machines.aws.driver import AwsDriver
 from provisioner.machines.aws.session import Session
 from provisioner.machines.cloud.machines import CloudMachines
@@ -109,7 +109,7 @@ def _new_settings(provider: Provider, options: CloudOptions) -> CloudSettings:
         profile=options.profile,
         admin_cidrs=options.admin_cidrs,
         is_public=is_public,
-        way_out=options.private or WayOut.ADDRESSES,
+        way_out=options.private or InternetAccess.ADDRESSES,
         control_role=_role(provider, options),
     )
 
@@ -210,7 +210,7 @@ def cloud_machines(home: ClusterHome, spec: ClusterSpec, settings: CloudSettings
     return CloudMachines(
         home,
         AwsDriver(session, spec.name, settings, home.ssh_key),
-        aws_things.network_things(spec, settings),
-        lambda host, identity: aws_things.machine_things(host, settings, identity),
+        aws_things.network_resources(spec, settings),
+        lambda host, identity: aws_things.machine_resources(host, settings, identity),
         reach=reach,
     )

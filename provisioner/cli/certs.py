@@ -18,8 +18,8 @@ from provisioner.actions.certs.status import (
     read_certificates,
 )
 from provisioner.actions.cluster.apply import apply_cluster
-from provisioner.cli.frame import ASK_BECOME_PASS, FEDERATION, JSON, HowToReach, print_json, working_on
-from provisioner.cli.plans import DRY_RUN_PLAN, plan_is_wanted
+from provisioner.cli.frame import ASK_BECOME_PASS, FEDERATION, JSON, ConnectionOptions, print_json, working_on
+from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.phases.ca_generations import Progress, Stage, read_progress
 
 NAME = click.argument("name", default="dev")
@@ -41,7 +41,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     For an unreachable host, shows the last known certificates. Exits with 1 if a certificate has expired, and with 5 if
     one expires within 14 days.
     """
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
         run, pki = work.run(), work.home.pki
         for failure in work.finish(run, read_host_certificates(run)):
             click.echo(
@@ -79,7 +79,7 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
 
     Requires only SSH, so it works even if all certificates have expired and the API is down.
     """
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = work.run()
         if due:
             count = work.finish(run, renew_due(run))
@@ -89,7 +89,9 @@ def rotate(name: str, due: bool, as_json: bool, ask_become_pass: bool) -> None:
             # includes certificates that an interrupted run discarded
             count = pending_leaves(run.spec, work.home.pki, now)
             work.finish(run, apply_cluster(run, work.cluster.record))
-        work.say(f"Renewed {count} certificates." if count else "No certificate is due for renewal.", issued=count)
+        work.print_result(
+            f"Renewed {count} certificates." if count else "No certificate is due for renewal.", issued=count
+        )
 
 
 @certs.command()
@@ -104,13 +106,13 @@ def schedule(name: str, remove: bool, as_json: bool) -> None:
     timer, because their CA keys exist only on this machine. The command runs once immediately, without a terminal, as
     the timer will. Hosts must therefore accept an SSH key that has no passphrase and allow passwordless sudo.
     """
-    with working_on(name, as_json, HowToReach(), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
         if remove:
             gone = unschedule(work.home)
             said = "Removed the timer." if gone else "No timer is installed."
         else:
             said = f"Installed {schedule_renewals(name)}."
-        work.say(said, scheduled=not remove)
+        work.print_result(said, scheduled=not remove)
 
 
 @certs.command("rotate-ca")
@@ -138,19 +140,19 @@ def rotate_ca(
     """
     if rollback and until:
         raise click.UsageError("--rollback reverts one stage and cannot be combined with --stage")
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run, pki = work.run(), work.home.pki
         found = read_progress(pki)
         dead = authorities_have_expired(run, dt.datetime.now(dt.UTC))
         wanted = Stage(until) if until else None
         stages = (stage_before(found),) if rollback else stages_ahead(found, wanted, dead=dead)
         plan = plan_rotation(run.spec, found, stages, dead=dead)
-        if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
+        if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
             return
         if stages:
             work.finish(run, rotate_authorities(run, stages, back=rollback, dead=dead))
         found = read_progress(pki)
-        work.say(describe_rotation(found, work.home), stage=found.stage, stages=list(stages))
+        work.print_result(describe_rotation(found, work.home), stage=found.stage, stages=list(stages))
         if work.home.kind == FEDERATION and not as_json:
             click.echo(
                 f"If federate created this federation, run `federate init {name}` to pick up the new kubeconfig."

@@ -24,8 +24,8 @@ from provisioner.cli.frame import (
     PURGE,
     SKIP,
     YES,
-    HowToReach,
-    Work,
+    CommandContext,
+    ConnectionOptions,
     connected,
     home_of,
     new_run,
@@ -132,7 +132,7 @@ def cluster(
     **cloud: Any,
 ) -> None:
     """Create a cluster, or reconcile it with its inventory. Safe to run repeatedly."""
-    how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
         home, file = resolve_home(name, inventory, progress)
         options = ClusterOptions(
@@ -219,7 +219,7 @@ def preflight(
                 click.echo(f"{check.id:<28}{check.severity:<9}{check.title}")
         return
 
-    how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
         home, file = resolve_home(name, inventory, progress)
         described = describe_options(home, ClusterOptions(inventory=file)) if file else read_cluster(home)
@@ -255,7 +255,7 @@ def preflight(
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Show machines, etcd members, apiservers, nodes and certificates. Read-only."""
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
 
 
@@ -264,7 +264,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @JSON
 def verify(name: str, as_json: bool) -> None:
     """Run a smoke test: deploy a workload on two nodes, check it, and delete it."""
-    with working_on(name, as_json, HowToReach(), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
         checks = run_to_end(verify_cluster(work.run(), work.progress.line))
         if as_json:
             print_json({"event": "verified", "checks": [{"name": c.name, "ok": c.ok, "said": c.said} for c in checks]})
@@ -276,7 +276,7 @@ def verify(name: str, as_json: bool) -> None:
 @NAME
 def print_kubeconfig(name: str) -> None:
     """Print the cluster's kubeconfig. If there is no virtual IP, it points to a reachable master."""
-    with working_on(name, False, HowToReach(), changes=False) as work:
+    with working_on(name, False, ConnectionOptions(), changes=False) as work:
         _require_reachable_master(work)
         click.echo(work.home.kubeconfig.read_text(), nl=False)
 
@@ -288,13 +288,13 @@ def print_kubeconfig(name: str) -> None:
 @JSON
 def print_ui(name: str, view: bool, hours: int, as_json: bool) -> None:
     """Print the web UI's URL, a login token, and how to trust its certificate."""
-    with working_on(name, as_json, HowToReach(), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
         _require_reachable_master(work)
         login = run_to_end(page_login(work.home, hours, view=view))
         print_json(login.to_json()) if as_json else click.echo(login.to_text())
 
 
-def _require_reachable_master(work: Work) -> None:
+def _require_reachable_master(work: CommandContext) -> None:
     """Raise ProvisionError unless the kubeconfig exists and points to a reachable master."""
     if not work.home.kubeconfig.exists():
         raise ProvisionError(
@@ -327,7 +327,7 @@ def destroy(
     sure: bool,
 ) -> None:
     """Destroy a cluster and the resources that were created for it."""
-    how = HowToReach.asking(ask_become_pass)
+    how = ConnectionOptions.asking(ask_become_pass)
     with reported(as_json) as progress:
         lifecycle.destroy(
             home_of(name),

@@ -5,7 +5,7 @@ from pathlib import Path
 import click
 
 from provisioner.actions.cluster.diagnose import diagnose as collect
-from provisioner.cli.frame import ASK_BECOME_PASS, JSON, HowToReach, working_on
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
 
 
 @click.command()
@@ -19,11 +19,13 @@ def diagnose(name: str, output: Path | None, as_json: bool, ask_become_pass: boo
 
     Read-only. Lists anything that could not be collected.
     """
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
         target = output or Path(f"{name}-diagnosis.tar.gz")
         run = work.run()
         missing = work.finish(run, collect(run, target))
         work.progress.end()
         for one in () if as_json else missing:
             click.echo(f"Not collected: {one}", err=True)
-        work.say(f"Wrote the support bundle of {name} to {target}", cluster=name, file=str(target), missing=missing)
+        work.print_result(
+            f"Wrote the support bundle of {name} to {target}", cluster=name, file=str(target), missing=missing
+        )

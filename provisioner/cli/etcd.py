@@ -13,7 +13,7 @@ from provisioner.actions.etcd.defragment import defragment_etcd
 from provisioner.actions.etcd.plan_restore import plan_restore, without_hosts
 from provisioner.actions.etcd.repair import plan_etcd_repair, repair_etcd
 from provisioner.actions.etcd.replace import plan_member_replacement, replace_member
-from provisioner.actions.etcd.restore import begun_restore, restore_etcd, unfinished_restore
+from provisioner.actions.etcd.restore import restore_etcd, resume_or_start_restore, unfinished_restore
 from provisioner.actions.etcd.restore_release import find_release
 from provisioner.actions.etcd.salvage import salvage
 from provisioner.actions.etcd.status import as_json as status_as_json, lines, read_members, snapshots_of
@@ -22,17 +22,17 @@ from provisioner.cli.frame import (
     ASK_BECOME_PASS,
     JSON,
     SKIP,
-    HowToReach,
-    Work,
+    CommandContext,
+    ConnectionOptions,
     print_json,
     sudo_password,
     working_on,
 )
-from provisioner.cli.plans import DRY_RUN_PLAN, plan_is_wanted
+from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.cli.snapshots import NAME, S3, S3_ENDPOINT, chosen_snapshot, collect, snapshot, snapshots, with_etcd
 from provisioner.errors import InventoryError
 from provisioner.phases.encryption_keys import retired_names
-from provisioner.phases.require_dead import MADE_ANEW, require_dead
+from provisioner.phases.require_dead import WITHOUT_OPTION_ADVICE, require_dead
 from provisioner.run import Run
 
 
@@ -51,7 +51,7 @@ for command in (snapshot, snapshots, collect):
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Show the health, size, lag and alarms of every member. Read-only."""
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
         run = with_etcd(work.run())
         members = work.finish(run, read_members(run))
         work.progress.end()
@@ -117,33 +117,33 @@ def restore(
         raise click.UsageError(
             "--from-data-dir cannot be combined with a snapshot: specify only one source to restore from"
         )
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
         left = without_hosts(run.spec, without)
         earlier = unfinished_restore(work.home)
         if earlier is None or earlier.without != without:
             gone = [host for host in run.spec.hosts if host.name in without]
-            work.finish(run, require_dead(run, gone, option="--without", cure=MADE_ANEW))
+            work.finish(run, require_dead(run, gone, option="--without", next_step=WITHOUT_OPTION_ADVICE))
         if survivor:
             file = _salvaged(work, run, survivor, without, dry_run=dry_run)
         else:
             wanted = snapshot or (earlier.snapshot if earlier else "")
             file = chosen_snapshot(work, wanted, s3_url, s3_endpoint, run)
-        begun = begun_restore(run, file, without=without, salvaged=survivor)
+        begun = resume_or_start_restore(run, file, without=without, salvaged=survivor)
         run = dataclasses.replace(run, spec=left)
         bundle = work.finish(run, find_release(run, release)) if release else None
         dropped = retired_names(work.home.pki)
         plan = plan_restore(left, file.name, begun.id, dropped_keys=dropped, release=bundle.digest if bundle else "")
-        if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
+        if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
             return
         work.finish(run, restore_etcd(run, file, begun, bundle))
         said = f"{work.home.kind.capitalize()} {name} was restored from {file.name}."
         if without:
             said += f" Replace the lost hosts with `provision nodes replace {name} {' '.join(without)} --dead`."
-        work.say(said, snapshot=str(file), without=list(without))
+        work.print_result(said, snapshot=str(file), without=list(without))
 
 
-def _salvaged(work: Work, run: Run, survivor: str, without: tuple[str, ...], *, dry_run: bool) -> Path:
+def _salvaged(work: CommandContext, run: Run, survivor: str, without: tuple[str, ...], *, dry_run: bool) -> Path:
     """Return a snapshot of the surviving member's data, reusing that of an unfinished run. Raises InventoryError."""
     members = run.spec.with_role(Role.ETCD)
     host = next((host for host in members if host.name == survivor and survivor not in without), None)
@@ -190,7 +190,7 @@ def restore_elsewhere(
     Uses a snapshot and the cluster state stored on this machine. Machines that Hanse created are deleted and
     re-created.
     """
-    how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with working_on(name, as_json, how) as work:
         file = chosen_snapshot(work, snapshot or moving.begun_with(work.home), s3_url, s3_endpoint)
         move = moving.planned_move(work.home, work.cluster.record, inventory, file)
@@ -200,15 +200,15 @@ def restore_elsewhere(
 
         async def leave() -> None:
             if not move.begun:
-                await moving.refuse_living(old)
+                await moving.require_old_hosts_down(old)
             await moving.leave_old_hosts(old, move, inventory)
 
         work.finish(old, leave())
-        move = work.finish(old, moving.with_ways_in(work.home, move, work.progress))
+        move = work.finish(old, moving.with_endpoints(work.home, move, work.progress))
         run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
         gone = work.finish(run, moving.restore_on_new_hosts(run, move, file))
         said = f"Cluster {name} was restored from {file.name} on {len(run.spec.hosts)} new hosts."
-        work.say(said, snapshot=str(file), deleted_nodes=list(gone))
+        work.print_result(said, snapshot=str(file), deleted_nodes=list(gone))
 
 
 @etcd.command()
@@ -217,10 +217,10 @@ def restore_elsewhere(
 @ASK_BECOME_PASS
 def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Defragment the members one at a time to free disk space. Clears NOSPACE alarms."""
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
         freed = work.finish(run, defragment_etcd(run))
-        work.say(f"Freed {freed / 1e6:.1f} MB.", freed_bytes=freed)
+        work.print_result(f"Freed {freed / 1e6:.1f} MB.", freed_bytes=freed)
 
 
 @etcd.command()
@@ -230,18 +230,18 @@ def defragment(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @ASK_BECOME_PASS
 def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
     """Make etcd writable again after a NOSPACE alarm. Compacts, defragments and clears the alarm."""
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
 
         async def planned_and_done() -> bool:
             plan = await plan_etcd_repair(run)
-            if wanted := plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
+            if wanted := should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
                 await repair_etcd(run, plan)
             return wanted
 
         if not work.finish(run, planned_and_done()):
             return
-        work.say(f"etcd of {work.home.kind} {name} is writable.")
+        work.print_result(f"etcd of {work.home.kind} {name} is writable.")
 
 
 @etcd.command()
@@ -252,15 +252,15 @@ def repair(name: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass
 @ASK_BECOME_PASS
 def replace(name: str, host: str, dry_run: bool, digest: str, as_json: bool, ask_become_pass: bool) -> None:
     """Replace a member whose data is corrupt. The new member copies its data from the others."""
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
 
         async def planned_and_done() -> bool:
             plan, quorum = await plan_member_replacement(run, host)
-            if wanted := plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
+            if wanted := should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
                 await replace_member(run, work.cluster.record, plan, quorum, host)
             return wanted
 
         if not work.finish(run, planned_and_done()):
             return
-        work.say(f"The etcd member on {host} is in sync with the other members.", host=host)
+        work.print_result(f"The etcd member on {host} is in sync with the other members.", host=host)

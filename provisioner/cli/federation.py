@@ -24,7 +24,7 @@ from provisioner.cli.frame import (
     PURGE,
     SKIP,
     YES,
-    HowToReach,
+    ConnectionOptions,
     home_of,
     print_json,
     reported,
@@ -112,7 +112,7 @@ def init(
     """Install a federation's control plane on hosts, or reconcile it with its inventory. Safe to run repeatedly."""
     addresses = tuple(word.strip() for word in hosts.split(",") if word.strip())
     served, keys = _zone({key: said for key, said in given.items() if key.startswith("dns_") and key != "dns_name"})
-    how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     with reported(as_json) as progress:
         home, file = resolve_home(name, inventory, progress)
         options = ClusterOptions(
@@ -174,7 +174,7 @@ def _zone(given: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path
 @JSON
 def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Show machines, etcd members, apiservers and certificates. Read-only."""
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
         lifecycle.show_status(work)
 
 
@@ -184,7 +184,7 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @ASK_BECOME_PASS
 def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
     """Stop the services on the hosts. Their data is kept, and `init` starts them again."""
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = work.run()
         stopped = work.finish(run, stop_services(run))
         work.progress.end()
@@ -203,7 +203,7 @@ def stop(name: str, as_json: bool, ask_become_pass: bool) -> None:
 @YES
 def destroy(name: str, as_json: bool, ask_become_pass: bool, forget_unreachable: bool, purge: bool, sure: bool) -> None:
     """Uninstall a federation from its hosts and delete the resources that were created for it."""
-    how = HowToReach.asking(ask_become_pass)
+    how = ConnectionOptions.asking(ask_become_pass)
     with reported(as_json) as progress:
         lifecycle.destroy(
             home_of(name),

@@ -146,7 +146,7 @@ def read_cluster(home: ClusterHome) -> DescribedCluster:
 
 
 @dataclass(frozen=True, slots=True)
-class HowToReach:
+class ConnectionOptions:
     """Command-line options for connecting to hosts and checking them."""
 
     accept_new_host_keys: bool = False
@@ -165,7 +165,7 @@ def new_run(
     home: ClusterHome,
     cluster: DescribedCluster,
     progress: Progress,
-    how: HowToReach,
+    how: ConnectionOptions,
     zone_keys: Mapping[str, bytes] | None = None,
 ) -> Run:
     """Create a run. Raises InventoryError if a skipped check does not exist."""
@@ -243,13 +243,13 @@ def reported(as_json: bool) -> Iterator[Progress]:
 
 
 @dataclass(slots=True)
-class Work:
+class CommandContext:
     """The context of one command on an existing cluster."""
 
     home: ClusterHome
     cluster: DescribedCluster
     progress: Progress
-    how: HowToReach
+    how: ConnectionOptions
     as_json: bool
 
     def run(self, cluster: DescribedCluster | None = None) -> Run:
@@ -260,7 +260,7 @@ class Work:
         """Run the action and return its result. Closes the run's connections, even on failure."""
         return run_to_end(connected(run, action))
 
-    def say(self, text: str, **facts: Any) -> None:
+    def print_result(self, text: str, **facts: Any) -> None:
         """Print the final result: a sentence, or a JSON `done` event that names the cluster."""
         self.progress.end()
         if self.as_json:
@@ -270,7 +270,7 @@ class Work:
 
 
 @contextlib.contextmanager
-def working_on(name: str, as_json: bool, how: HowToReach, *, changes: bool = True) -> Iterator[Work]:
+def working_on(name: str, as_json: bool, how: ConnectionOptions, *, changes: bool = True) -> Iterator[CommandContext]:
     """
     Set up a command on an existing cluster: convert errors to messages and exit codes, require the cluster record, and
     take the lock.
@@ -285,7 +285,7 @@ def working_on(name: str, as_json: bool, how: HowToReach, *, changes: bool = Tru
         home = home_of(name)
         require_record(home)  # otherwise the lock would create a directory for a nonexistent cluster
         with home.lock() if changes else contextlib.nullcontext():
-            yield Work(home, read_cluster(home), progress, how, as_json)
+            yield CommandContext(home, read_cluster(home), progress, how, as_json)
 
 
 @contextlib.contextmanager

@@ -4,7 +4,7 @@ import dataclasses
 
 import click
 
-from provisioner.cli.frame import JSON, HowToReach, working_on
+from provisioner.cli.frame import JSON, ConnectionOptions, working_on
 from provisioner.errors import InventoryError
 from provisioner.phases.connect import connect_hosts
 from provisioner.run import Run
@@ -22,7 +22,7 @@ def accept_key(name: str, host: str, fingerprint: str, as_json: bool) -> None:
     Without --fingerprint, prints both fingerprints and changes nothing. To get the fingerprint, run this on the host's
     console: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub
     """
-    with working_on(name, as_json, HowToReach()) as work:
+    with working_on(name, as_json, ConnectionOptions()) as work:
         run, pins = work.run(), work.home.known_hosts
         run = dataclasses.replace(run, access=dataclasses.replace(run.access, accepted_fingerprint=fingerprint))
         before = pins.read_bytes() if pins.exists() else b""
@@ -31,7 +31,7 @@ def accept_key(name: str, host: str, fingerprint: str, as_json: bool) -> None:
         said = (
             f"Pinned the host key of {host}." if changed else f"The host key of {host} already matches the pinned key."
         )
-        work.say(said, cluster=name, host=host, pinned=changed)
+        work.print_result(said, cluster=name, host=host, pinned=changed)
 
 
 async def _log_in(run: Run, name: str) -> None:

@@ -12,10 +12,10 @@ from provisioner.actions import user_kubeconfigs
 from provisioner.actions.cluster.apply import apply_cluster, plan_cluster
 from provisioner.actions.cluster.cloud import (
     TRYING_FALLBACK,
+    ensure_endpoints,
     expected_cost,
     planned_network,
     with_fallback_placement,
-    with_ways_in,
 )
 from provisioner.actions.cluster.destroy import destroy_cluster
 from provisioner.actions.cluster.machines import kill_machine, start_machine
@@ -24,8 +24,8 @@ from provisioner.actions.nodes.joining import end_joining
 from provisioner.actions.status.read import read_status
 from provisioner.actions.status.text import status_lines
 from provisioner.cli.frame import (
-    HowToReach,
-    Work,
+    CommandContext,
+    ConnectionOptions,
     connected,
     new_run,
     print_json,
@@ -47,7 +47,7 @@ from provisioner.state import ClusterHome
 
 
 def show_plan(
-    home: ClusterHome, options: ClusterOptions, progress: Progress, how: HowToReach, *, as_json: bool
+    home: ClusterHome, options: ClusterOptions, progress: Progress, how: ConnectionOptions, *, as_json: bool
 ) -> None:
     described = describe_options(home, options)
     _check_inventory(described.spec, progress, how)
@@ -72,7 +72,7 @@ def show_plan(
 
 
 def reconcile(
-    home: ClusterHome, options: ClusterOptions, progress: Progress, how: HowToReach, *, merge: bool = False
+    home: ClusterHome, options: ClusterOptions, progress: Progress, how: ConnectionOptions, *, merge: bool = False
 ) -> tuple[ClusterSpec, Sequence[Change]]:
     """Apply the needed changes and return the spec and the changes. With `merge`, also update the user's kubeconfig."""
     home.remove_remains()
@@ -84,7 +84,7 @@ def reconcile(
     with home.lock():
         while True:
             try:
-                described = run_to_end(with_ways_in(home, described, progress))
+                described = run_to_end(ensure_endpoints(home, described, progress))
                 run = new_run(home, described, progress, how, zone_keys)
                 run = dataclasses.replace(run, operator_files=operator_files)
                 changes = run_to_end(connected(run, apply_cluster(run, described.record)))
@@ -113,7 +113,7 @@ def _created_nothing(home: ClusterHome) -> bool:
     return record is None or (record.cloud is not None and not Journal(home.journal).entries())
 
 
-def _check_inventory(spec: ClusterSpec, progress: Progress, how: HowToReach) -> None:
+def _check_inventory(spec: ClusterSpec, progress: Progress, how: ConnectionOptions) -> None:
     """Print inventory warnings. Raise InventoryError for problems that would fail on every host."""
     found = run_offline_checks(spec, how.skipped)
     for warning in warnings_of(found):
@@ -147,7 +147,7 @@ def _operator_files(spec: ClusterSpec, options: ClusterOptions, progress: Progre
         return None
 
 
-def show_status(work: Work) -> None:
+def show_status(work: CommandContext) -> None:
     found = run_to_end(read_status(work.run()))
     if work.as_json:
         print_json(found.to_json())
@@ -161,7 +161,7 @@ def show_status(work: Work) -> None:
 def destroy(
     home: ClusterHome,
     progress: Progress,
-    how: HowToReach,
+    how: ConnectionOptions,
     *,
     as_json: bool,
     forget_unreachable: bool,
@@ -234,12 +234,12 @@ def _require_name(home: ClusterHome, spec: ClusterSpec, *, purge: bool) -> None:
 
 
 def kill(name: str, machine: str) -> None:
-    with working_on(name, False, HowToReach(), changes=False) as work:
+    with working_on(name, False, ConnectionOptions(), changes=False) as work:
         ran = kill_machine(work.home, work.cluster.record, work.cluster.spec, machine)
         click.echo(f"{machine} is powered off." if ran else f"{machine} was not running.")
 
 
 def start(name: str, machine: str) -> None:
-    with working_on(name, False, HowToReach()) as work:
+    with working_on(name, False, ConnectionOptions()) as work:
         started = start_machine(work.home, work.cluster.record, work.cluster.spec, machine)
         click.echo(f"{machine} is starting." if started else f"{machine} is already running.")

@@ -30,13 +30,13 @@ from provisioner.cli.frame import (
     ASK_BECOME_PASS,
     JSON,
     SKIP,
-    HowToReach,
-    Work,
+    CommandContext,
+    ConnectionOptions,
     sudo_password,
     working_on,
 )
 from provisioner.cli.host_keys import accept_key
-from provisioner.cli.plans import DRY_RUN_PLAN, plan_is_wanted
+from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
 from provisioner.operations.node_volumes import claims_to_delete
 from provisioner.phases.require_dead import require_dead
@@ -97,7 +97,7 @@ def add(
     skipped: tuple[str, ...],
 ) -> None:
     """Add workers or masters. Adding masters reconfigures every host; adding workers changes no other host."""
-    how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     command_line = _command_line(
         "add", name, *(("--control-plane",) if control_plane else ()), count=count, inventory=inventory
     )
@@ -112,7 +112,7 @@ def add(
             names = _add_new(work, *grows, command_line, wanted)
         if names:
             many = f"{len(names)} more {'master' if control_plane else 'node'}{'s' if len(names) > 1 else ''}"
-            work.say(f"Cluster {name} has {many}: {', '.join(names)}.", cluster=name, added=names)
+            work.print_result(f"Cluster {name} has {many}: {', '.join(names)}.", cluster=name, added=names)
 
 
 @nodes.command()
@@ -140,7 +140,7 @@ def remove(
 
     Masters are removed two at a time, and leave etcd first.
     """
-    how = HowToReach(False, sudo_password(ask_become_pass))
+    how = ConnectionOptions(False, sudo_password(ask_become_pass))
     command_line = _command_line("remove", name, *hosts)
     with working_on(name, as_json, how) as work:
         home, (spec, record) = work.home, work.cluster
@@ -168,10 +168,10 @@ def remove(
                 work.finish(run, require_dead(run, going))
             data = claims_to_delete(home.path / "admin.conf", names, wanted=delete_volumes)
             plan = plan_removal(spec, going, dead=dead, data=work.finish(run, data))
-            if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
+            if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
                 return
             work.finish(run, remove_nodes(run, going, left, plan, drain_timeout=drain_timeout))
-        work.say(f"Removed {', '.join(names)} from cluster {name}.", cluster=name, removed=names)
+        work.print_result(f"Removed {', '.join(names)} from cluster {name}.", cluster=name, removed=names)
 
 
 @nodes.command()
@@ -201,7 +201,7 @@ def replace(
     skipped: tuple[str, ...],
 ) -> None:
     """Replace running or dead hosts with new ones. Works for any master."""
-    how = HowToReach(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
+    how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
     command_line = _command_line("replace", name, *hosts, inventory=inventory)
     with working_on(name, as_json, how) as work:
         home, spec = work.home, work.cluster.spec
@@ -222,7 +222,7 @@ def replace(
             return
         pairs = ", ".join(f"{old} with {new}" for new, old in zip(pending.coming, pending.going, strict=True))
         added, removed = list(pending.coming), list(pending.going)
-        work.say(f"Replaced {pairs} in cluster {name}.", cluster=name, added=added, removed=removed)
+        work.print_result(f"Replaced {pairs} in cluster {name}.", cluster=name, added=added, removed=removed)
 
 
 def _command_line(
@@ -235,11 +235,11 @@ def _command_line(
 
 
 def _approval(digest: str, *, dry_run: bool, as_json: bool) -> Approval:
-    return functools.partial(plan_is_wanted, digest=digest, dry_run=dry_run, as_json=as_json)
+    return functools.partial(should_execute_plan, digest=digest, dry_run=dry_run, as_json=as_json)
 
 
 def _execute_change(
-    work: Work,
+    work: CommandContext,
     change: ControlPlaneChange,
     pending: PendingChange,
     wanted: Approval,
@@ -284,7 +284,7 @@ def _already_approved(_: ActionPlan) -> bool:
 
 
 def _add_new(
-    work: Work,
+    work: CommandContext,
     cluster: DescribedCluster,
     new: Sequence[HostSpec],
     command_line: list[str],
@@ -303,13 +303,13 @@ def _add_new(
     return [host.name for host in new] if done else []
 
 
-def _resume_adding_masters(work: Work, pending: PendingChange, wanted: Approval) -> list[str]:
+def _resume_adding_masters(work: CommandContext, pending: PendingChange, wanted: Approval) -> list[str]:
     change = resumed_change(work.home, work.cluster.spec, "nodes add", pending, dead=False)
     return list(pending.coming) if _execute_change(work, change, pending, wanted, resumed=True) else []
 
 
 def _add_workers(
-    work: Work,
+    work: CommandContext,
     cluster: DescribedCluster,
     coming: Sequence[HostSpec],
     command_line: Sequence[str],

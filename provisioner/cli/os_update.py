@@ -4,8 +4,8 @@ import click
 
 from provisioner.actions.os_update.apply import find_lacking, update_os
 from provisioner.actions.os_update.plan import plan_os_update
-from provisioner.cli.frame import ASK_BECOME_PASS, JSON, HowToReach, working_on
-from provisioner.cli.plans import DRY_RUN_PLAN, plan_is_wanted
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
+from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
 from provisioner.run import Run
 
@@ -41,14 +41,14 @@ def os_update(
     ask_become_pass: bool,
 ) -> None:
     """Update the OS packages on every host. Updates masters one at a time, then workers in batches."""
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = work.run()
         done = work.finish(run, _update(run, reboot, batch, drain_timeout, digest, dry_run=dry_run, as_json=as_json))
         if done is None:
             return
         changed = sorted({action.host for action in done if action.host})
         text = f"Cluster {name}: the packages of {', '.join(changed)} are up to date."
-        work.say(
+        work.print_result(
             text if changed else "Nothing to do: every host has the newest packages.", cluster=name, changed=changed
         )
 
@@ -59,6 +59,6 @@ async def _update(
     with run.progress.phase("Inspect the current state"):
         found = await find_lacking(run, dry=dry_run)
     plan = plan_os_update(run.spec, found, reboot=reboot, batch_percent=batch)
-    if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
+    if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
         return None
     return await update_os(run, found, boot=reboot, batch_percent=batch, drain_timeout=drain_timeout)

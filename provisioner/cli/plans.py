@@ -25,7 +25,7 @@ def DRY_RUN_PLAN(command: CommandT) -> CommandT:  # noqa: N802 - named like the 
     return DRY_RUN(given(command))
 
 
-def plan_is_wanted(plan: ActionPlan, digest: str, *, dry_run: bool, as_json: bool) -> bool:
+def should_execute_plan(plan: ActionPlan, digest: str, *, dry_run: bool, as_json: bool) -> bool:
     """
     Return whether to execute the plan. A dry run prints it instead. Raises InventoryError if `digest` does not match.
     """

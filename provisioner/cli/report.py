@@ -5,7 +5,7 @@ from pathlib import Path
 import click
 
 from cluster.process.atomic_file import write_atomically
-from provisioner.cli.frame import JSON, HowToReach, working_on
+from provisioner.cli.frame import JSON, ConnectionOptions, working_on
 from provisioner.errors import ProvisionError
 from provisioner.execution.ledger import read_entries
 from provisioner.report.page import render
@@ -21,7 +21,7 @@ from provisioner.report.runs import runs_in
 @JSON
 def report(name: str, output: Path | None, count: int, as_json: bool) -> None:
     """Write an HTML report of recent runs, per host. Redacts secrets and contacts no host."""
-    with working_on(name, as_json, HowToReach(), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions(), changes=False) as work:
         target = output or Path(f"{name}-report.html")
         runs = runs_in(read_entries(work.home.ledger))[-count:]
         try:
@@ -30,4 +30,4 @@ def report(name: str, output: Path | None, count: int, as_json: bool) -> None:
             raise ProvisionError(
                 f"cannot write {target}", why=str(error), next_step="Specify another path with --output."
             ) from error
-        work.say(f"{len(runs)} runs of {name}: {target}", cluster=name, file=str(target), runs=len(runs))
+        work.print_result(f"{len(runs)} runs of {name}: {target}", cluster=name, file=str(target), runs=len(runs))

@@ -8,7 +8,7 @@ import click
 from provisioner.cli.frame import JSON, print_json, reported, run_to_end
 from provisioner.errors import InventoryError
 from provisioner.runbooks import library
-from provisioner.runbooks.carry_out import carry_out
+from provisioner.runbooks.execute import execute_runbook
 
 
 @click.group()
@@ -49,7 +49,7 @@ def run(name: str, settings: tuple[str, ...], as_json: bool) -> None:
     with reported(as_json) as progress:
         page = library.runbook(name)
         variables = dict(_variable(setting) for setting in settings)
-        run_to_end(carry_out(page, variables, progress, programs=_own_folder()))
+        run_to_end(execute_runbook(page, variables, progress, programs=_own_folder()))
         progress.end()
         if as_json:
             print_json({"event": "done", "runbook": name})

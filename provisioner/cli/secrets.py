@@ -3,8 +3,8 @@
 import click
 
 from provisioner.actions.secrets.rotate_key import plan_for, read_key_usage, rotate_key as apply_rotation
-from provisioner.cli.frame import ASK_BECOME_PASS, JSON, HowToReach, working_on
-from provisioner.cli.plans import DRY_RUN_PLAN, plan_is_wanted
+from provisioner.cli.frame import ASK_BECOME_PASS, JSON, ConnectionOptions, working_on
+from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.operations.secret_key_usage import KeyUsage
 from provisioner.phases.connect import connect_hosts
 from provisioner.phases.encryption_keys import read_keys
@@ -28,13 +28,13 @@ def status(name: str, as_json: bool, ask_become_pass: bool) -> None:
 
     Exits with 1 if any Secret is encrypted with a key other than the first.
     """
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=False) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=False) as work:
         run = work.run()
         keys = [key.name for key in read_keys(work.home.pki)]
         found = work.finish(run, _count_secrets(run, keys[0]))
         counted = [f"{key}: {count} Secrets" for key, count in sorted(found.counts.items())]
         said = "\n".join([f"Keys: {', '.join(keys)}; the first one encrypts new data.", *counted])
-        work.say(said, cluster=name, keys=keys, sealed=dict(found.counts))
+        work.print_result(said, cluster=name, keys=keys, sealed=dict(found.counts))
         if found.under_others(keys[0]):
             raise click.exceptions.Exit(1)
 
@@ -56,16 +56,18 @@ def rotate_key(name: str, rollback: bool, dry_run: bool, digest: str, as_json: b
 
     If interrupted, run the same command to resume. Older snapshots need the old key, so it is kept on this machine.
     """
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = work.run()
         target = work.finish(run, _rotate(run, digest, back=rollback, dry_run=dry_run, as_json=as_json))
         if target:
-            work.say(f"Every Secret is encrypted with {target}; no other key is in use.", cluster=name, key=target)
+            work.print_result(
+                f"Every Secret is encrypted with {target}; no other key is in use.", cluster=name, key=target
+            )
 
 
 async def _rotate(run: Run, digest: str, *, back: bool, dry_run: bool, as_json: bool) -> str:
     plan, target = await plan_for(run, back=back)
-    if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
+    if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
         return ""
     await apply_rotation(run, plan, target)
     return target

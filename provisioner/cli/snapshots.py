@@ -17,8 +17,8 @@ from provisioner.cli.frame import (
     CLUSTER,
     FEDERATION,
     JSON,
-    HowToReach,
-    Work,
+    CommandContext,
+    ConnectionOptions,
     current_kind,
     print_json,
     working_on,
@@ -62,7 +62,7 @@ KEEP = click.option(
 def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     """Back up etcd to a verified, encrypted snapshot. It is stored on this machine, and in S3 if a bucket is given."""
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
         taken = work.finish(run, take_snapshot(run, keep=keep))
         if bucket is not None:
@@ -70,7 +70,7 @@ def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool,
             for old in bucket.prune(name, keep):
                 work.progress.line(f"deleted {old} from {bucket}")
         said = f"Snapshot of revision {taken.revision}: {taken.path}"
-        work.say(said, snapshot=str(taken.path), revision=taken.revision)
+        work.print_result(said, snapshot=str(taken.path), revision=taken.revision)
 
 
 @click.command()
@@ -85,7 +85,7 @@ def snapshot(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool,
 def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: bool, ask_become_pass: bool) -> None:
     """List the snapshots on this machine, on the hosts and in S3, oldest first."""
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass), changes=verify) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass), changes=verify) as work:
         run = with_etcd(work.run())
         if not verify:
             for one in work.finish(run, list_snapshots(run, bucket)):
@@ -101,7 +101,7 @@ def snapshots(name: str, verify: bool, s3_url: str, s3_endpoint: str, as_json: b
             verified = work.finish(run, verify_snapshots(run, found))
         bad = [one for one in verified if one.wrong]
         told = [{"snapshot": one.name, "wrong": one.wrong} for one in verified]
-        work.say(f"{len(verified) - len(bad)} of {len(verified)} snapshots are valid.", snapshots=told)
+        work.print_result(f"{len(verified) - len(bad)} of {len(verified)} snapshots are valid.", snapshots=told)
         if bad:
             raise click.exceptions.Exit(1)
 
@@ -121,14 +121,14 @@ def collect(name: str, keep: int, s3_url: str, s3_endpoint: str, as_json: bool, 
     timer.
     """
     bucket = bucket_at(s3_url, s3_endpoint, current_kind())
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = with_etcd(work.run())
         done = work.finish(run, collect_snapshots(run, keep=keep, bucket=bucket))
         said = f"Collected {len(done.fetched)} snapshots" + (
             f", uploaded {len(done.stored)} to {bucket}." if bucket else "."
         )
         names = [one.name for one in done.fetched]
-        work.say(said, fetched=names, stored=list(done.stored), wrong=dict(done.wrong))
+        work.print_result(said, fetched=names, stored=list(done.stored), wrong=dict(done.wrong))
         if done.wrong:
             raise click.exceptions.Exit(1)
 
@@ -155,7 +155,7 @@ def bucket_at(url: str, endpoint: str, kind: str = CLUSTER) -> S3Folder | None:
     return S3Folder(url, endpoint=endpoint) if url else None
 
 
-def chosen_snapshot(work: Work, wanted: str, s3_url: str, s3_endpoint: str, run: Run | None = None) -> Path:
+def chosen_snapshot(work: CommandContext, wanted: str, s3_url: str, s3_endpoint: str, run: Run | None = None) -> Path:
     """
     Return the local path of the requested snapshot, downloading it if necessary.
 

@@ -20,14 +20,14 @@ from provisioner.bundle.files import export_bundle, forget_imported, import_bund
 from provisioner.cli.frame import (
     ASK_BECOME_PASS,
     JSON,
-    HowToReach,
+    ConnectionOptions,
     home_of,
     print_json,
     reported,
     run_to_end,
     working_on,
 )
-from provisioner.cli.plans import DRY_RUN_PLAN, plan_is_wanted
+from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
 from provisioner.phases.gather_facts import find_releases, releases_everywhere
 from provisioner.releases import earlier_release, find_bundle, read_kept
@@ -82,7 +82,7 @@ def upgrade(
     """
     if sum(map(bool, (release, file, back))) > 1:
         raise click.UsageError("--to, --from and --back are mutually exclusive")
-    with working_on(name, as_json, HowToReach.asking(ask_become_pass)) as work:
+    with working_on(name, as_json, ConnectionOptions.asking(ask_become_pass)) as work:
         run = work.run()
         kept, temporary = read_kept(work.home), False
         if back:
@@ -101,10 +101,10 @@ def upgrade(
         if plan is None:
             return
         if any(action.id == "pause" for action in plan):
-            work.say(_describe_state(run), release=bundle.digest, paused_after=pause_after)
+            work.print_result(_describe_state(run), release=bundle.digest, paused_after=pause_after)
             return
         said = f"{work.home.kind.capitalize()} {name} runs release {bundle.digest}."
-        work.say(said if len(plan) else f"Nothing to do: {said}", release=bundle.digest)
+        work.print_result(said if len(plan) else f"Nothing to do: {said}", release=bundle.digest)
 
 
 @contextlib.contextmanager
@@ -141,7 +141,7 @@ async def _upgrade(
             bundle = await asyncio.to_thread(ensure_bundle, run.home.cache, run.progress.line)
     check_versions(run, bundle)
     plan = planned_upgrade(run, bundle, way) if needs_upgrade(run, bundle) else ActionPlan("upgrade", run.spec.name)
-    if not plan_is_wanted(plan, digest, dry_run=dry_run, as_json=as_json):
+    if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
         return bundle, None
     return bundle, await apply_upgrade(run, bundle, way) if len(plan) else plan
 

@@ -84,7 +84,7 @@ def failures_in(error: ProvisionError) -> list[ProvisionError]:
     return list(error.failures) if isinstance(error, SeveralHostsError) else [error]
 
 
-async def despite_losses(do: Callable[[], Awaitable[None]], done: Callable[[], Awaitable[bool]]) -> None:
+async def retry_on_connection_loss(do: Callable[[], Awaitable[None]], done: Callable[[], Awaitable[bool]]) -> None:
     """
     Run `do`, and retry it if a connection was lost and `done` reports that it did not complete.
 

@@ -36,7 +36,7 @@ class LocalNetwork:
         """Create or complete the network. Raises ProvisionError if its subnet is already in use."""
         if not self.exists():
             require_unused(self._subnet)
-        journal.will_make("bridge", self.bridge)
+        journal.record_creation("bridge", self.bridge)
         if not self.exists():
             run_program(["ip", "link", "add", "name", self.bridge, "type", "bridge", "forward_delay", "0"])
         run_program(["ip", "addr", "replace", f"{self.gateway}/{self._subnet.prefixlen}", "dev", self.bridge])
@@ -45,9 +45,9 @@ class LocalNetwork:
             run_program(["ip", "addr", "replace", f"{self._ipv6_subnet[1]}/64", "dev", self.bridge, "nodad"])
         run_program(["ip", "link", "set", self.bridge, "up"])
         if _FORWARDING.read_text().strip() != "1":
-            journal.will_make("sysctl", str(_FORWARDING), before=_FORWARDING.read_text().strip())
+            journal.record_creation("sysctl", str(_FORWARDING), before=_FORWARDING.read_text().strip())
             _FORWARDING.write_text("1")
-        journal.will_make("nft_table", self._table)
+        journal.record_creation("nft_table", self._table)
         # Adding the table before deleting it lets one transaction replace it, whether or not it existed.
         run_program(["nft", "-f", "-"], stdin=self._ruleset())
 

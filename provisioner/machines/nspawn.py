@@ -122,7 +122,7 @@ class NspawnMachines:
         states = await asyncio.to_thread(self.observe, hosts)
         todo = [host for host in hosts if states[host.name] is not MachineState.RUNNING]
         for host in todo:
-            self._journal.will_make("machine", host.name)
+            self._journal.record_creation("machine", host.name)
         self._pin(await asyncio.gather(*(asyncio.to_thread(self._make, host, base) for host in todo)))
         # Pinned before it runs: a run killed in between would leave a machine whose key nobody knows.
         await asyncio.gather(*(asyncio.to_thread(self._start, host.name) for host in todo))
@@ -237,7 +237,7 @@ class NspawnMachines:
             report(f"{host.name}: remove the machine")
             await asyncio.to_thread(self._remove_machine, host.name)
             self._unpin(host)
-            self._journal.has_removed("machine", host.name)
+            self._journal.record_removal("machine", host.name)
 
     async def destroy(self, report: Report) -> None:
         await asyncio.to_thread(self._destroy, report)
@@ -254,10 +254,10 @@ class NspawnMachines:
                 local_network.remove_link(made.name)
             elif made.kind == "sysctl":
                 continue  # last, when it is known whether another cluster needs it
-            self._journal.has_removed(made.kind, made.name)
+            self._journal.record_removal(made.kind, made.name)
         for made in self._journal.entries():
             local_network.restore_sysctl(made.name, made.before)
-            self._journal.has_removed(made.kind, made.name)
+            self._journal.record_removal(made.kind, made.name)
 
     def _remove_machine(self, host: str) -> None:
         folder = self._folder(host)

@@ -49,7 +49,7 @@ def is_skipped(pod: Object) -> bool:
     return any(owner.get("kind") == "DaemonSet" and owner.get("controller") for owner in owners)
 
 
-async def give_up_pods(client: ApiClient, node: str) -> None:
+async def force_delete_pods(client: ApiClient, node: str) -> None:
     """Force-delete the Pods of a dead host, because no kubelet can terminate them and Services still route to them."""
     for pod in (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]:
         namespace, name = key_of(pod)
@@ -58,7 +58,7 @@ async def give_up_pods(client: ApiClient, node: str) -> None:
             await client.delete(resources.PODS, name, namespace=namespace, options=options)
 
 
-async def counts_on(client: ApiClient, node: str) -> bool:
+async def has_active_pods(client: ApiClient, node: str) -> bool:
     """Return whether a Pod on the Node is still serving or blocks its replacement."""
     pods = (await client.list(resources.PODS, field_selector=f"spec.nodeName={node}"))["items"]
     # A DaemonSet re-creates its Pod, which never becomes ready on a dead host.

@@ -125,7 +125,7 @@ class SnapshotFacts(NamedTuple):
 async def save_snapshot(transport: Transport, path: str, *, endpoint: str = OWN_MEMBER) -> SnapshotFacts:
     """Save and verify a snapshot of the host's own member. Raises ProvisionError."""
     folder = path.rpartition("/")[0]
-    await must(transport, ["install", "-d", "-m", "0700", folder], "create the snapshot directory")
+    await run_checked(transport, ["install", "-d", "-m", "0700", folder], "create the snapshot directory")
     result = await transport.run(EtcdPrograms(endpoint=endpoint).save(path))
     if result.exit_code != 0:
         raise _failed(transport, "take a snapshot", result)
@@ -161,7 +161,7 @@ async def snapshot_facts(transport: Transport, path: str) -> SnapshotFacts:
     if result.exit_code != 0:
         raise _failed(transport, "read the snapshot", result)
     # etcdutl reports the database size, which excludes the digest at the end of the file.
-    size = int(await must(transport, ["stat", "--format=%s", path], "read the snapshot's size"))
+    size = int(await run_checked(transport, ["stat", "--format=%s", path], "read the snapshot's size"))
     return SnapshotFacts(*checked(result.stdout), size)
 
 
@@ -194,12 +194,12 @@ async def has_data(transport: Transport) -> bool:
 async def set_for_next_start(transport: Transport, setting: str) -> None:
     """Set an environment variable for etcd's next start only; the unit deletes it afterwards. Raises ProvisionError."""
     script = 'printf "%s\\n" "$2" > "$1"'
-    await must(
+    await run_checked(
         transport, ["sh", "-c", script, "sh", _NEXT_START, setting], "create the environment file for etcd's next start"
     )
 
 
-async def must(transport: Transport, argv: Sequence[str], what: str, *, once: bool = False) -> str:
+async def run_checked(transport: Transport, argv: Sequence[str], what: str, *, once: bool = False) -> str:
     """Run a command and return its output. `once` is as in `Transport.run`. Raises ProvisionError if it fails."""
     result = await transport.run(argv, once=once)
     if result.exit_code != 0:

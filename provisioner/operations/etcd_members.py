@@ -132,7 +132,7 @@ async def _leader(transport: Transport) -> str:
     return f"{told['Status'].get('leader') or 0:x}"
 
 
-async def spoken_version(transport: Transport) -> str:
+async def cluster_version(transport: Transport) -> str:
     """Return the cluster version (the lowest member version), e.g. 3.5.0, or "" if this member does not respond."""
     result = await transport.run(["python3", "-I", "-", str(settings.ETCD_PKI_DIR), OWN_MEMBER], stdin=_VERSION)
     return result.stdout.strip() if result.exit_code == 0 else ""

@@ -10,7 +10,7 @@ from cluster.machinery.status_errors import Conflict, NotFound
 from inventory.model import ClusterSpec
 from inventory.topology import CONTROL_PLANE_TAINT, changed_masters
 from provisioner.execution.actions import Action, Difference
-from provisioner.execution.carry_out import Step
+from provisioner.execution.execute import Step
 
 FREE, RESERVE = "free", "reserve"
 """Suffixes of the action IDs that remove and add the taint, e.g. `ops-1/free`."""

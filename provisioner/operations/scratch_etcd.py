@@ -24,8 +24,8 @@ async def scratch_etcd(
     """
     await stop_units(transport, (UNIT,))
     try:
-        await etcd.must(transport, ["chown", "-R", "hanse-etcd:", folder], "change the owner of the data")
-        await etcd.must(transport, _start_command(folder, quota_bytes, flags), "open the data", once=True)
+        await etcd.run_checked(transport, ["chown", "-R", "hanse-etcd:", folder], "change the owner of the data")
+        await etcd.run_checked(transport, _start_command(folder, quota_bytes, flags), "open the data", once=True)
         yield ENDPOINT
     finally:
         await stop_units(transport, (UNIT,))

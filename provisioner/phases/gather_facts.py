@@ -7,7 +7,7 @@ from provisioner.bundle.versions import ReleaseVersions
 from provisioner.execution.fan_out import for_each
 from provisioner.facts.host_facts import HostFacts, read_facts
 from provisioner.phases.connect import connect_hosts
-from provisioner.phases.served_certificates import remember_shown
+from provisioner.phases.served_certificates import record_served_certificates
 from provisioner.run import Run
 
 
@@ -20,7 +20,7 @@ async def gather_facts(run: Run, hosts: Sequence[HostSpec]) -> None:
     found = await for_each(hosts, read)
     run.facts.update(found)
     for name, facts in found.items():
-        remember_shown(run.home.pki, name, facts.certificates)
+        record_served_certificates(run.home.pki, name, facts.certificates)
 
 
 async def find_releases(run: Run) -> None:

@@ -14,7 +14,7 @@ from cluster import settings
 from inventory.model import HostSpec
 from provisioner.bundle.build import Bundle
 from provisioner.errors import HostUnfitError, ProvisionError
-from provisioner.execution.fan_out import despite_losses, for_each
+from provisioner.execution.fan_out import for_each, retry_on_connection_loss
 from provisioner.machines.programs import run_program
 from provisioner.run import Run
 from provisioner.transports.base import Transport
@@ -63,7 +63,7 @@ async def push_bundle(run: Run, bundle: Bundle, hosts: Sequence[HostSpec]) -> No
         if await has_it():
             return
         require_archive(bundle)
-        await despite_losses(lambda: send_bundle(run.transport(host), bundle), has_it)
+        await retry_on_connection_loss(lambda: send_bundle(run.transport(host), bundle), has_it)
         run.progress.line(f"has release {bundle.digest} ({bundle.size / 1e6:.0f} MB)", host.name)
 
     await for_each(hosts, one)

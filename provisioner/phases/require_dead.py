@@ -17,14 +17,14 @@ from provisioner.transports.ssh import connect
 DEAD_OPTION_ADVICE = (
     "Without it, Pods are evicted first. If a host is too unhealthy for that, power it off and run this again."
 )
-MADE_ANEW = (
+WITHOUT_OPTION_ADVICE = (
     "Members on reachable hosts are re-created by the restore. To exclude a host anyway, power it off and "
     "run this again."
 )
 
 
 async def require_dead(
-    run: Run, hosts: Sequence[HostSpec], *, option: str = "--dead", cure: str = DEAD_OPTION_ADVICE
+    run: Run, hosts: Sequence[HostSpec], *, option: str = "--dead", next_step: str = DEAD_OPTION_ADVICE
 ) -> None:
     """
     Require that none of the hosts responds.
@@ -48,7 +48,7 @@ async def require_dead(
         raise InventoryError(
             f"{' and '.join(alive)} {'is' if len(alive) == 1 else 'are'} still up, so {option} is not allowed",
             why="; ".join(said[name] for name in alive),
-            next_step=cure,
+            next_step=next_step,
         )
 
 
@@ -81,7 +81,7 @@ async def _login_response(run: Run, host: HostSpec) -> str:
     try:
         await (await connect(host, run.access)).close()
     except HostUnreachableError as error:
-        if not error.was_asked:
+        if not error.was_contacted:
             raise
         answers = isinstance(error, (AuthenticationFailedError, HostKeyError, NoLoginError))
         return f"{error.what} ({error.why})" if answers else ""

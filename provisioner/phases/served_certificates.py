@@ -14,7 +14,7 @@ from cluster.stored_formats import SHOWN_CERTIFICATES, migrate_to_current
 from provisioner.state_files import known_format, write_stored
 
 
-def remember_shown(pki: Path, host: str, told: Mapping[str, str]) -> None:
+def record_served_certificates(pki: Path, host: str, told: Mapping[str, str]) -> None:
     """
     Replace the record of a host's certificates.
 

@@ -18,7 +18,7 @@ class KeyFileError(HostUnreachableError):
     """The file that `ssh.key` names cannot be used. Remedy: name another one; no host was asked."""
 
     exit_code = 2
-    was_asked = False
+    was_contacted = False
 
 
 def require_usable(path: str, host: str = "") -> None:

@@ -115,7 +115,7 @@ def log_in(spec: HostSpec, access: SshAccess) -> Any:
             try:
                 _open(gateway, spec, access)
             except HostUnreachableError as error:
-                error.was_asked = False
+                error.was_contacted = False
                 raise
             # Else a dead host costs as long as the bastion's kernel waits for it.
             gateway.transport.channel_timeout = CONNECT_PATIENCE
@@ -190,7 +190,7 @@ def _open(connection: Any, spec: HostSpec, access: SshAccess) -> None:
             next_step="Check there that sshd has `AllowTcpForwarding yes`.",
             host=spec.name,
         )
-        failure.was_asked = False
+        failure.was_contacted = False
         raise failure from error
     except (OSError, EOFError, paramiko.SSHException) as error:
         kind = NoLoginError if _is_up(error) else HostUnreachableError

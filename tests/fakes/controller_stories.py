@@ -1,8 +1,8 @@
 """
-What happens in a namespace in some minutes, for the controllers to keep up with, and what is there in the end.
+Scenarios of a few minutes for the controllers to reconcile, and their final state.
 
-A story is told once with perfect connections, then again with controllers that are killed or see late, broken and
-repeated events: the end must be the same, and at no moment may there be one Pod too many.
+Each scenario runs once with reliable connections, and again with controllers that are killed or receive late,
+interrupted and repeated events. The final state must be the same, and there must never be an excess Pod.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ CLAIMS = resources.named("persistentvolumeclaims")
 CLAIM_TEMPLATES = resources.named("resourceclaimtemplates.resource.k8s.io")
 BUDGETS = resources.named("poddisruptionbudgets.policy")
 CONTROLLERS = "*,-node-lifecycle-controller,-taint-eviction-controller,-namespace-controller"
-"""All but those that need kubelets which beat, and a Namespace."""
+"""All controllers except those that need node heartbeats or a Namespace object."""
 
 Story = Callable[[MemoryApi], Awaitable[None]]
 
@@ -54,11 +54,11 @@ async def image(api: MemoryApi, resource: resources.Resource, name: str, version
     await api.patch(resource, "default", name, change, "strategic")
 
 
-# --- the stories -------------------------------------------------------------------------------------------------
+# --- scenarios ---
 
 
 async def rollout(api: MemoryApi) -> None:
-    """A Deployment behind a Service is rolled out, scaled in the middle, and its neighbour deleted."""
+    """Roll out a Deployment behind a Service, scale it midway, and delete another Deployment."""
     await api.create(
         resources.SERVICES, {"metadata": meta("web"), "spec": {"clusterIP": "None", "selector": {"app": "web"}}}
     )
@@ -75,7 +75,7 @@ async def rollout(api: MemoryApi) -> None:
 
 
 async def stateful(api: MemoryApi) -> None:
-    """A database grows, is updated and shrinks; what it had goes with its members."""
+    """Scale up, update and scale down a StatefulSet whose claims are deleted with their Pods."""
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     wanted = workload(
         "db", replicas=2, serviceName="db", volumeClaimTemplates=[{"metadata": {"name": "data"}, "spec": claim}]
@@ -90,7 +90,7 @@ async def stateful(api: MemoryApi) -> None:
 
 
 async def daemons(api: MemoryApi) -> None:
-    """An agent is updated on all nodes, and one is lost on the way."""
+    """Update a DaemonSet on all nodes, deleting one Pod midway."""
     await api.create(resources.DAEMON_SETS, workload("agent"))
     await asyncio.sleep(60)
     await image(api, resources.DAEMON_SETS, "agent", "v2")
@@ -101,7 +101,7 @@ async def daemons(api: MemoryApi) -> None:
 
 
 async def batch(api: MemoryApi) -> None:
-    """Jobs of all kinds: done, failing, indexed, on schedule, short-lived."""
+    """Run successful, failing, indexed, scheduled and TTL Jobs."""
     await api.create(JOBS, job("done", completions=3, parallelism=2))
     await api.create(JOBS, job("fails", backoffLimit=1))
     indexed = {"completionMode": "Indexed", "completions": 4, "parallelism": 4, "backoffLimitPerIndex": 1}
@@ -118,7 +118,7 @@ async def batch(api: MemoryApi) -> None:
 
 
 async def devices(api: MemoryApi) -> None:
-    """Pods with a GPU each, claimed for them from a template, are replaced and become fewer."""
+    """Replace and scale down Pods that each claim a GPU from a template."""
     request = {"name": "gpu", "exactly": {"deviceClassName": "gpu"}}
     await api.create(CLAIM_TEMPLATES, {"metadata": meta("gpu"), "spec": {"spec": {"devices": {"requests": [request]}}}})
     wanted = workload("train", replicas=3)
@@ -126,7 +126,7 @@ async def devices(api: MemoryApi) -> None:
     await api.create(resources.DEPLOYMENTS, wanted)
     await asyncio.sleep(60)
     await image(api, resources.DEPLOYMENTS, "train", "v2")
-    await asyncio.sleep(300)  # over bad connections, too, it has come to its end
+    await asyncio.sleep(300)  # long enough to finish with unreliable connections
     await api.patch(resources.DEPLOYMENTS, "default", "train", {"spec": {"replicas": 2}})
 
 
@@ -134,7 +134,7 @@ STORIES: Sequence[Story] = (rollout, stateful, daemons, batch, devices)
 
 
 def exit_code(pod: Object) -> int | None:
-    """What the Pods of the stories end with, by their image."""
+    """Return a scenario Pod's exit code, based on its image."""
     name = pod["spec"]["containers"][0]["image"]
     if name in ("done", "gone"):
         return 0
@@ -143,22 +143,22 @@ def exit_code(pod: Object) -> int | None:
     return 1 if name == "fails" else None
 
 
-# --- what must hold ----------------------------------------------------------------------------------------------
+# --- invariants ---
 
 
 class Surplus:
-    """Looks at every new Pod: whether its owner had its number already, or one in the same place."""
+    """Checks that no new Pod exceeds its owner's replica count or duplicates a node or index."""
 
     LATE = 10.0
-    """Seconds for which a ReplicaSet may be served by what was wanted of it before: events are late."""
+    """Seconds for which a ReplicaSet's previous replica count is tolerated, because events can be late."""
 
     def __init__(self, api: MemoryApi) -> None:
         self._api = api
         self._wanted: dict[str, list[tuple[float, int]]] = {}
         self.findings: list[str] = []
-        api.store.listeners.append(self._heard)
+        api.store.listeners.append(self._on_change)
 
-    def _heard(self, change: Change) -> None:
+    def _on_change(self, change: Change) -> None:
         now = asyncio.get_running_loop().time()
         if change.place == "replicasets.apps":
             replicas = change.entry.decode()["spec"]["replicas"]
@@ -179,7 +179,7 @@ class Surplus:
             self.findings.append(f"{len(siblings)} pods of {owner['name']}")
 
     def _most(self, uid: str, now: float) -> int:
-        """The largest number that was wanted lately."""
+        """Return the highest recent desired replica count."""
         steps = self._wanted[uid]
         return max(replicas for when, replicas in [*(s for s in steps if now - s[0] < self.LATE), steps[-1]])
 
@@ -189,13 +189,13 @@ def _place(pod: Object) -> str:
     return wanted_node(pod) or ("" if index is None else f"index {index}")
 
 
-def _steady(value: Any, names: dict[str, str]) -> Any:
-    """Without times, counters of versions, and the letters that generated names end with."""
+def _normalized(value: Any, names: dict[str, str]) -> Any:
+    """Normalize a value by removing timestamps, versions and generated name suffixes."""
     if isinstance(value, dict):
         kept = {k: v for k, v in value.items() if not any(part in k.lower() for part in _SKIPPED)}
-        return {k: _steady(v, names) for k, v in sorted(kept.items())}
+        return {k: _normalized(v, names) for k, v in sorted(kept.items())}
     if isinstance(value, list):
-        return sorted((_steady(item, names) for item in value), key=json.dumps)
+        return sorted((_normalized(item, names) for item in value), key=json.dumps)
     return names.get(value, value) if isinstance(value, str) else value
 
 
@@ -206,24 +206,24 @@ _SKIPPED = (
 
 
 def end_state(api: MemoryApi) -> list[str]:
-    """Every object, in a form that two runs share."""
+    """Return all objects in a form that is comparable between runs."""
     names = {}
     every = [(place, entry.decode()) for (place, _, _), entry in api.store.entries.items() if place != "events"]
     for _, obj in every:
         name, prefix = obj["metadata"]["name"], obj["metadata"].get("generateName")
-        names[name] = re.sub(r"^tick-\d+", "tick", prefix or name)  # without the minute
+        names[name] = re.sub(r"^tick-\d+", "tick", prefix or name)  # drop the scheduled minute
     for _, obj in every:
         name, owner = obj["metadata"]["name"], (controller_of(obj) or {}).get("name", "")
-        if owner and names[name].startswith(owner):  # a claim is called after its Pod
+        if owner and names[name].startswith(owner):  # a claim is named after its Pod
             names[name] = names.get(owner, owner) + names[name].removeprefix(owner)
-    return sorted(f"{place} {json.dumps(_steady(obj, names))}" for place, obj in every)
+    return sorted(f"{place} {json.dumps(_normalized(obj, names))}" for place, obj in every)
 
 
-def tell(story: Story, lives: Sequence[Faults]) -> tuple[list[str], list[str], list[str]]:
+def run_story(story: Story, lives: Sequence[Faults]) -> tuple[list[str], list[str], list[str]]:
     """
-    Play a story. Each life of the controllers ends as its faults say; the last goes on to the end.
+    Run a scenario. The controllers restart once per entry of `lives`; the last instance runs to the end.
 
-    Returns the end state, what the first life wrote, and what went wrong on the way.
+    Return the final state, the first instance's writes, and any invariant violations.
     """
 
     async def play() -> tuple[list[str], list[str], list[str]]:

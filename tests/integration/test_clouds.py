@@ -19,13 +19,13 @@ from botocore.awsrequest import AWSResponse
 import provisioner.machines.aws as aws_package
 import provisioner.machines.cloud as cloud_package
 from inventory.model import ClusterSpec
-from inventory.sources.cloud import MADE, ZONE_LABEL, CloudSettings, WayOut, cloud_cluster
-from inventory.sources.placement import placed_elsewhere
+from inventory.sources.cloud import MADE, ZONE_LABEL, CloudSettings, InternetAccess, cloud_cluster
+from inventory.sources.placement import with_next_placement
 from inventory.topology import with_changes
+from provisioner.machines.aws.cluster_resources import machine_resources, network_resources
 from provisioner.machines.aws.driver import AwsDriver
 from provisioner.machines.aws.given_network import read_given
 from provisioner.machines.aws.session import Session
-from provisioner.machines.aws.things import machine_things, network_things
 from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.driver import CapacityError, CloudError
 from provisioner.machines.cloud.machines import CloudMachines
@@ -95,11 +95,11 @@ class Cluster:
         return CloudMachines(
             self.home,
             AwsDriver(self.session, self.spec.name, self.settings, self.home.ssh_key),
-            network_things(spec or self.spec, self.settings),
-            lambda host, identity: machine_things(host, self.settings, identity),
+            network_resources(spec or self.spec, self.settings),
+            lambda host, identity: machine_resources(host, self.settings, identity),
             reach=reach,
-            unseen_patience=0.0,
-            look_again=0.01,
+            visibility_timeout=0.0,
+            poll_interval=0.01,
         )
 
     def create(self, reach: Callable[[str], None] = lambda _: None) -> None:
@@ -276,7 +276,7 @@ def test_calls_that_are_refused_for_being_too_many_are_made_once_in_the_end(aws:
         client.meta.events.register("before-send", throttle)
 
     machines = cluster.machines()
-    machines._unseen_patience = 10.0
+    machines._visibility_timeout = 10.0
     asyncio.run(machines.create(cluster.spec.hosts, lambda _: None))
 
     assert {"RunInstances", "CreateVpc", "AllocateAddress"} <= refused
@@ -290,7 +290,7 @@ def test_all_quotas_that_are_short_are_said_before_anything_is_made(aws: None, t
     cluster.session.quotas = mock.Mock(get_service_quota=lambda **_: {"Quota": {"Value": 1.0}})
 
     with pytest.raises(CloudError, match=r"VPCs: .*; Elastic IP addresses: .*; vCPUs") as failure:
-        cluster.machines().require_room(cluster.spec.hosts)
+        cluster.machines().require_quota(cluster.spec.hosts)
 
     assert "Service Quotas" in failure.value.next_step
     assert whole_account() == before
@@ -366,7 +366,7 @@ def test_runs_are_killed_while_the_cloud_tells_late_what_it_has(aws: None, tmp_p
     def late(reach: Reach, spec: ClusterSpec | None = None) -> CloudMachines:
         machines = tried.machines(reach, spec=spec)
         machines._driver = LateDriver(machines._driver, told)
-        machines._unseen_patience = 5 * BEHIND
+        machines._visibility_timeout = 5 * BEHIND
         return machines
 
     acts = years_of(tried, late)
@@ -468,13 +468,13 @@ def test_where_there_is_no_room_another_type_is_tried(aws: None, tmp_path: pathl
     cluster = Cluster(tmp_path, "crowded")
     cluster.settings = dataclasses.replace(cluster.settings, instance_type=SCARCE, substitutes=("t3.medium",))
     cluster.spec = cloud_cluster("crowded", 2, cluster.settings, "/key")
-    cluster.machines().require_room(cluster.spec.hosts)
+    cluster.machines().require_quota(cluster.spec.hosts)
 
     with pytest.raises(CapacityError) as failure:
         cluster.create()
     assert failure.value.machines == ("crowded-1", "crowded-2")
     for host in cluster.spec.hosts:
-        settings = placed_elsewhere(cluster.settings, host, host.labels[ZONE_LABEL])
+        settings = with_next_placement(cluster.settings, host, host.labels[ZONE_LABEL])
         assert settings is not None
         cluster.settings = settings
     cluster.spec = cloud_cluster("crowded", 2, cluster.settings, "/key")
@@ -487,7 +487,9 @@ def test_where_there_is_no_room_another_type_is_tried(aws: None, tmp_path: pathl
 def test_instances_without_addresses_have_one_gateway(aws: None, tmp_path: pathlib.Path) -> None:
     before = whole_account()
     cluster = Cluster(tmp_path, "hidden")
-    cluster.settings = dataclasses.replace(cluster.settings, is_public=False, admin_cidrs=(), way_out=WayOut.NAT)
+    cluster.settings = dataclasses.replace(
+        cluster.settings, is_public=False, admin_cidrs=(), way_out=InternetAccess.NAT
+    )
     cluster.spec = cloud_cluster("hidden", 1, cluster.settings, "/key")
 
     cluster.create()

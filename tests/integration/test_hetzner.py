@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from inventory.model import Provider
-from provisioner.actions.cluster.cloud import with_ways_in
+from provisioner.actions.cluster.cloud import ensure_endpoints
 from provisioner.actions.describe import (
     ClusterOptions,
     DescribedCluster,
@@ -19,8 +19,12 @@ from provisioner.actions.describe import (
     describe_record,
     machine_provider,
 )
-from provisioner.actions.etcd.restore_on_new_hosts import leave_old_hosts, planned_move, with_ways_in as moved_ways_in
-from provisioner.cli.frame import HowToReach, new_run
+from provisioner.actions.etcd.restore_on_new_hosts import (
+    ensure_endpoints as moved_ways_in,
+    leave_old_hosts,
+    planned_move,
+)
+from provisioner.cli.frame import ConnectionOptions, new_run
 from provisioner.errors import InventoryError
 from provisioner.machines.base import MachineState
 from provisioner.machines.cloud.driver import CapacityError
@@ -125,7 +129,7 @@ def test_hosts_of_a_federation_serve_its_names_to_the_world_and_all_else_to_thos
     described = describe_options(home, options)
     home.make()
 
-    ready = asyncio.run(with_ways_in(home, described, PlainProgress(sys.stderr)))
+    ready = asyncio.run(ensure_endpoints(home, described, PlainProgress(sys.stderr)))
 
     addresses = [one["ip"] for one in project.of("primary_ips").values()]
     assert sorted(ready.spec.name_servers) == sorted(addresses)
@@ -133,7 +137,7 @@ def test_hosts_of_a_federation_serve_its_names_to_the_world_and_all_else_to_thos
     assert {rule["port"] for rule in firewall["rules"] if "0.0.0.0/0" in rule["source_ips"]} == {"53"}
     assert not project.of("load_balancers"), "no firewall goes before them"
     assert sorted(ready.spec.api_urls) == sorted(f"https://{address}:6443" for address in addresses)
-    assert asyncio.run(with_ways_in(home, ready, PlainProgress(sys.stderr))) is ready
+    assert asyncio.run(ensure_endpoints(home, ready, PlainProgress(sys.stderr))) is ready
 
 
 def test_operators_move_and_others_are_let_in(project: Project, tmp_path: pathlib.Path) -> None:
@@ -147,10 +151,12 @@ def test_operators_move_and_others_are_let_in(project: Project, tmp_path: pathli
         return {rule["port"]: rule["source_ips"] for rule in firewall["rules"]}
 
     for networks in (["192.0.2.7/32"], ["192.0.2.8/32", "198.51.100.0/24"]):
-        described = asyncio.run(with_ways_in(home, describe_options(home, given(*networks)), PlainProgress(sys.stderr)))
+        described = asyncio.run(
+            ensure_endpoints(home, describe_options(home, given(*networks)), PlainProgress(sys.stderr))
+        )
         assert open_to() == {"22": networks, "6443": networks}
         changes = len(project.calls)
-        asyncio.run(with_ways_in(home, describe_options(home, given()), PlainProgress(sys.stderr)))
+        asyncio.run(ensure_endpoints(home, describe_options(home, given()), PlainProgress(sys.stderr)))
         assert len(project.calls) == changes, "who says nothing of them leaves them as they are"
     assert described.record.cloud is not None
     with pytest.raises(InventoryError, match="no IPv4 network"):
@@ -162,14 +168,16 @@ def test_hosts_that_are_all_lost_are_made_anew_behind_the_same_load_balancer(
 ) -> None:
     home, progress = ClusterHome(tmp_path, "lost"), PlainProgress(sys.stderr)
     options = ClusterOptions(nodes=3, masters=3, provider=Provider.HETZNER, cloud=CloudOptions(ssh_via="private"))
-    described = asyncio.run(with_ways_in(home, describe_options(home, options), progress))
+    described = asyncio.run(ensure_endpoints(home, describe_options(home, options), progress))
     asyncio.run(machine_provider(home, described.record).create(described.spec.hosts, progress.line))
     balancers, before = project.of("load_balancers").copy(), {*project.of("servers")}
     project.of("servers").clear()
 
     move = planned_move(home, described.record, None, pathlib.Path("newest"))
     for _ in range(2):  # the second run goes on with what the first began
-        old = new_run(home, DescribedCluster(describe_record(home, move.before), move.before), progress, HowToReach())
+        old = new_run(
+            home, DescribedCluster(describe_record(home, move.before), move.before), progress, ConnectionOptions()
+        )
         asyncio.run(leave_old_hosts(old, move, None))
         after = asyncio.run(moved_ways_in(home, move, progress)).after
         spec = describe_record(home, after)

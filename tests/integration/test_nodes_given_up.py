@@ -44,12 +44,12 @@ async def test_pods_of_a_host_that_is_given_up_count_no_longer_and_are_replaced(
         await client.create(resources.DEPLOYMENTS, {"metadata": {"name": "web"}, "spec": spec}, namespace="default")
         await until(spread)
         dead, alive = sorted(set(await nodes()))
-        assert await drain.counts_on(client, dead)
+        assert await drain.has_active_pods(client, dead)
 
         await drain.cordon(client, dead)
-        await drain.give_up_pods(client, dead)
+        await drain.force_delete_pods(client, dead)
 
-        assert not await drain.counts_on(client, dead)
+        assert not await drain.has_active_pods(client, dead)
         assert dead not in await nodes()
 
         async def replaced() -> bool:

@@ -100,7 +100,7 @@ def test_its_files_can_be_written_by_this_version_too(home: ClusterHome, tmp_pat
     made = Journal(ours.journal).entries()
     with ours.lock():
         ours.write_record(record)
-        Journal(ours.journal).will_make("directory", "/d")
+        Journal(ours.journal).record_creation("directory", "/d")
     assert ours.read_record() == record
     assert [one.name for one in Journal(ours.journal).entries()] == [*(one.name for one in made), "/d"]
 

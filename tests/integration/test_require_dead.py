@@ -12,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from inventory.model import ClusterSpec, HostSpec, Provider, SshSettings
-from provisioner.actions.etcd.restore_on_new_hosts import refuse_living
+from provisioner.actions.etcd.restore_on_new_hosts import require_old_hosts_down
 from provisioner.cli import provision
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.phases.issue_certificates import issue_certificates
@@ -124,4 +124,4 @@ async def test_a_cluster_with_a_host_that_answers_is_not_made_anew_on_others(
     issue_certificates(run.spec, run.home.pki, dt.datetime.now(dt.UTC))
 
     with pytest.raises(InventoryError, match="not every host of c is lost: loop: it lets us in"):
-        await refuse_living(run)
+        await require_old_hosts_down(run)

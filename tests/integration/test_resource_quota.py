@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.badinput.raw_http import Talk
+from tests.integration.badinput.raw_http import Connection
 from tests.integration.control_plane_processes import ControlPlane, running
 from tests.waiting import eventually
 
@@ -19,13 +19,13 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
         yield plane
 
 
-def ask(talk: Talk, method: str, path: str, body: object = None) -> Any:
+def ask(talk: Connection, method: str, path: str, body: object = None) -> Any:
     answer = talk.ask(method, path, body)
     assert answer.status < 300, answer
     return json.loads(answer.body)
 
 
-def wait_for_object(talk: Talk, path: str, holds: Callable[[Any], bool]) -> Any:
+def wait_for_object(talk: Connection, path: str, holds: Callable[[Any], bool]) -> Any:
     return eventually(lambda: holds(found := ask(talk, "GET", path)) and found, path)
 
 
@@ -35,7 +35,7 @@ def pod(name: str) -> dict[str, Any]:
 
 
 def test_a_quota_is_taken_over_holds_and_gives_back(plane: ControlPlane) -> None:
-    with Talk(plane) as talk:
+    with Connection(plane) as talk:
         ask(talk, "POST", "/api/v1/namespaces", {"metadata": {"name": "small"}})
         wait_for_object(talk, f"{NAMESPACE}/serviceaccounts", lambda found: bool(found["items"]))
         ask(talk, "POST", f"{NAMESPACE}/configmaps", {"metadata": {"name": "before"}})

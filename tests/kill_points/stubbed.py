@@ -33,9 +33,9 @@ from provisioner.actions.secrets import rotate_key
 from provisioner.actions.status import read
 from provisioner.bundle.build import Bundle
 from provisioner.cli import provision
-from provisioner.execution import carry_out, failpoints
+from provisioner.execution import execute, failpoints
 from provisioner.execution.actions import Action
-from provisioner.execution.carry_out import Step, Told
+from provisioner.execution.execute import EntryCallback, Step
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.facts import facts_script
@@ -139,9 +139,9 @@ class StubbedSite:
     @contextlib.contextmanager
     def stubbed(self) -> Iterator[None]:
         """For the length of the block, in this process and in those that it makes."""
-        perform = carry_out._perform
+        perform = execute._perform
 
-        async def performed(action: Action, step: Step, ledger: Ledger, tell: Told) -> bool:
+        async def performed(action: Action, step: Step, ledger: Ledger, tell: EntryCallback) -> bool:
             here = step if _ON_THIS_SIDE.fullmatch(action.id) else self._written_down(action.id)
             return await perform(action, here, ledger, tell)
 
@@ -149,7 +149,7 @@ class StubbedSite:
         with pytest.MonkeyPatch.context() as patched:
             patched.setenv("HANSE_HOME", str(self._folder))
             patched.setenv("KUBECONFIG", str(self._folder / "kubeconfig"))
-            patched.setattr(carry_out, "_perform", performed)
+            patched.setattr(execute, "_perform", performed)
             patched.setattr(connect, "ReconnectingTransport", lambda first, dial, tell: first)
             patched.setattr(rotate_ca, "wait_settled", _at_once)
             patched.setattr(rotate_key, "_wait_read", _at_once)

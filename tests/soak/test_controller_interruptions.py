@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from tests.fakes.controller_stories import STORIES, Story, differences, tell
+from tests.fakes.controller_stories import STORIES, Story, differences, run_story
 from tests.fakes.memory_api import Faults
 
 SEED = int(os.environ.get("HANSE_CONTROLLERS_SEED", "1"))
@@ -15,10 +15,10 @@ CONNECTIONS = 100
 @pytest.mark.timeout(7200)
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
 def test_scenario_converges_wherever_controllers_are_killed(story: Story) -> None:
-    expected, writes, _ = tell(story, [Faults()])
+    expected, writes, _ = run_story(story, [Faults()])
     wrong = []
     for number, write in enumerate(writes, 1):
-        found, _, findings = tell(story, [Faults(dies_after=number), Faults()])
+        found, _, findings = run_story(story, [Faults(dies_after=number), Faults()])
         wrong += [f"killed after {number}, {write}: {what}" for what in (*findings, *differences(expected, found))]
 
     assert wrong == [], "\n".join(wrong)
@@ -27,14 +27,14 @@ def test_scenario_converges_wherever_controllers_are_killed(story: Story) -> Non
 @pytest.mark.timeout(7200)
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
 def test_scenario_converges_over_unreliable_connections(story: Story) -> None:
-    expected, _, _ = tell(story, [Faults()])
+    expected, _, _ = run_story(story, [Faults()])
     chance = random.Random(SEED)
     wrong = []
     for _ in range(CONNECTIONS):
         faults = Faults(
             chance.randrange(2**32), chance.choice([0, 7, 40]), chance.uniform(0, 5), chance.uniform(0, 0.3)
         )
-        found, _, findings = tell(story, [faults, Faults(faults.seed, 0, faults.delay, faults.breaks)])
+        found, _, findings = run_story(story, [faults, Faults(faults.seed, 0, faults.delay, faults.breaks)])
         wrong += [f"{faults}: {what}" for what in (*findings, *differences(expected, found))]
 
     assert wrong == [], "\n".join(wrong)

@@ -22,7 +22,7 @@ from provisioner.actions.kubeconfig_files import refresh_kubeconfig
 from provisioner.actions.write_files import are_written, write_files
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import ETCD_UNIT
@@ -78,7 +78,7 @@ async def rotate_authorities(run: Run, stages: tuple[Stage, ...], *, back: bool,
         await asyncio.to_thread(begin, run.spec, run.home.pki, dt.datetime.now(dt.UTC), new_rotation=new_rotation)
         work = _Rotating(run, back=back, dead=dead)
         with run.progress.phase("Rotate the CAs"), ledger.running(f"rotate to stage {stages[-1]}" if stages else ""):
-            await carry_out(plan, work.steps(stages), ledger, tell=log_actions(run))
+            await execute_plan(plan, work.steps(stages), ledger, tell=log_actions(run))
     if read_progress(run.home.pki) in (Progress(Stage.RETIRE), Progress(Stage.START, back=True)):
         end(run.home.pki)
     return plan
@@ -162,7 +162,7 @@ class _Rotating:
         members = self._run.spec.with_role(Role.ETCD)
         # A member reports ready only after joining the quorum, which may require the new certificates.
         argv = ["systemctl", "restart", "--no-block", f"{ETCD_UNIT}.service"]
-        await for_each(members, lambda host: etcd.must(self._run.transport(host), argv, "restart"))
+        await for_each(members, lambda host: etcd.run_checked(self._run.transport(host), argv, "restart"))
         with contextlib.suppress(TimeoutError):  # the postcondition reports members that still use old files
             async with asyncio.timeout(RESTART_TIMEOUT):
                 while True:

@@ -52,7 +52,7 @@ from provisioner.phases.join_nodes import (
 )
 from provisioner.phases.operator_files import keep_operator_files, pending_operator_files
 from provisioner.phases.push_bundle import push_bundle, share_bundle
-from provisioner.phases.served_certificates import remember_shown
+from provisioner.phases.served_certificates import record_served_certificates
 from provisioner.phases.ship_logs import require_log_shipper
 from provisioner.phases.start_control_plane import start_control_plane
 from provisioner.phases.start_etcd import start_etcd
@@ -168,7 +168,9 @@ async def _observe_hosts(run: Run, hosts: Sequence[HostSpec]) -> None:
     await gather_facts(run, [host for host in hosts if host.name in run.transports])
     for host in run.spec.hosts:
         if host.name not in run.facts:
-            remember_shown(run.home.pki, host.name, {})  # a re-created machine uses the certificates it is sent
+            record_served_certificates(
+                run.home.pki, host.name, {}
+            )  # a re-created machine uses the certificates it is sent
     if failures:
         raise_together([*failures, *unfit_hosts(run.spec, run.facts, run.skipped_checks)], len(hosts))
 

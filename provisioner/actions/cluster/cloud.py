@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 
 from inventory.sources.cloud import has_load_balancer, home_zone
-from inventory.sources.placement import placed_elsewhere, with_preferred_placement
+from inventory.sources.placement import with_next_placement, with_preferred_placement
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.machines.cloud.driver import CapacityError
 from provisioner.machines.cloud.machines import CloudMachines, admin_access_message
@@ -19,10 +19,10 @@ TRYING_FALLBACK = "the cloud has no capacity for some machines; trying another i
 
 
 async def planned_network(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
-    """Return the network changes that `with_ways_in` would make. Changes nothing."""
+    """Return the network changes that `ensure_endpoints` would make. Changes nothing."""
     if not isinstance(run.provider, CloudMachines):
         return ()
-    await asyncio.to_thread(run.provider.require_room, run.spec.hosts)
+    await asyncio.to_thread(run.provider.require_quota, run.spec.hosts)
     left = await asyncio.to_thread(run.provider.missing_network)
     changes = [Change(NETWORK, f"create {thing.name}") for thing in left]
     if record.cloud and not await asyncio.to_thread(run.provider.admits, record.cloud.admin_cidrs):
@@ -35,7 +35,7 @@ def expected_cost(run: Run) -> str:
     return run.provider.monthly_cost(run.spec.hosts) if isinstance(run.provider, CloudMachines) else ""
 
 
-async def with_ways_in(home: ClusterHome, cluster: DescribedCluster, progress: Progress) -> DescribedCluster:
+async def ensure_endpoints(home: ClusterHome, cluster: DescribedCluster, progress: Progress) -> DescribedCluster:
     """
     Create the cloud endpoints if needed, and return the cluster with their addresses. Other clusters are unchanged.
     """
@@ -55,7 +55,7 @@ async def record_with_endpoints(home: ClusterHome, record: ClusterRecord, progre
     machines = machine_provider(home, record)
     assert isinstance(machines, CloudMachines)  # noqa: S101 - the record has cloud settings
     with progress.phase(NETWORK):
-        await asyncio.to_thread(machines.require_room, spec.hosts)
+        await asyncio.to_thread(machines.require_quota, spec.hosts)
         there = await machines.make_network(spec.hosts, progress.line)
         await asyncio.to_thread(machines.admit, record.cloud.admin_cidrs, progress.line)
     addresses = {host.name: there[f"address/{host.name}"] for host in spec.masters if f"address/{host.name}" in there}
@@ -94,7 +94,7 @@ def next_placement_record(cluster: DescribedCluster, failure: BaseException) -> 
     settings = cluster.record.cloud
     for host in cluster.spec.hosts:
         if host.name in crowded:
-            moved = placed_elsewhere(settings, host, home_zone(settings, host.name))
+            moved = with_next_placement(settings, host, home_zone(settings, host.name))
             if moved is None:
                 return dataclasses.replace(
                     cluster.record, cloud=with_preferred_placement(cluster.record.cloud, crowded)

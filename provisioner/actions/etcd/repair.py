@@ -8,7 +8,7 @@ from provisioner.actions.action_log import log_actions
 from provisioner.actions.etcd.plan_repair import NOSPACE, MemberSpace, plan_repair, require_free_space
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.ownership import ForeignHostError
 from provisioner.operations import etcd
@@ -42,7 +42,7 @@ async def repair_etcd(run: Run, plan: ActionPlan) -> None:
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, reached):
         with run.progress.phase("Repair etcd"), ledger.running("repair etcd"):
-            await carry_out(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, tell=log_actions(run))
 
 
 async def _member_space(run: Run, host: HostSpec) -> MemberSpace:
@@ -95,7 +95,7 @@ class _Repairing:
         return found
 
     async def _clear(self, host: HostSpec) -> None:
-        await etcd.must(self._run.transport(host), ["rm", "-rf", *_LEFT_OVER.split()], "remove leftover files")
+        await etcd.run_checked(self._run.transport(host), ["rm", "-rf", *_LEFT_OVER.split()], "remove leftover files")
 
     async def _is_clear(self, host: HostSpec) -> bool:
         return (await _member_space(self._run, host)).left_over == 0

@@ -14,7 +14,7 @@ from provisioner.actions.describe import hosts_named
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import Action, ActionPlan, Difference, chain
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import ETCD_UNIT
 from provisioner.operations import etcd, etcd_members
@@ -92,7 +92,7 @@ async def replace_member(run: Run, record: ClusterRecord, plan: ActionPlan, quor
     steps = _Replacing(run, host, quorum.ids.get(name, "")).steps()
     async with locked_hosts(run, reached):
         with run.progress.phase("Replace an etcd member"), ledger.running(f"replace {name}"):
-            await carry_out(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, tell=log_actions(run))
 
 
 def _member_host(spec: ClusterSpec, name: str) -> HostSpec:
@@ -166,7 +166,7 @@ class _Replacing:
 
     async def _wipe(self) -> None:
         await stop_units(self._transport, (ETCD_UNIT,))
-        await etcd.must(self._transport, ["rm", "-rf", _DATA], "delete the member's data")
+        await etcd.run_checked(self._transport, ["rm", "-rf", _DATA], "delete the member's data")
 
     async def _is_wiped(self) -> bool:
         return (await self._transport.run(["test", "-e", _DATA])).exit_code != 0

@@ -27,7 +27,7 @@ from provisioner.actions.write_files import are_written, write_files
 from provisioner.bundle.build import Bundle
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, FEDERATION_UNITS
@@ -98,7 +98,7 @@ def unfinished_restore(home: ClusterHome) -> Restore | None:
     )
 
 
-def begun_restore(run: Run, snapshot: Path, *, without: Sequence[str] = (), salvaged: str = "") -> Restore:
+def resume_or_start_restore(run: Run, snapshot: Path, *, without: Sequence[str] = (), salvaged: str = "") -> Restore:
     """Return the unfinished restore of this snapshot, or else a new one. Raises InventoryError."""
     if not snapshot.exists() and not salvaged:
         raise InventoryError(
@@ -132,7 +132,7 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     Args:
         run: A run whose spec omits the excluded hosts.
         snapshot: The snapshot file.
-        restore: From `begun_restore`.
+        restore: From `resume_or_start_restore`.
         release: A release to install at the same time, if any.
     """
     plan = plan_restore(
@@ -152,7 +152,7 @@ async def restore_etcd(run: Run, snapshot: Path, restore: Restore, release: Bund
     ledger = Ledger(run.home.ledger, plan.verb)
     async with locked_hosts(run, hosts):
         with run.progress.phase("Restore etcd"), ledger.running(f"restore {snapshot.name}"):
-            await carry_out(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, tell=log_actions(run))
     if release:
         await asyncio.to_thread(keep_release, run.home, release)
     _note(run).unlink()
@@ -261,7 +261,7 @@ class _Restoring:
 
     async def _restore(self, host: HostSpec) -> None:
         transport = self._run.transport(host)
-        await etcd.must(transport, ["rm", "-rf", f"{DATA}/restoring"], "remove files left by an earlier run")
+        await etcd.run_checked(transport, ["rm", "-rf", f"{DATA}/restoring"], "remove files left by an earlier run")
         revision = (await etcd.snapshot_facts(transport, ON_HOST)).revision
         raised = bump(revision, self._floor)
         write_atomically(_highest(self._run.home), str(revision + raised).encode(), mode=0o600)
@@ -279,8 +279,8 @@ class _Restoring:
             f"--bump-revision={raised}",
             "--mark-compacted",
         ]
-        await etcd.must(transport, argv, "restore the snapshot", once=True)
-        await etcd.must(
+        await etcd.run_checked(transport, argv, "restore the snapshot", once=True)
+        await etcd.run_checked(
             transport, ["sh", "-c", _SWAP, "sh", DATA, self._id], "move the restored data into place", once=True
         )
 
@@ -330,7 +330,9 @@ class _Restoring:
         return any(units_to_start(host, self._run.facts_of(host), units) for host in hosts)
 
     async def _tidy(self, host: HostSpec) -> None:
-        await etcd.must(self._run.transport(host), ["rm", "-f", ON_HOST, SENT_ETCDUTL], "remove the uploaded snapshot")
+        await etcd.run_checked(
+            self._run.transport(host), ["rm", "-f", ON_HOST, SENT_ETCDUTL], "remove the uploaded snapshot"
+        )
 
     async def _is_tidy(self, host: HostSpec) -> bool:
         return (await self._run.transport(host).run(["test", "-e", ON_HOST])).exit_code != 0

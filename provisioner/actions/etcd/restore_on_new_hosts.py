@@ -22,7 +22,7 @@ from provisioner.actions.action_log import admin_client
 from provisioner.actions.cluster.apply import apply_cluster
 from provisioner.actions.cluster.cloud import record_with_endpoints
 from provisioner.actions.describe import describe_record, free_subnet
-from provisioner.actions.etcd.restore import begun_restore, check_snapshot, restore_etcd, unfinished_restore
+from provisioner.actions.etcd.restore import check_snapshot, restore_etcd, resume_or_start_restore, unfinished_restore
 from provisioner.actions.inventory_file import read_inventory
 from provisioner.errors import HostUnreachableError, InventoryError
 from provisioner.execution.fan_out import for_each
@@ -92,7 +92,7 @@ def begun_with(home: ClusterHome) -> str:
     return str(note["snapshot"]) if note else ""
 
 
-async def refuse_living(old: Run) -> None:
+async def require_old_hosts_down(old: Run) -> None:
     """
     Raise InventoryError if an old apiserver still serves or an old host responds.
 
@@ -157,7 +157,7 @@ def _place(record: ClusterRecord) -> ClusterRecord:
     return dataclasses.replace(record, quorum_formed=False, cloud=cloud)
 
 
-async def with_ways_in(home: ClusterHome, move: Move, progress: Progress) -> Move:
+async def with_endpoints(home: ClusterHome, move: Move, progress: Progress) -> Move:
     """Return the move with the masters' public cloud addresses. Call it after `leave_old_hosts`."""
     now = home.read_record()
     if now is None or now.cloud is None:
@@ -175,7 +175,7 @@ async def restore_on_new_hosts(run: Run, move: Move, snapshot: Path) -> Sequence
     """
     if unfinished_restore(run.home) is None:
         await apply_cluster(run, move.after)
-    await restore_etcd(run, snapshot, begun_restore(run, snapshot))
+    await restore_etcd(run, snapshot, resume_or_start_restore(run, snapshot))
     with run.progress.phase("Reconcile Nodes"):
         nodes = run.spec.with_role(Role.NODE)
         await connect_hosts(run, nodes, booting=False)

@@ -8,7 +8,7 @@ across a minor version of etcd or Kubernetes.
 from inventory.model import ClusterSpec
 from provisioner.bundle.build import Bundle
 from provisioner.execution.actions import Action, Difference
-from provisioner.execution.carry_out import Step
+from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import units_of
 from provisioner.phases.configure_hosts import configure_hosts, has_files
 from provisioner.phases.gather_facts import find_releases, gather_facts, releases_everywhere

@@ -51,7 +51,7 @@ async def salvage(run: Run, host: HostSpec, others: Sequence[HostSpec]) -> Snaps
         with run.progress.phase("Salvage etcd's data"):
             await kill_unit(transport, "etcd")
             try:
-                await etcd.must(transport, ["sh", "-c", _COPY], "copy the member's data")
+                await etcd.run_checked(transport, ["sh", "-c", _COPY], "copy the member's data")
                 alone = scratch_etcd(
                     transport, _FOLDER, quota_bytes=2 * run.spec.etcd.quota_bytes, flags=["--force-new-cluster"]
                 )

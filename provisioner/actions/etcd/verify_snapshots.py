@@ -82,7 +82,7 @@ async def _objects(run: Run, transport: Transport, snapshot: Snapshot, key: byte
             f"--initial-cluster=default={PEERS}",
             f"--initial-advertise-peer-urls={PEERS}",
         )
-        await etcd.must(transport, argv, "restore the snapshot", once=True)
+        await etcd.run_checked(transport, argv, "restore the snapshot", once=True)
         async with scratch_etcd(transport, _FOLDER, quota_bytes=2 * run.spec.etcd.quota_bytes) as endpoint:
             return await etcd.count_objects(transport, endpoint=endpoint)
     finally:

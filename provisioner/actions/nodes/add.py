@@ -14,7 +14,7 @@ from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.actions.nodes.plan import plan_addition
 from provisioner.bundle.build import Bundle
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import Batcher, raise_together
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import RUNTIME_UNITS, units_of
@@ -64,7 +64,7 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
         for host in new:
             steps |= Joining(run, bundle, host, client, locks, install=together.take).steps()
         with run.progress.phase("Add nodes"), ledger.running(f"add {', '.join(host.name for host in new)}"):
-            await carry_out(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, tell=log_actions(run))
     return plan
 
 

@@ -22,7 +22,7 @@ from provisioner.actions.nodes.remove import Leaving
 from provisioner.bundle.build import Bundle
 from provisioner.errors import HostUnreachableError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
 from provisioner.facts.host_facts import CONTROL_PLANE_UNITS, ETCD_UNIT
 from provisioner.operations import etcd_members
@@ -127,7 +127,7 @@ async def change_control_plane(run: Run, then: Run, plan: Plan, *, drain_timeout
         )
         names = ", ".join(host.name for host in (*change.coming, *change.going))
         with run.progress.phase("Change masters"), ledger.running(f"{change.verb} {names}"):
-            await carry_out(plan.actions, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan.actions, steps, ledger, tell=log_actions(run))
 
 
 async def forget_hosts(run: Run, names: Sequence[str]) -> None:

@@ -10,7 +10,7 @@ from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec, Provider
 from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.ledger import Ledger
 from provisioner.machines.base import MachineState
 from provisioner.operations import drain, node_volumes
@@ -44,7 +44,7 @@ async def remove_nodes(
         for host in going:
             steps |= Leaving(run, host, names, client, drain_timeout).steps()
         with run.progress.phase("Remove nodes"), ledger.running(f"remove {', '.join(host.name for host in going)}"):
-            await carry_out(plan, steps, ledger, tell=log_actions(run))
+            await execute_plan(plan, steps, ledger, tell=log_actions(run))
     run.home.write_record(record)
     for host in going:
         forget_configured(run.home, host.name)
@@ -95,10 +95,10 @@ class Leaving:
         return not await drain.pods_to_evict(self._client, self._host.name)
 
     async def _give_up_pods(self) -> None:
-        await drain.give_up_pods(self._client, self._host.name)
+        await drain.force_delete_pods(self._client, self._host.name)
 
     async def _has_given_up_pods(self) -> bool:
-        return not await drain.counts_on(self._client, self._host.name)
+        return not await drain.has_active_pods(self._client, self._host.name)
 
     async def _delete_node(self) -> None:
         with contextlib.suppress(NotFound):

@@ -16,7 +16,7 @@ from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.os_update.plan import OsState, plan_os_update
 from provisioner.actions.upgrade.steps import KEPT_SNAPSHOTS
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.machines.base import MachineState
@@ -76,7 +76,7 @@ async def update_os(
         await locks.take(run.spec.hosts)
         work = _Updating(run, client, locks, found, drain_timeout)
         with run.progress.phase("Update the operating system"), ledger.running(f"bring packages to {len(found)} hosts"):
-            await carry_out(plan, work.steps(), ledger, tell=log_actions(run))
+            await execute_plan(plan, work.steps(), ledger, tell=log_actions(run))
     return plan
 
 

@@ -22,7 +22,7 @@ from provisioner.actions.secrets.plan_rotate_key import plan_key_rotation, targe
 from provisioner.actions.write_files import are_written, write_files
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.operations import etcd
@@ -74,7 +74,7 @@ async def rotate_key(run: Run, plan: ActionPlan, target: str) -> None:
     async with locked_hosts(run), admin_client(run) as client:
         work = _Rotating(run, client, target)
         with run.progress.phase("Rotate the Secret encryption key"), ledger.running("rotate the Secret encryption key"):
-            await carry_out(plan, work.steps(), ledger, tell=log_actions(run))
+            await execute_plan(plan, work.steps(), ledger, tell=log_actions(run))
 
 
 def masters_of(run: Run) -> list[HostSpec]:

@@ -22,7 +22,7 @@ from provisioner.operations.api_probe import operator_tls, readiness
 from provisioner.operations.host_snapshots import Freshness, HostSnapshots, freshness, read_host_snapshots
 from provisioner.operations.prometheus_probe import Monitoring, monitoring
 from provisioner.phases.join_nodes import not_ready
-from provisioner.phases.served_certificates import in_use, remember_shown
+from provisioner.phases.served_certificates import in_use, record_served_certificates
 from provisioner.releases import read_kept
 from provisioner.run import Run
 from provisioner.transports.ssh import connect
@@ -134,7 +134,7 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
                 run.transports[host.name] = transport = await connect(host, run.access)
                 facts = await read_facts(transport, host)
                 status.release = facts.release
-                remember_shown(run.home.pki, host.name, facts.certificates)
+                record_served_certificates(run.home.pki, host.name, facts.certificates)
                 status.idle_units = [unit for unit in units_of(host) if not facts.unit(unit).active]
                 status.node = "; ".join(f"{name}: {unit.fault}" for name, unit in facts.units.items() if unit.fault)
                 status.since = min(filter(None, (facts.unit(unit).ended for unit in status.idle_units)), default="")

@@ -21,10 +21,10 @@ from provisioner.bundle.build import Bundle
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, minor_of
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
-from provisioner.execution.carry_out import carry_out
+from provisioner.execution.execute import execute_plan
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
-from provisioner.operations.etcd_members import spoken_version
+from provisioner.operations.etcd_members import cluster_version
 from provisioner.phases.configure_hosts import has_files
 from provisioner.phases.connect import locked_hosts
 from provisioner.phases.gather_facts import gather_facts
@@ -98,7 +98,7 @@ async def upgrade(run: Run, bundle: Bundle, way: Way) -> ActionPlan:
         begin_upgrade(run.home, bundle, back=way.back)
         with run.progress.phase("Upgrade"), ledger.running(f"upgrade to {bundle.digest}"):
             try:
-                await carry_out(plan, work.steps(), ledger, tell=log_actions(run))
+                await execute_plan(plan, work.steps(), ledger, tell=log_actions(run))
             except ProvisionError as failure:
                 await _go_back(run, bundle.digest, client, before, ledger, failure, etcd_apart=apart)
         if not any(action.id == "pause" for action in plan):
@@ -202,7 +202,7 @@ async def _take_etcd_back(
     moved = [host for host in members if run.facts_of(host).etcd_release == new != before[host.name]]
     if not moved:
         return
-    spoken = await for_each(members, lambda host: spoken_version(run.transport(host)))
+    spoken = await for_each(members, lambda host: cluster_version(run.transport(host)))
     old = min((run.facts_of(moved[0]).releases[before[host.name]].etcd for host in moved), key=minor_of)
     if any(minor_of(version) > minor_of(old) for version in spoken.values() if version):
         raise _no_way_back(run, failure)

@@ -9,7 +9,7 @@ from inventory.model import HostSpec, Role
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.write_files import with_etcd_as_it_runs
 from provisioner.bundle.build import Bundle
-from provisioner.execution.carry_out import Step
+from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import ETCD_UNIT, LOG_SHIPPER_UNIT, HostFacts, units_of
 from provisioner.phases.configure_hosts import configure_hosts, has_files
 from provisioner.phases.gather_facts import gather_facts

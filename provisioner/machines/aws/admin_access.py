@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
+from provisioner.machines.aws.cluster_resources import API_PORT
 from provisioner.machines.aws.session import Session, translate_errors
-from provisioner.machines.aws.things import API_PORT
 from provisioner.machines.cloud.driver import ExistingResource
 
 SSH_PORT = 22

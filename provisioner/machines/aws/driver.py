@@ -7,13 +7,13 @@ from typing import Any
 from inventory.sources.cloud import MADE, CloudSettings
 from provisioner.machines.aws import leftover_resources, nat
 from provisioner.machines.aws.admin_access import admin_access_diffs, apply_access_diff
+from provisioner.machines.aws.cluster_resources import KINDS
 from provisioner.machines.aws.identity import Identities, observe_given, observe_identity
 from provisioner.machines.aws.leftover_resources import is_gone
 from provisioner.machines.aws.names import make_name, observe_name, remove_name
 from provisioner.machines.aws.observe import CLUSTER_TAG, THING_TAG, main_table, observe, own_name
 from provisioner.machines.aws.quotas import find_shortages
 from provisioner.machines.aws.session import Session, code_of, translate_errors
-from provisioner.machines.aws.things import KINDS
 from provisioner.machines.cloud.costs import monthly_cost
 from provisioner.machines.cloud.driver import CloudResource, ExistingResource, Leftover, Volume
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster.process.atomic_file import write_atomically
 from inventory.model import HostSpec
 from provisioner.errors import ProvisionError
-from provisioner.journal import Journal, Made
+from provisioner.journal import Journal, JournalEntry
 from provisioner.machines.base import MachineState, Report
 from provisioner.machines.cloud.changes import missing, removal_order
 from provisioner.machines.cloud.driver import (
@@ -62,8 +62,8 @@ class CloudMachines:
         machine: Callable[[HostSpec, str], Sequence[CloudResource]],
         *,
         reach: Callable[[str], None] = lambda _: None,
-        unseen_patience: float = VISIBILITY_TIMEOUT,
-        look_again: float = _POLL_INTERVAL,
+        visibility_timeout: float = VISIBILITY_TIMEOUT,
+        poll_interval: float = _POLL_INTERVAL,
     ) -> None:
         """
         Args:
@@ -78,7 +78,7 @@ class CloudMachines:
         self._home, self._driver, self._network, self._machine = home, driver, network, machine
         self._journal = Journal(home.journal)
         self._ids: dict[str, str] = {}
-        self._reach, self._unseen_patience, self._poll_interval = reach, unseen_patience, look_again
+        self._reach, self._visibility_timeout, self._poll_interval = reach, visibility_timeout, poll_interval
 
     def observe(self, hosts: Sequence[HostSpec]) -> dict[str, MachineState]:
         existing = self.observe_all()
@@ -185,7 +185,7 @@ class CloudMachines:
             )
             denied = {thing.name for thing, one in zip(todo, made, strict=True) if isinstance(one, DeniedError)}
             for name in denied - known:
-                self._journal.has_removed("cloud", name)
+                self._journal.record_removal("cloud", name)
             self._raise_failures(todo, made)
             if any(isinstance(one, SpentTokenError) for one in made):
                 return await self._make(wanted, report)
@@ -202,10 +202,10 @@ class CloudMachines:
         """
         for thing, one in zip(todo, made, strict=True):
             if isinstance(one, SpentTokenError):
-                self._journal.has_removed("cloud", thing.name)
+                self._journal.record_removal("cloud", thing.name)
         no_capacity = {thing.name: one for thing, one in zip(todo, made, strict=True) if isinstance(one, CapacityError)}
         for name in no_capacity:
-            self._journal.has_removed("cloud", name)
+            self._journal.record_removal("cloud", name)
         for one in made:
             if isinstance(one, BaseException) and not isinstance(one, CapacityError | SpentTokenError):
                 raise one
@@ -213,7 +213,7 @@ class CloudMachines:
             one.machines = tuple(name.partition("/")[2] for name in no_capacity)
             raise one
 
-    def require_room(self, hosts: Sequence[HostSpec]) -> None:
+    def require_quota(self, hosts: Sequence[HostSpec]) -> None:
         """Raise CloudError listing all quotas that creating these hosts' missing resources would exceed."""
         left = missing(self.wanted(hosts), self._driver.observe())
         if short := self._driver.shortages(left):
@@ -232,17 +232,17 @@ class CloudMachines:
         """
         known, ended = self._entries().get(thing.name), existing.get(thing.name)
         if known and ended and ended.token in ("", known.before):
-            self._journal.has_removed("cloud", thing.name)
+            self._journal.record_removal("cloud", thing.name)
             known = None
         token = known.before if known else uuid.uuid4().hex
-        self._journal.will_make("cloud", thing.name, token)
+        self._journal.record_creation("cloud", thing.name, token)
         return token
 
     def _make_one(
         self, thing: CloudResource, existing: Mapping[str, ExistingResource], token: str, report: Report
     ) -> ExistingResource:
         report(f"create {thing.name}")
-        deadline = time.monotonic() + self._unseen_patience
+        deadline = time.monotonic() + self._visibility_timeout
         while True:
             self._reach(f"make {thing.name}")
             try:
@@ -257,7 +257,7 @@ class CloudMachines:
 
     async def _observe_until_visible(self, names: Set[str]) -> dict[str, ExistingResource]:
         """Return the existing resources, waiting for any of `names` that a killed run requested to become visible."""
-        deadline = time.monotonic() + self._unseen_patience
+        deadline = time.monotonic() + self._visibility_timeout
         asked = self._entries().keys() & names
         while True:
             existing = await asyncio.to_thread(self._driver.observe)
@@ -324,7 +324,7 @@ class CloudMachines:
 
         Polls first, because recently deleted resources may still be listed.
         """
-        deadline = time.monotonic() + self._unseen_patience
+        deadline = time.monotonic() + self._visibility_timeout
         while True:
             existing = await self._observe_until_visible(self._without_attachments(self._entries()))
             known = self._entries().keys()
@@ -363,7 +363,7 @@ class CloudMachines:
             if group[0].partition("/")[0] == MACHINE:  # their attachments are deleted with them
                 existing = await self._wait_machines(group, lambda state: state == "gone")
             for name in group:
-                self._journal.has_removed("cloud", name)
+                self._journal.record_removal("cloud", name)
 
     def _without_attachments(self, names: Iterable[str]) -> set[str]:
         """Return the names without machine attachments, which are deleted with their machines."""
@@ -416,5 +416,5 @@ class CloudMachines:
                 )
             await asyncio.sleep(self._poll_interval)
 
-    def _entries(self) -> dict[str, Made]:
+    def _entries(self) -> dict[str, JournalEntry]:
         return {made.name: made for made in self._journal.entries() if made.kind == "cloud"}

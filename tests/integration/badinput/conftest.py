@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from cluster.apiserver.background.memory_release import INTERVAL
-from tests.integration.badinput.raw_http import Response, Talk
+from tests.integration.badinput.raw_http import Connection, Response
 from tests.integration.control_plane_processes import TOKEN, ControlPlane, running
 from tests.waiting import TIMEOUT
 
@@ -102,7 +102,7 @@ def check_rejection(answer: Response, what: str, *, within: float = 1) -> None:
 
 @pytest.fixture(scope="package")
 def fire(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerUnderTest]:
-    with running(tmp_path_factory.mktemp("fire")) as plane, Talk(plane) as talk:
+    with running(tmp_path_factory.mktemp("fire")) as plane, Connection(plane) as talk:
         account = {"metadata": {"name": "default"}}  # Pods need it and no controller is running
         assert talk.ask("POST", "/api/v1/namespaces/default/serviceaccounts", account).status == 201
         yield ServerUnderTest(plane)

@@ -74,7 +74,7 @@ def _more(channel: ssl.SSLSocket) -> bytes:
         return b""
 
 
-class Talk:
+class Connection:
     """A persistent connection for many well-formed requests with unusual content."""
 
     def __init__(self, plane: ControlPlane, token: str = TOKEN) -> None:

@@ -14,7 +14,7 @@ from schemathesis.core import NotSet
 from schemathesis.core.result import Err
 
 from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
-from tests.integration.badinput.raw_http import Talk
+from tests.integration.badinput.raw_http import Connection
 
 EXAMPLES = int(os.environ.get("HANSE_CORPUS_SIZE", "40")) // 20
 """Requests per operation. `make soak` uses more."""
@@ -52,7 +52,7 @@ def cases(operation: Any) -> list[Any]:
     return made
 
 
-def send(talk: Talk, case: Any) -> None:
+def send(talk: Connection, case: Any) -> None:
     query = {name: value for name, value in case.query.items() if name not in ("watch", "follow")}  # they never end
     if case.method not in ("GET", "HEAD"):
         query["dryRun"] = "All"
@@ -68,7 +68,7 @@ def send(talk: Talk, case: Any) -> None:
 
 def test_documented_operations_handle_generated_requests(fire: ServerUnderTest) -> None:
     asked = 0
-    with fire.stays_healthy(), Talk(fire.plane) as talk:
+    with fire.stays_healthy(), Connection(fire.plane) as talk:
         paths = json.loads(talk.ask("GET", "/openapi/v3").body)["paths"]
         assert len(paths) >= 20
         for name in sorted(paths):
@@ -83,7 +83,7 @@ def test_documented_operations_handle_generated_requests(fire: ServerUnderTest) 
 
 def test_documented_operations_reject_anonymous_requests(fire: ServerUnderTest) -> None:
     tried, opened = 0, []
-    with fire.stays_healthy(), Talk(fire.plane) as talk, Talk(fire.plane, token="") as stranger:
+    with fire.stays_healthy(), Connection(fire.plane) as talk, Connection(fire.plane, token="") as stranger:
         for name in json.loads(talk.ask("GET", "/openapi/v3").body)["paths"]:
             for path, known in json.loads(talk.ask("GET", f"/openapi/v3/{name}").body)["paths"].items():
                 for method in known.keys() & {"get", "put", "post", "patch", "delete"}:

@@ -6,14 +6,14 @@ import random
 from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
 from tests.integration.badinput.kinds import collection, valid_objects
 from tests.integration.badinput.mutations import mutations
-from tests.integration.badinput.raw_http import Talk
+from tests.integration.badinput.raw_http import Connection
 
 EACH = int(os.environ.get("HANSE_CORPUS_SIZE", "40"))
 """Mutations per kind. `make soak` tests all of them."""
 
 
 def test_valid_object_of_every_kind_is_accepted(fire: ServerUnderTest) -> None:
-    with fire.stays_healthy(), Talk(fire.plane) as talk:
+    with fire.stays_healthy(), Connection(fire.plane) as talk:
         for obj in valid_objects():
             answer = talk.ask("POST", f"{collection(obj)}?dryRun=All&fieldValidation=Strict", obj)
             assert answer.status == 201, f"{obj['apiVersion']} {obj['kind']}: {answer.body[:500]!r}"
@@ -22,7 +22,7 @@ def test_valid_object_of_every_kind_is_accepted(fire: ServerUnderTest) -> None:
 
 def test_mutated_objects_get_well_formed_response(fire: ServerUnderTest) -> None:
     choice = random.Random(EACH)
-    with fire.stays_healthy(), Talk(fire.plane) as talk:
+    with fire.stays_healthy(), Connection(fire.plane) as talk:
         for obj in valid_objects():
             path = f"{collection(obj)}?dryRun=All&fieldValidation=Strict"
             cases = list(mutations(obj))

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
-from tests.integration.badinput.raw_http import Response, Talk, expand
+from tests.integration.badinput.raw_http import Connection, Response, expand
 from tests.scenario_files import read_yaml
 
 CASES = read_yaml(pathlib.Path(__file__).with_name("patches.yaml"))
@@ -34,7 +34,7 @@ def verdict(case: dict[str, Any], answer: Response, found: Any) -> str:
 
 
 def test_json_patches_follow_the_rfc(fire: ServerUnderTest) -> None:
-    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
+    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
         wrong = []
         for number, case in enumerate(CASES["json_patches"]):
             start = {"metadata": {"name": f"jp-{number}"}, "data": filled(case["start"])}
@@ -53,7 +53,7 @@ def test_strategic_merge_patches_match_upstream(fire: ServerUnderTest) -> None:
         "spec": {"containers": [{**container, "name": n} for n in ("one", "two")]},
     }
     spec = {"selector": {"matchLabels": {"a": "b"}}, "template": pod}
-    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
+    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
         assert talk.ask("POST", DEPLOYMENTS, {"metadata": {"name": "sp"}, "spec": spec}).status == 201
         wrong = []
         for case in CASES["strategic"]:
@@ -82,7 +82,7 @@ def test_strategic_merge_patches_match_upstream(fire: ServerUnderTest) -> None:
     ],
 )
 def test_duplicate_fields_in_patch_are_reported(fire: ServerUnderTest, media: str, patch: bytes, fault: str) -> None:
-    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
+    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
         assert talk.ask("POST", MAPS, {"metadata": {"name": "repeated"}, "data": {"a": "0"}}).status in (201, 409)
         strict = talk.ask("PATCH", f"{MAPS}/repeated?{STRICT}", patch, f"application/{media}")
         warned = talk.ask("PATCH", f"{MAPS}/repeated?dryRun=All", patch, f"application/{media}")
@@ -98,7 +98,7 @@ def test_conflicting_applies_fail_until_forced(fire: ServerUnderTest) -> None:
         return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "shared"}, "data": data}
 
     media = "application/apply-patch+yaml"
-    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
+    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
         for manager, data in (("one", {"a": "1", "b": "1"}), ("two", {"b": "1", "c": "1"})):
             made = talk.ask("PATCH", f"{MAPS}/shared?fieldManager={manager}", applied(manager, **data), media)
             assert made.status in (200, 201)

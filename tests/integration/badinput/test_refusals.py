@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.integration.badinput.conftest import ServerUnderTest, check_rejection
 from tests.integration.badinput.kinds import collection, valid_objects
-from tests.integration.badinput.raw_http import Talk
+from tests.integration.badinput.raw_http import Connection
 from tests.scenario_files import read_yaml
 
 TABLE = read_yaml(pathlib.Path(__file__).with_name("refusals.yaml"))
@@ -34,7 +34,7 @@ def changed(obj: dict[str, Any], case: dict[str, Any]) -> dict[str, Any]:
 
 def test_invalid_objects_are_rejected_on_create(fire: ServerUnderTest) -> None:
     wrong = []
-    with fire.stays_healthy(), Talk(fire.plane) as talk:
+    with fire.stays_healthy(), Connection(fire.plane) as talk:
         for case in TABLE["new"]:
             obj = changed(valid(case["kind"]), case)
             answer = talk.ask("POST", f"{collection(obj)}?dryRun=All", obj)
@@ -47,7 +47,7 @@ def test_invalid_objects_are_rejected_on_create(fire: ServerUnderTest) -> None:
 
 def test_immutable_fields_are_rejected_on_update(fire: ServerUnderTest) -> None:
     wrong = []
-    with fire.stays_healthy(stored=True), Talk(fire.plane) as talk:
+    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
         for case in TABLE["changed"]:
             obj = valid(case["kind"])
             if case["kind"] == "CustomResourceDefinition":

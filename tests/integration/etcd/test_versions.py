@@ -193,7 +193,7 @@ def test_member_and_snapshot_queries_work_with_both_versions(one: Members, versi
     assert asyncio.run(etcd.count_objects(host, endpoint=url)) == 3
     assert asyncio.run(etcd.count_objects(host, 2, endpoint=url)) == 1
     restored = f"--data-dir={one.folder / 'tried'}"
-    asyncio.run(etcd.must(host, EtcdPrograms().on_files("snapshot", "restore", file, restored), "restore it"))
+    asyncio.run(etcd.run_checked(host, EtcdPrograms().on_files("snapshot", "restore", file, restored), "restore it"))
     assert (one.folder / "tried" / "member").is_dir()
     (one.folder / "broken.db").write_bytes(bytes(9000))
     with pytest.raises(ProvisionError, match="read the snapshot"):

@@ -17,7 +17,7 @@ import pytest
 
 from provisioner.errors import InventoryError
 from provisioner.progress import PlainProgress
-from provisioner.runbooks.carry_out import carry_out
+from provisioner.runbooks.execute import execute_runbook
 from provisioner.runbooks.library import runbook
 from tests.integration.control_plane_processes import ROOT, process
 from tests.integration.federation.processes import KUBECTL, NEEDS_KUBECTL, Endpoint
@@ -81,7 +81,7 @@ def operator(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
 
 async def carried_out(name: str, **variables: str) -> str:
     out = io.StringIO()
-    await carry_out(runbook(name), {**FEDERATION, **variables}, PlainProgress(out))
+    await execute_runbook(runbook(name), {**FEDERATION, **variables}, PlainProgress(out))
     return out.getvalue()
 
 

@@ -8,14 +8,14 @@ import functools
 
 import pytest
 
-from tests.fakes.controller_stories import STORIES, Story, differences, tell
+from tests.fakes.controller_stories import STORIES, Story, differences, run_story
 from tests.fakes.memory_api import Faults
 
 
 @functools.cache
 def reference(story: Story) -> tuple[tuple[str, ...], int]:
     """The end of an undisturbed run, and how many writes it took."""
-    state, writes, findings = tell(story, [Faults()])
+    state, writes, findings = run_story(story, [Faults()])
     assert findings == []
     return tuple(state), len(writes)
 
@@ -25,7 +25,9 @@ def reference(story: Story) -> tuple[tuple[str, ...], int]:
 def test_a_story_ends_the_same_when_its_controllers_are_killed(story: Story, share: float) -> None:
     expected, writes = reference(story)
 
-    found, _, findings = tell(story, [Faults(dies_after=max(int(writes * share), 1)), Faults(dies_after=5), Faults()])
+    found, _, findings = run_story(
+        story, [Faults(dies_after=max(int(writes * share), 1)), Faults(dies_after=5), Faults()]
+    )
 
     assert findings == []
     assert list(differences(expected, found)) == []
@@ -38,7 +40,7 @@ def test_a_story_ends_the_same_when_events_are_late_lost_and_told_again(
 ) -> None:
     expected, _ = reference(story)
 
-    found, _, findings = tell(story, [Faults(seed=1, delay=delay, breaks=breaks)])
+    found, _, findings = run_story(story, [Faults(seed=1, delay=delay, breaks=breaks)])
 
     assert findings == []
     assert list(differences(expected, found)) == []

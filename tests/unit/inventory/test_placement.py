@@ -4,7 +4,7 @@ import dataclasses
 
 from inventory.model import ClusterSpec
 from inventory.sources.cloud import TYPE_LABEL, ZONE_LABEL, CloudSettings, cloud_cluster
-from inventory.sources.placement import placed_elsewhere, placed_evenly, placement_of
+from inventory.sources.placement import placed_evenly, placement_of, with_next_placement
 from inventory.topology import with_changes
 
 SETTINGS = CloudSettings(
@@ -23,7 +23,7 @@ def tried(name: str) -> list[str]:
         place = placement_of(settings, host)
         assert (place.zone, place.type) == (host.labels[ZONE_LABEL], host.labels[TYPE_LABEL])
         found.append(f"{place.zone} {place.type}{' spot' if place.is_spot else ''}")
-        settings = placed_elsewhere(settings, host, home)
+        settings = with_next_placement(settings, host, home)
     return found
 
 

@@ -24,7 +24,7 @@ from provisioner.bundle.build import Bundle
 from provisioner.bundle.files import export_bundle, import_bundle
 from provisioner.errors import ProvisionError
 from provisioner.execution.ledger import Ledger, read_entries
-from provisioner.journal import Journal, Made
+from provisioner.journal import Journal, JournalEntry
 from provisioner.phases import ca_generations, served_certificates
 from provisioner.phases.configure_hosts import read_recorded
 from provisioner.releases import keep_release, read_kept
@@ -51,7 +51,7 @@ def write_all(home: ClusterHome) -> dict[str, Callable[[], Any]]:
     joining.begin_joining(home, ["provision", "x"], ["a"])
     ca_generations.write_progress(home.pki, ca_generations.Progress(ca_generations.Stage.START))
     served_certificates._write(home.pki / "hosts" / "a", {"kubelet.crt": "PEM"})
-    Journal(home.journal).will_make("bridge", "b0")
+    Journal(home.journal).record_creation("bridge", "b0")
     Ledger(home.ledger, "apply").write("begun", what="x")
     Home("fed").write(FederationConfig("fed", "fed.example.com"))
     return {
@@ -136,8 +136,8 @@ def test_hosts_named_like_version_keys_are_preserved(home: ClusterHome) -> None:
 
 def test_entry_appended_after_truncated_line_is_not_lost(home: ClusterHome) -> None:
     home.journal.write_text('{"kind": "bridge", "name": "b0", "before": ""}\n{"kind": "nft_t')
-    Journal(home.journal).will_make("machine", "m1")
-    assert Journal(home.journal).entries() == [Made("bridge", "b0"), Made("machine", "m1")]
+    Journal(home.journal).record_creation("machine", "m1")
+    assert Journal(home.journal).entries() == [JournalEntry("bridge", "b0"), JournalEntry("machine", "m1")]
 
 
 def test_version_is_read_from_release_on_host(tmp_path: pathlib.Path) -> None:

@@ -1,7 +1,7 @@
 """What a cluster is made of at AWS, in which order it goes, and what it costs."""
 
 from inventory.sources.cloud import CloudSettings, cloud_cluster
-from provisioner.machines.aws.things import KINDS, machine_things, network_things
+from provisioner.machines.aws.cluster_resources import KINDS, machine_resources, network_resources
 from provisioner.machines.cloud.changes import missing, removal_order
 from provisioner.machines.cloud.costs import monthly_cost
 from provisioner.machines.cloud.driver import CloudResource, ExistingResource
@@ -15,7 +15,7 @@ SETTINGS = CloudSettings(
     admin_cidrs=("192.0.2.0/24",),
 )
 SPEC = cloud_cluster("prod", 5, SETTINGS, "/key")
-NETWORK = network_things(SPEC, SETTINGS)
+NETWORK = network_resources(SPEC, SETTINGS)
 
 
 def allowed(group: str, port: int) -> set[str]:
@@ -56,7 +56,7 @@ def test_nothing_goes_before_what_stands_on_it() -> None:
 
 
 def test_the_price_names_what_it_leaves_out() -> None:
-    machines = [thing for host in SPEC.hosts for thing in machine_things(host, SETTINGS, "")]
+    machines = [thing for host in SPEC.hosts for thing in machine_resources(host, SETTINGS, "")]
     strange = [CloudResource("machine/x", {"type": "x9.huge", "gib": 20})]
 
     assert monthly_cost([*NETWORK, *machines]).startswith("about 205 USD a month (machines 152,")

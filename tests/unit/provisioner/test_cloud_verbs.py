@@ -16,7 +16,7 @@ from provisioner.actions.cluster.cloud import _hosts_without_capacity, next_plac
 from provisioner.actions.describe import ClusterOptions, DescribedCluster
 from provisioner.actions.describe_cloud import cloud_record
 from provisioner.cli import lifecycle
-from provisioner.cli.frame import HowToReach
+from provisioner.cli.frame import ConnectionOptions
 from provisioner.errors import InventoryError
 from provisioner.journal import Journal
 from provisioner.machines.aws.quotas import ADDRESSES, CPUS, VPCS, shortages
@@ -104,14 +104,14 @@ def test_a_cluster_of_which_nothing_was_made_may_be_described_anew(
     async def refuse(home: ClusterHome, cluster: DescribedCluster, _: Progress) -> DescribedCluster:
         home.write_record(cluster.record)
         for name in made:
-            Journal(home.journal).will_make("cloud", name)
+            Journal(home.journal).record_creation("cloud", name)
         raise CloudError("the account's quotas do not suffice", why="", next_step="")
 
     monkeypatch.setattr(lifecycle, "describe_options", lambda *_: DescribedCluster(SPEC, record))
-    monkeypatch.setattr(lifecycle, "with_ways_in", refuse)
+    monkeypatch.setattr(lifecycle, "ensure_endpoints", refuse)
     monkeypatch.setattr(lifecycle, "_check_inventory", lambda *_: None)
     with pytest.raises(CloudError):
-        lifecycle.reconcile(home, ClusterOptions(), JsonProgress(), HowToReach())
+        lifecycle.reconcile(home, ClusterOptions(), JsonProgress(), ConnectionOptions())
     assert home.path.exists() == bool(made)
 
 

@@ -11,9 +11,9 @@ import pytest
 
 from provisioner.errors import ConnectionLostError, ProvisionError
 from provisioner.execution.actions import Action, ActionPlan, Difference, InvalidPlanError, chain
-from provisioner.execution.carry_out import Step, carry_out
+from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.failpoints import VARIABLE
-from provisioner.execution.fan_out import MAX_CONNECTION_LOSSES, SeveralHostsError, despite_losses
+from provisioner.execution.fan_out import MAX_CONNECTION_LOSSES, SeveralHostsError, retry_on_connection_loss
 from provisioner.execution.ledger import Ledger, read_entries
 
 
@@ -88,7 +88,7 @@ def test_a_chain_is_one_after_the_other() -> None:
 
 async def test_actions_come_after_what_they_need(tmp_path: pathlib.Path) -> None:
     world, plan = World(), a_plan()
-    done = await carry_out(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
+    done = await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
     assert [action.id for action in done] == ["a", "b", "c", "d", "e"]
     assert world.order.index("c") > max(world.order.index("a"), world.order.index("b"))
     assert world.order.index("d") > world.order.index("c")
@@ -96,7 +96,7 @@ async def test_actions_come_after_what_they_need(tmp_path: pathlib.Path) -> None
 
 async def test_what_holds_already_is_not_done(tmp_path: pathlib.Path) -> None:
     world, plan = World("a", "c"), a_plan()
-    done = await carry_out(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
+    done = await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
     assert [action.id for action in done] == ["b", "d", "e"]
     events = {(entry.action, entry.event) for entry in read_entries(tmp_path / "ledger")}
     assert ("a", "held-already") in events
@@ -107,10 +107,10 @@ async def test_a_failure_keeps_back_what_needs_it_and_nothing_else(tmp_path: pat
     world, plan = World(), a_plan()
     world.broken = {"b"}
     with pytest.raises(ProvisionError, match="two: broken"):
-        await carry_out(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
+        await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
     assert sorted(world.order) == ["a", "b", "e"]
     world.broken.clear()
-    done = await carry_out(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
+    done = await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
     assert [action.id for action in done] == ["b", "c", "d"]
 
 
@@ -118,14 +118,14 @@ async def test_all_failures_go_up_together(tmp_path: pathlib.Path) -> None:
     world, plan = World(), a_plan()
     world.broken = {"a", "b"}
     with pytest.raises(SeveralHostsError, match="2 of 5"):
-        await carry_out(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
+        await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
 
 
 async def test_an_action_without_effect_has_failed(tmp_path: pathlib.Path) -> None:
     world, plan = World(), a_plan()
     world.idle = {"e"}
     with pytest.raises(ProvisionError, match="did not hold"):
-        await carry_out(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
+        await execute_plan(plan, world.steps(plan), Ledger(tmp_path / "ledger", "grow"))
     failed = [entry.why for entry in read_entries(tmp_path / "ledger") if entry.event == "failed"]
     assert failed[0].startswith("make e: it did not hold")
 
@@ -190,7 +190,7 @@ async def test_what_a_lost_connection_left_undone_is_done_again(
             raise a_loss()
 
     plan = ActionPlan("grow", "dev", (Action("a", "make a", "one"),))
-    await carry_out(plan, {"a": Step(do, wanted.done)}, Ledger(tmp_path / "ledger", "grow"))
+    await execute_plan(plan, {"a": Step(do, wanted.done)}, Ledger(tmp_path / "ledger", "grow"))
 
     assert world.order == ["a"] * times
     assert [entry.event for entry in read_entries(tmp_path / "ledger")] == ["begun", "done"]
@@ -208,6 +208,6 @@ async def test_connections_that_are_lost_again_and_again_end_it() -> None:
         return False
 
     with pytest.raises(ConnectionLostError):
-        await despite_losses(do, done)
+        await retry_on_connection_loss(do, done)
 
     assert tries == MAX_CONNECTION_LOSSES + 1

@@ -20,7 +20,7 @@ from provisioner.phases.issue_certificates import (
     issue_certificates,
     pending_certificates,
 )
-from provisioner.phases.served_certificates import remember_shown
+from provisioner.phases.served_certificates import record_served_certificates
 
 NOW = dt.datetime(2026, 5, 1, tzinfo=dt.UTC)
 
@@ -134,7 +134,7 @@ def test_what_a_host_renewed_is_not_issued_again(spec: ClusterSpec, tmp_path: pa
     due = "issue kubelet-client for dev-2: 29.0 days are left"
     assert due in pending_certificates(spec, tmp_path, later)
 
-    remember_shown(tmp_path, "dev-2", renewed_on("dev-2", tmp_path, NOW + dt.timedelta(days=57)))
+    record_served_certificates(tmp_path, "dev-2", renewed_on("dev-2", tmp_path, NOW + dt.timedelta(days=57)))
 
     assert due not in pending_certificates(spec, tmp_path, later)
     assert "issue kube-proxy for dev-2: 29.0 days are left" in pending_certificates(spec, tmp_path, later)
@@ -143,9 +143,9 @@ def test_what_a_host_renewed_is_not_issued_again(spec: ClusterSpec, tmp_path: pa
 def test_a_host_that_was_made_anew_gets_another(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
     later = NOW + dt.timedelta(days=100)
-    remember_shown(tmp_path, "dev-2", renewed_on("dev-2", tmp_path, NOW + dt.timedelta(days=57)))
+    record_served_certificates(tmp_path, "dev-2", renewed_on("dev-2", tmp_path, NOW + dt.timedelta(days=57)))
 
-    remember_shown(tmp_path, "dev-2", {})
+    record_served_certificates(tmp_path, "dev-2", {})
 
     assert any(
         text.startswith("issue kubelet-client for dev-2") for text in pending_certificates(spec, tmp_path, later)
@@ -154,7 +154,7 @@ def test_a_host_that_was_made_anew_gets_another(spec: ClusterSpec, tmp_path: pat
 
 def test_a_pair_that_does_not_fit_on_its_host_is_issued_anew(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
-    remember_shown(tmp_path, "dev-2", {"/etc/kubernetes/pki/kubelet-client.crt": ""})
+    record_served_certificates(tmp_path, "dev-2", {"/etc/kubernetes/pki/kubelet-client.crt": ""})
 
     assert pending_certificates(spec, tmp_path, NOW) == [
         "issue kubelet-client for dev-2: the one there does not fit its key"
@@ -165,7 +165,7 @@ def test_a_pair_that_does_not_fit_on_its_host_is_issued_anew(spec: ClusterSpec, 
 
 def test_status_names_what_was_not_renewed(spec: ClusterSpec, tmp_path: pathlib.Path) -> None:
     issue_certificates(spec, tmp_path, NOW)
-    remember_shown(tmp_path, "dev-2", renewed_on("dev-2", tmp_path, NOW + dt.timedelta(days=57)))
+    record_served_certificates(tmp_path, "dev-2", renewed_on("dev-2", tmp_path, NOW + dt.timedelta(days=57)))
     status = HostStatus("dev-2", "10.89.0.12", ["node"], "running")
 
     add_certificate_status(status, tmp_path / "hosts" / "dev-2", NOW + dt.timedelta(days=80))

@@ -8,7 +8,7 @@ from typing import Any
 
 from inventory.sources.cloud import MADE, CloudSettings, cloud_cluster
 from inventory.topology import with_changes
-from provisioner.machines.aws.things import KINDS, machine_things, network_things
+from provisioner.machines.aws.cluster_resources import KINDS, machine_resources, network_resources
 from provisioner.machines.cloud.driver import CloudResource, ExistingResource
 from provisioner.machines.cloud.machines import CloudMachines
 from provisioner.state import ClusterHome
@@ -71,8 +71,8 @@ def test_one_of_each_thing_is_there_wherever_runs_were_killed(tmp_path: pathlib.
 
     def machines(reach: Reach, wanted: Any = spec) -> CloudMachines:
         return CloudMachines(
-            home, cloud, network_things(wanted, SETTINGS), lambda host, key: machine_things(host, SETTINGS, key),
-            reach=reach, unseen_patience=0.0, look_again=0.001,
+            home, cloud, network_resources(wanted, SETTINGS), lambda host, key: machine_resources(host, SETTINGS, key),
+            reach=reach, visibility_timeout=0.0, poll_interval=0.001,
         )  # fmt: skip
 
     def replace(reach: Reach) -> None:

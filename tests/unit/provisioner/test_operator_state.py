@@ -74,15 +74,15 @@ def test_a_file_that_is_no_kubeconfig_is_left_alone(tmp_path: pathlib.Path, cont
 
 def test_the_journal_remembers_the_value_from_before_the_first_run(tmp_path: pathlib.Path) -> None:
     journal = Journal(tmp_path / "journal")
-    journal.will_make("sysctl", "ip_forward", before="0")
-    journal.will_make("sysctl", "ip_forward", before="1")
+    journal.record_creation("sysctl", "ip_forward", before="0")
+    journal.record_creation("sysctl", "ip_forward", before="1")
 
     assert [made.before for made in journal.entries()] == ["0"]
 
 
 def test_a_journal_line_cut_short_by_a_crash_is_left_out(tmp_path: pathlib.Path) -> None:
     journal = Journal(tmp_path / "journal")
-    journal.will_make("bridge", "br0")
+    journal.record_creation("bridge", "br0")
     with (tmp_path / "journal").open("a") as file:
         file.write('{"kind": "mach')
 
@@ -91,10 +91,10 @@ def test_a_journal_line_cut_short_by_a_crash_is_left_out(tmp_path: pathlib.Path)
 
 def test_removed_things_leave_the_journal(tmp_path: pathlib.Path) -> None:
     journal = Journal(tmp_path / "journal")
-    journal.will_make("bridge", "br0")
-    journal.will_make("machine", "dev-1")
+    journal.record_creation("bridge", "br0")
+    journal.record_creation("machine", "dev-1")
 
-    journal.has_removed("machine", "dev-1")
+    journal.record_removal("machine", "dev-1")
 
     assert [made.kind for made in journal.entries()] == ["bridge"]
 

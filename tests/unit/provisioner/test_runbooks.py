@@ -10,8 +10,8 @@ import pytest
 
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.progress import PlainProgress
-from provisioner.runbooks import carry_out as carrying
-from provisioner.runbooks.carry_out import carry_out
+from provisioner.runbooks import execute_runbook as carrying
+from provisioner.runbooks.execute import execute_runbook
 from provisioner.runbooks.library import FOLDER, runbook, runbook_names
 from provisioner.runbooks.page import Block, InvalidRunbookError, Purpose, Runbook, read_page
 
@@ -97,7 +97,7 @@ def test_pages_that_are_no_runbooks_are_refused(before: str, after: str, said: s
 
 async def test_a_mitigation_is_carried_out_in_order(tmp_path: pathlib.Path) -> None:
     out = io.StringIO()
-    await carry_out(page(), {"PLACE": str(tmp_path), "NAME": "file"}, PlainProgress(out))
+    await execute_runbook(page(), {"PLACE": str(tmp_path), "NAME": "file"}, PlainProgress(out))
     assert (tmp_path / "file").read_text() == "new\n"
     assert "Make it anew" not in out.getvalue()  # that was the rollback's, which nobody needed
     assert "Readers see it" in out.getvalue()
@@ -106,14 +106,14 @@ async def test_a_mitigation_is_carried_out_in_order(tmp_path: pathlib.Path) -> N
 async def test_a_gate_that_does_not_hold_rolls_back(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(carrying, "POLL_INTERVAL", 0.2)
     with pytest.raises(ProvisionError, match="its gate does not hold after 1 s"):
-        await carry_out(page(word="old"), {"PLACE": str(tmp_path), "NAME": "file"}, PlainProgress(io.StringIO()))
+        await execute_runbook(page(word="old"), {"PLACE": str(tmp_path), "NAME": "file"}, PlainProgress(io.StringIO()))
     assert not (tmp_path / "file").exists()
 
 
 async def test_a_probe_that_says_no_ends_it_before_the_first_change(tmp_path: pathlib.Path) -> None:
     (tmp_path / "file").write_text("old")
     with pytest.raises(InventoryError, match="is not about this: file is there"):
-        await carry_out(page(), {"PLACE": str(tmp_path), "NAME": "file"}, PlainProgress(io.StringIO()))
+        await execute_runbook(page(), {"PLACE": str(tmp_path), "NAME": "file"}, PlainProgress(io.StringIO()))
     assert (tmp_path / "file").read_text() == "old"
 
 
@@ -126,7 +126,7 @@ async def test_a_program_that_is_missing_is_no_answer(tmp_path: pathlib.Path, mo
         asking = page(PAGE.replace("test ! -e $PLACE/$NAME", f"{program} $NAME").replace("exit 3", "exit 127"))
         monkeypatch.setenv("PATH", "/nowhere" if "kubectl" in program else os.environ["PATH"])
         with pytest.raises(ProvisionError, match=said) as caught:
-            await carry_out(asking, needs, PlainProgress(io.StringIO()))
+            await execute_runbook(asking, needs, PlainProgress(io.StringIO()))
         assert "not about this" not in str(caught.value)
         monkeypatch.undo()
     assert os.listdir(tmp_path) == []
@@ -156,7 +156,7 @@ async def test_commands_find_programs_in_the_folder_given_and_are_heard(tmp_path
     (own / "provision").chmod(0o755)
     asking = page(PAGE.replace("echo new > $PLACE/$NAME", "provision it"))
 
-    await carry_out(asking, {"PLACE": str(place), "NAME": "file"}, PlainProgress(out), programs=str(own))
+    await execute_runbook(asking, {"PLACE": str(place), "NAME": "file"}, PlainProgress(out), programs=str(own))
 
     assert " s  it is made\n" in out.getvalue()
     assert "12.3" not in out.getvalue()
@@ -177,11 +177,11 @@ def test_a_step_is_called_by_its_first_sentence() -> None:
 )
 async def test_variables_have_to_be_those_of_the_page(variables: dict[str, str], said: str) -> None:
     with pytest.raises(InventoryError, match=said):
-        await carry_out(page(), variables, PlainProgress(io.StringIO()))
+        await execute_runbook(page(), variables, PlainProgress(io.StringIO()))
 
 
 async def test_a_value_is_no_command(tmp_path: pathlib.Path) -> None:
-    await carry_out(page(), {"PLACE": str(tmp_path), "NAME": "a;touch${IFS}b"}, PlainProgress(io.StringIO()))
+    await execute_runbook(page(), {"PLACE": str(tmp_path), "NAME": "a;touch${IFS}b"}, PlainProgress(io.StringIO()))
     assert os.listdir(tmp_path) == ["a;touch${IFS}b"]
 
 

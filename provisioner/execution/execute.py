@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import Action, ActionPlan
 from provisioner.execution.failpoints import reach
-from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS, despite_losses, raise_together
+from provisioner.execution.fan_out import MAX_CONCURRENT_HOSTS, raise_together, retry_on_connection_loss
 from provisioner.execution.ledger import Entry, Ledger
 
 
@@ -21,7 +21,7 @@ class Step:
     """Checks the actual state, not a record. Raises ProvisionError if the state cannot be determined."""
 
 
-Told = Callable[[Entry], Awaitable[None]]
+EntryCallback = Callable[[Entry], Awaitable[None]]
 """A callback that receives each ledger entry during the run."""
 
 
@@ -33,12 +33,12 @@ class _NotReachedError(Exception):
     """A dependency of the action failed."""
 
 
-async def carry_out(
+async def execute_plan(
     plan: ActionPlan,
     steps: Mapping[str, Step],
     ledger: Ledger,
     *,
-    tell: Told = ignore_entry,
+    tell: EntryCallback = ignore_entry,
     concurrency: int = MAX_CONCURRENT_HOSTS,
 ) -> tuple[Action, ...]:
     """
@@ -85,7 +85,7 @@ async def carry_out(
     return tuple(action for action, result in zip(plan, results, strict=True) if result is True)
 
 
-async def _perform(action: Action, step: Step, ledger: Ledger, tell: Told) -> bool:
+async def _perform(action: Action, step: Step, ledger: Ledger, tell: EntryCallback) -> bool:
     """Perform an action unless it is already done, and return whether it was performed."""
     reach(f"before {action.id}")
     if await step.done():
@@ -94,7 +94,7 @@ async def _perform(action: Action, step: Step, ledger: Ledger, tell: Told) -> bo
     await tell(ledger.write("begun", action=action.id, host=action.host, what=action.what))
     reach(f"begun {action.id}")
     try:
-        await despite_losses(step.do, step.done)
+        await retry_on_connection_loss(step.do, step.done)
         reach(f"did {action.id}")
         if not await step.done():
             raise ProvisionError(

@@ -35,7 +35,9 @@ class BlockResult:
     """Interleaved stdout and stderr."""
 
 
-async def carry_out(runbook: Runbook, variables: Mapping[str, str], progress: Progress, *, programs: str = "") -> None:
+async def execute_runbook(
+    runbook: Runbook, variables: Mapping[str, str], progress: Progress, *, programs: str = ""
+) -> None:
     """
     Execute a runbook.
 

@@ -21,7 +21,7 @@ from inventory.sources.cloud import (
     TYPE_LABEL,
     ZONE_LABEL,
     CloudSettings,
-    WayOut,
+    InternetAccess,
     has_load_balancer,
     is_control,
     nat_network,
@@ -45,7 +45,7 @@ _FRAGMENTS = {"protocol": "icmp", "ports": (3, 4), "from_networks": (ANYWHERE,)}
 """ICMP "fragmentation needed". Without it, large packets are dropped silently."""
 
 
-def network_things(spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
+def network_resources(spec: ClusterSpec, settings: CloudSettings) -> list[CloudResource]:
     """Return the resources that must exist before any instance."""
     things = [
         *(() if settings.given else _own_network(settings)),
@@ -84,15 +84,15 @@ def _own_network(settings: CloudSettings) -> list[CloudResource]:
         CloudResource("vpc", {"network": settings.network}),
         *(CloudResource(f"subnet/{zone}", {"zone": zone, "network": part}) for zone, part in parts.items()),
     ]
-    if settings.way_out == WayOut.NONE:
+    if settings.way_out == InternetAccess.NONE:
         return things
     things += [CloudResource("gateway"), CloudResource("gateway-attached"), CloudResource("way-out")]
-    if settings.way_out == WayOut.NAT:
+    if settings.way_out == InternetAccess.NAT:
         things += nat.nat_things(settings.zones[0], nat_network(settings))
     return things
 
 
-def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
+def machine_resources(host: HostSpec, settings: CloudSettings, identity: str) -> list[CloudResource]:
     """
     Return the resources of one host: its instance, and its static public address if it has one.
 
@@ -111,7 +111,8 @@ def machine_things(host: HostSpec, settings: CloudSettings, identity: str) -> li
         "image": settings.image,
         "gib": ROOT_GIB,
         # Needed to reach image registries; security groups block inbound traffic. Private subnets use another route.
-        "has_public_address": settings.is_public or (settings.given is None and settings.way_out == WayOut.ADDRESSES),
+        "has_public_address": settings.is_public
+        or (settings.given is None and settings.way_out == InternetAccess.ADDRESSES),
         "etcd_gib": etcd_gib,
         "user_data": user_data(host.name, identity, _etcd_disk() if etcd_gib else ""),
     }
