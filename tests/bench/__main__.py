@@ -1,7 +1,7 @@
 """
-`make bench`: figures, a line each (name, value, unit), and all of them in bench.json. Nothing is asserted.
+`make bench`: print one line per figure (name, value, unit) and write all of them to bench.json. Nothing is asserted.
 
-The machine is shared and noisy: compare figures of one run with each other, and several runs by their best.
+Results on a shared machine are noisy: compare figures within one run, and use the best of several runs.
 """
 
 import argparse

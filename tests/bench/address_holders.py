@@ -1,4 +1,4 @@
-"""Who says that an address is theirs, asked as every host of the network asks: by ARP."""
+"""Find the hosts that claim an IP address, by sending ARP requests."""
 
 import json
 import pathlib
@@ -8,13 +8,13 @@ import struct
 import subprocess
 import time
 
-EVERY = 0.1  # seconds between two questions
+EVERY = 0.1  # seconds between requests
 _ARP, _REQUEST, _REPLY = 0x0806, 1, 2
-_HEADER = struct.pack("!HHBB", 1, 0x0800, 6, 4)  # Ethernet, IPv4, and how long their addresses are
+_HEADER = struct.pack("!HHBB", 1, 0x0800, 6, 4)  # Ethernet, IPv4, and their address lengths
 
 
 def seconds_with_two_holders(address: str, seconds: float) -> float:
-    """For how long of so many seconds more than one host answered."""
+    """Return for how many of `seconds` more than one host replied."""
     [way] = json.loads(subprocess.run(["ip", "-j", "route", "get", address], capture_output=True, check=True).stdout)
     own = bytes.fromhex(pathlib.Path(f"/sys/class/net/{way['dev']}/address").read_text().strip().replace(":", ""))
     asked = socket.inet_aton(address)
@@ -31,7 +31,7 @@ def seconds_with_two_holders(address: str, seconds: float) -> float:
 
 
 def _holders(wire: socket.socket, asked: bytes, until: float) -> set[bytes]:
-    """Ethernet addresses in the answers that come until then."""
+    """Return the MAC addresses that reply before `until`."""
     holders = set()
     while (left := until - time.monotonic()) > 0:
         if not select.select([wire], [], [], left)[0]:

@@ -1,7 +1,7 @@
 """
-The apiserver's reads, watches, memory and start, beside what kube-apiserver does.
+Benchmark the API server's reads, watches, memory and startup against kube-apiserver.
 
-`python -m tests.bench.apiserver --profile ROW` shows instead where one row's time goes.
+`python -m tests.bench.apiserver --profile ROW` profiles one row instead.
 """
 
 import argparse
@@ -33,7 +33,7 @@ class Row:
     paths: tuple[str, ...]
     accept: str = ""
     peer: float = 0.0
-    """What kube-apiserver 1.36.2 with etcd 3.6 served a second on both cores of the machine this is built on."""
+    """Requests per second of kube-apiserver 1.36.2 with etcd 3.6, on the two-core reference machine."""
 
 
 ROWS: Mapping[str, Row] = {
@@ -77,7 +77,7 @@ def _start(figures: Figures, name: str, server: Server) -> None:
 
 
 def _memory(figures: Figures, name: str, server: Server, peer: float = 0.0) -> None:
-    time.sleep(7)  # what start-up needed for a moment goes back to the system
+    time.sleep(7)  # let the allocator release startup memory
     resident = resident_memory(server.pid)
     figures.add(f"memory, {name}: RSS", resident, "MiB")
     figures.add(f"memory, {name}: PSS", process_memory(server.pid), "MiB")
@@ -127,7 +127,7 @@ def _bare_handler(server: Server) -> Iterator[tuple[int, int]]:
 
 
 def profile(name: str, seconds: int) -> None:
-    """One row under cProfile; the profiler costs more than what it measures, so read shares, not seconds."""
+    """Run one row under cProfile. The overhead is large, so compare proportions rather than seconds."""
     with tempfile.TemporaryDirectory() as directory, etcd() as url:
         seed(url, 0, OBJECTS)
         told = Path(directory) / "profile"

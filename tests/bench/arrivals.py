@@ -1,4 +1,4 @@
-"""When objects arrive in fake members: told by their stores, so that looking costs nothing."""
+"""Record when objects arrive in fake members, using store listeners to avoid polling overhead."""
 
 import asyncio
 import time
@@ -13,7 +13,7 @@ from tests.fakes.member.store import DELETED, Change
 
 
 class Arrivals:
-    """`wait(name, value)` ends when an object of that name has that value in every member that is looked at."""
+    """Tracks object arrivals. `wait(name, value)` returns once the object has that value in every member."""
 
     def __init__(self, members: Iterable[FakeMember], value_of: Callable[[Object], Any] | None = None) -> None:
         self._value_of = value_of or (lambda obj: (obj.get("data") or {}).get("value"))
@@ -25,7 +25,7 @@ class Arrivals:
             member.api.store.listeners.append(self._listener(member.name))
 
     def _listener(self, member: str) -> Callable[[Change], None]:
-        def heard(change: Change) -> None:
+        def on_change(change: Change) -> None:
             if change.type == DELETED:
                 return
             self.writes += 1
@@ -35,10 +35,10 @@ class Arrivals:
             if len(seen) == len(self._names) and what in self._waiting:
                 self._waiting[what].set()
 
-        return heard
+        return on_change
 
     async def wait(self, name: str, value: Any, seconds: float = 60.0) -> float:
-        """When it arrived in the last of them, by perf_counter. Raises TimeoutError."""
+        """Return the perf_counter time at which the last member received the value. Raises TimeoutError."""
         what = name, value
         if len(self._seen.get(what, ())) < len(self._names):
             event = self._waiting.setdefault(what, asyncio.Event())

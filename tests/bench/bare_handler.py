@@ -1,7 +1,7 @@
 """
-`python -m tests.bench.bare_handler PORT CERTIFICATE KEY`: aiohttp on uvloop that answers 2 KB to everything.
+`python -m tests.bench.bare_handler PORT CERTIFICATE KEY`: an aiohttp server on uvloop that always returns 2 KB.
 
-What the library alone costs on this machine at this moment: figures of other runs are compared by it.
+Measures the library's own cost on this machine, as a baseline for comparing runs.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """
-Claims of the default class with their Pods: seconds until they are bound, until the Pods run, and a hundred at once.
+Benchmark claims of the default class: time until they are bound and their Pods run, singly and 100 concurrently.
 
-One process is the cluster, its two Nodes have no machines: what is measured is binder, provisioner and scheduler.
+Uses the single-process cluster with two hollow Nodes, so it measures only the binder, provisioner and scheduler.
 """
 
 import http.client
@@ -17,7 +17,7 @@ from cluster.testing import ControlPlane, control_plane
 from tests.bench.figures import Figures
 
 ONE_BY_ONE = 20
-AT_ONCE = 100
+CONCURRENT = 100
 PLACE = "/api/v1/namespaces/default"
 
 
@@ -40,11 +40,11 @@ def measure(figures: Figures) -> None:
             figures.add(f"claim and Pod created → {what}, median", 1e3 * statistics.median(seconds), "ms")
             figures.add(f"claim and Pod created → {what}, worst of {ONE_BY_ONE}", 1e3 * max(seconds), "ms")
         began = time.perf_counter()
-        for number in range(AT_ONCE):
+        for number in range(CONCURRENT):
             _make(call, f"many-{number}")
-        everybody = 1 + ONE_BY_ONE + AT_ONCE
+        everybody = 1 + ONE_BY_ONE + CONCURRENT
         _wait(lambda: _running(call) == everybody)
-        figures.add(f"{AT_ONCE} claims and Pods at once, all Running", time.perf_counter() - began, "s")
+        figures.add(f"{CONCURRENT} claims and Pods at once, all Running", time.perf_counter() - began, "s")
         figures.add("volumes a claim", len(call("/api/v1/persistentvolumes")["items"]) / everybody, "")
 
 
@@ -52,7 +52,7 @@ Call = Callable[..., Any]
 
 
 def _caller(plane: ControlPlane) -> Call:
-    """Answers over one connection, decoded."""
+    """Return a function that sends requests over one connection and decodes the responses."""
     address = urllib.parse.urlsplit(plane.url)
     context = ssl.create_default_context(cafile=plane.ca_file)
     connection = http.client.HTTPSConnection(address.hostname or "", address.port, context=context, timeout=60)

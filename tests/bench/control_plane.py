@@ -1,4 +1,4 @@
-"""One etcd on tmpfs and one real apiserver process before it: what the apiserver's figures are taken from."""
+"""The benchmark control plane: one etcd on tmpfs and one API server process."""
 
 import base64
 import contextlib
@@ -22,7 +22,7 @@ from typing import Any
 from tests.ports import free_port
 
 ADMIN, USER = "bench-administrator", "bench-user"
-"""Bearer tokens, good for one run on loopback. The load is the user's, whose rights come from RBAC."""
+"""Bearer tokens for one run on loopback. The load runs as the user, who is authorized through RBAC."""
 OBJECT_BYTES = 2048
 NAMESPACE = "bench"
 _MEMORY_DISK = "/dev/shm"
@@ -60,7 +60,7 @@ class Server:
         return str(self.directory / "apiserver.crt")
 
     def call(self, method: str, path: str, body: Any = None, token: str = ADMIN) -> Any:
-        """The decoded answer. Raises HTTPError for everything but 2xx."""
+        """Send a request and return the decoded response. Raises HTTPError for any status but 2xx."""
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.url + path, data, headers, method=method)
@@ -69,7 +69,7 @@ class Server:
 
     @contextlib.contextmanager
     def connection(self) -> Iterator[Callable[[str], Any]]:
-        """Yields what gets the decoded answers of paths, all over one connection."""
+        """Yield a function that GETs and decodes paths over a single connection."""
         link = http.client.HTTPSConnection("127.0.0.1", self.port, context=_trusting(self.directory), timeout=30)
 
         def get(path: str) -> Any:
@@ -85,7 +85,7 @@ class Server:
 
 
 def config_map(name: str, at: int) -> dict[str, Any]:
-    """An object whose JSON has OBJECT_BYTES; every second one is labelled `half=even`."""
+    """Return a ConfigMap of OBJECT_BYTES as JSON. Every other one is labelled `half=even`."""
     labels = {"app": "bench", "half": "even" if at % 2 == 0 else "odd"}
     obj: dict[str, Any] = {
         "kind": "ConfigMap",
@@ -104,7 +104,7 @@ def config_map(name: str, at: int) -> dict[str, Any]:
 
 
 def pod(name: str) -> dict[str, Any]:
-    """What a client sends to create a Pod with two containers, OBJECT_BYTES long."""
+    """Return the manifest of a Pod with two containers, OBJECT_BYTES long."""
     container = {
         "image": "hanse.local/web:1",
         "ports": [{"name": "http", "containerPort": 8080}],
@@ -125,10 +125,10 @@ def pod(name: str) -> dict[str, Any]:
 @contextlib.contextmanager
 def etcd(identity: Path | None = None) -> Iterator[str]:
     """
-    Yields its client URL.
+    Run etcd and yield its client URL.
 
     Args:
-        identity: A folder with ca.crt, server.crt and server.key: TLS, and clients need a certificate of that CA.
+        identity: A directory with ca.crt, server.crt and server.key, which enables mutual TLS.
     """
     program = shutil.which("etcd", path=os.environ.get("HANSE_ETCD_BIN", "") or "/opt/hanse/current/bin")
     if program is None:
@@ -152,7 +152,7 @@ def etcd(identity: Path | None = None) -> Iterator[str]:
 
 
 def seed(etcd_url: str, first: int, last: int) -> None:
-    """Put objects number first..last-1 into the store itself, as the apiserver would have: creates would take long."""
+    """Write objects first to last-1 directly to etcd, which is much faster than creating them."""
     names = [f"object-{at:06d}" for at in range(first, last)]
     put(
         etcd_url,
@@ -161,7 +161,7 @@ def seed(etcd_url: str, first: int, last: int) -> None:
 
 
 def put(etcd_url: str, objects: Mapping[str, Any]) -> None:
-    """Write objects by key, past any apiserver."""
+    """Write objects to etcd by key, bypassing the API server."""
     keys = list(objects)
     for start in range(0, len(keys), 100):
         puts = [
@@ -180,7 +180,7 @@ def put(etcd_url: str, objects: Mapping[str, Any]) -> None:
 
 @contextlib.contextmanager
 def apiserver(etcd_url: str, profile: Path | None = None) -> Iterator[Server]:
-    """A process of its own, ready. With `profile` it runs under cProfile, which writes there when it ends."""
+    """Run an API server process and wait until it is ready. With `profile`, write cProfile data there on exit."""
     with TemporaryDirectory(prefix="hanse-bench-") as name:
         directory = Path(name)
         tokens = directory / "tokens.csv"
@@ -198,7 +198,7 @@ def apiserver(etcd_url: str, profile: Path | None = None) -> Iterator[Server]:
             _wait(lambda: _is_ready(server), "the apiserver", pause=0.01)
             server = Server(process.pid, port, directory, time.monotonic() - began)
             for path, body in _PREPARED.items():
-                with contextlib.suppress(urllib.error.HTTPError):  # an earlier server on this etcd made it
+                with contextlib.suppress(urllib.error.HTTPError):  # created by an earlier server on this etcd
                     server.call("POST", path, body)
             yield server
 

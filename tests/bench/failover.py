@@ -1,6 +1,8 @@
 """
-Addresses of Services on real nodes: how soon they answer, and for how long they do not when their node dies, is
-cordoned, or is cut off from the API. Behind them is this machine, so that nothing else of the cluster is measured.
+Benchmark LoadBalancer addresses on real nodes: time to the first response, and downtime when their node fails, is
+cordoned or loses the API.
+
+The backend is this machine, so that nothing else in the cluster is measured.
 """
 
 import asyncio
@@ -21,12 +23,12 @@ from tests.bench.figures import Figures
 from tests.bench.local_cluster import LocalCluster
 
 SERVICES = 8
-"""So many that the node that dies has some of their addresses."""
-EVERY = 0.05  # seconds between two questions to an address
-PATIENCE = 60.0  # seconds
+"""Enough Services that the failing node holds some of their addresses."""
+EVERY = 0.05  # seconds between probes of an address
+TIMEOUT = 60.0  # seconds
 NAMESPACE = "default"
 PORT = 7000
-SETTLED = 40.0  # seconds after which others have what a node that is cut off had
+SETTLED = 40.0  # seconds for other nodes to take over from a partitioned node
 NFT = "LD_LIBRARY_PATH=/opt/hanse/current/lib /opt/hanse/current/bin/nft"
 CUT = """
 table inet cut {
@@ -36,7 +38,7 @@ table inet cut {
 
 
 def measure(figures: Figures, cluster: LocalCluster) -> None:
-    """Its last node loses its power, and has it again."""
+    """Measure failover by powering the cluster's last node off and on."""
     asyncio.run(_measure(figures, cluster))
 
 
@@ -54,7 +56,7 @@ async def _measure(figures: Figures, cluster: LocalCluster) -> None:
             found = {name: await _address_of(api, name) for name in began}
             clients = {name: await _Client.of(one) for name, one in found.items()}
             asking = [asyncio.create_task(client.ask()) for client in clients.values()]
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(TIMEOUT):
                 await asyncio.gather(*(client.answered.wait() for client in clients.values()))
             first = [clients[name].heard[0] - since for name, since in began.items()]
             figures.add(f"{SERVICES} addresses of Services answer, median", statistics.median(first), "s")
@@ -64,7 +66,7 @@ async def _measure(figures: Figures, cluster: LocalCluster) -> None:
             dead = time.perf_counter()
             await asyncio.to_thread(cluster.provision, "machines", "kill", cluster.name, victim)
             await asyncio.sleep(15)
-            figures.add(f"its node dies: {len(theirs)} addresses, longest silence", _silence(theirs, dead), "s")
+            figures.add(f"its node dies: {len(theirs)} addresses, longest silence", _longest_outage(theirs, dead), "s")
             lost = sum(one.lost() for one in theirs)
             figures.add("its node dies: packets lost once it answers again", lost, "packets")
 
@@ -74,7 +76,9 @@ async def _measure(figures: Figures, cluster: LocalCluster) -> None:
             since = time.perf_counter()
             await api.patch(resources.NODES, other, {"spec": {"unschedulable": True}})
             await asyncio.sleep(10)
-            figures.add(f"its node is cordoned: {len(theirs)} addresses, longest silence", _silence(theirs, since), "s")
+            figures.add(
+                f"its node is cordoned: {len(theirs)} addresses, longest silence", _longest_outage(theirs, since), "s"
+            )
             await api.patch(resources.NODES, other, {"spec": {"unschedulable": None}})
 
             await _cut_off(figures, cluster, api, clients, found)
@@ -90,7 +94,7 @@ async def _measure(figures: Figures, cluster: LocalCluster) -> None:
 async def _cut_off(
     figures: Figures, cluster: LocalCluster, api: ApiClient, clients: dict[str, "_Client"], found: dict[str, str]
 ) -> None:
-    """One that is no master, from the API alone."""
+    """Partition one worker from the API server only."""
     for node in reversed((await api.list(resources.NODES))["items"]):
         name = node["metadata"]["name"]
         theirs = await _held_by(api, name, clients, found)
@@ -102,12 +106,14 @@ async def _cut_off(
     since = time.perf_counter()
     await asyncio.to_thread(cluster.shell, internal_address(node), f"{NFT} -f - <<'END'\n{CUT}END\n")
     two = await asyncio.to_thread(seconds_with_two_holders, address, SETTLED)
-    figures.add(f"its node is cut off from the API: {len(theirs)} addresses, silence", _silence(theirs, since), "s")
+    figures.add(
+        f"its node is cut off from the API: {len(theirs)} addresses, silence", _longest_outage(theirs, since), "s"
+    )
     figures.add("its node is cut off from the API: two hosts answer for it", two, "s")
     await asyncio.to_thread(cluster.shell, internal_address(node), f"{NFT} delete table inet cut")
 
 
-# --- what is in the cluster --------------------------------------------------------------------------------
+# --- cluster objects ---
 
 
 def _pool(network: str) -> Object:
@@ -116,7 +122,7 @@ def _pool(network: str) -> Object:
 
 
 async def _offer(api: ApiClient, name: str, here: str, port: int) -> None:
-    """A Service whose only endpoint is this machine."""
+    """Create a Service whose only endpoint is this machine."""
     metadata = {"name": name, "namespace": NAMESPACE}
     ports = [{"name": "udp", "port": PORT, "protocol": "UDP"}]
     await api.create(resources.SERVICES, {"metadata": metadata, "spec": {"type": "LoadBalancer", "ports": ports}})
@@ -130,7 +136,7 @@ async def _offer(api: ApiClient, name: str, here: str, port: int) -> None:
 
 
 async def _address_of(api: ApiClient, name: str) -> str:
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             status = (await api.get(resources.SERVICES, name, namespace=NAMESPACE)).get("status") or {}
             if ingress := (status.get("loadBalancer") or {}).get("ingress"):
@@ -144,7 +150,7 @@ async def _held_by(api: ApiClient, node: str, clients: dict[str, "_Client"], fou
     return [clients[name] for name, address in found.items() if holders.get(f"address-{address}") == node]
 
 
-# --- both ends ---------------------------------------------------------------------------------------------
+# --- client and server ---
 
 
 def internal_address(node: Object) -> str:
@@ -152,7 +158,7 @@ def internal_address(node: Object) -> str:
 
 
 def own_address(node: str) -> str:
-    """Under which the nodes know this machine."""
+    """Return this machine's address as the nodes see it."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.connect((node, 9))
         return str(probe.getsockname()[0])
@@ -177,13 +183,13 @@ async def _echo(address: str) -> AsyncIterator[tuple[str, int]]:
 
 @dataclass(slots=True)
 class _Client(asyncio.DatagramProtocol):
-    """Asks one address again and again from one socket, as who has a long conversation."""
+    """Probes one address repeatedly from one socket, like a long-lived flow."""
 
     sent: int = 0
     heard: list[float] = field(default_factory=list)
     numbers: list[int] = field(default_factory=list)
     sent_by_then: list[int] = field(default_factory=list)
-    """When each answer came."""
+    """The number of probes sent when each reply arrived."""
     answered: asyncio.Event = field(default_factory=asyncio.Event)
     transport: asyncio.DatagramTransport | None = None
 
@@ -203,7 +209,7 @@ class _Client(asyncio.DatagramProtocol):
         self.answered.set()
 
     def error_received(self, exc: Exception) -> None:
-        """Nobody has the address at the moment: the next question may be answered."""
+        """Ignore errors: no node holds the address now, but the next probe may succeed."""
 
     async def ask(self) -> None:
         while self.transport is not None:
@@ -213,17 +219,17 @@ class _Client(asyncio.DatagramProtocol):
 
     def lost(self) -> int:
         """
-        Of those sent since it answers again after its longest silence.
+        Return the number of probes lost after the longest outage ended.
 
-        The first answer may be to a much older packet: the kernel keeps some until it knows where the address is.
+        The first reply may be to a much older packet, because the kernel queues packets during ARP resolution.
         """
         gaps = [(after - before, at) for at, (before, after) in enumerate(pairwise(self.heard))]
         since = self.sent_by_then[max(gaps)[1] + 1] + 1
         return len(set(range(since, self.numbers[-1] + 1)) - set(self.numbers))
 
 
-def _silence(clients: list[_Client], since: float) -> float:
-    """The longest of all; until now where one has not answered again."""
+def _longest_outage(clients: list[_Client], since: float) -> float:
+    """Return the longest outage of any client, counting an ongoing one until now."""
     longest = 0.0
     for client in clients:
         heard = [at for at in client.heard if at >= since - 2 * EVERY]

@@ -1,8 +1,8 @@
 """
-The federation, row by row of what it promises: real apiserver and controller manager, members that are fakes.
+Benchmark the federation's performance targets, with a real API server and controller manager and fake members.
 
-Members run in the measuring process, so that their share of the two cores is in every figure. Short by default;
-`--full` takes the numbers of objects and the lengths of time of the promises.
+The members run in the measuring process, so every figure includes their CPU use. Runs are short by default; `--full`
+uses the object counts and durations of the targets.
 """
 
 from collections.abc import Callable, Coroutine

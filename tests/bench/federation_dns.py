@@ -1,4 +1,4 @@
-"""The federation's name server with 10,000 names, and signed updates of a real BIND."""
+"""Benchmark the federation's name server with 10,000 names, and signed updates to a real BIND."""
 
 import asyncio
 import multiprocessing
@@ -27,7 +27,7 @@ from tests.bench.figures import Figures, process_cpu_seconds
 from tests.integration.federation.name_servers import SECRET, ZONE, missing, name_server
 
 NAMES = 10_000
-QUESTIONS = 150_000
+QUERIES = 150_000
 WINDOW = 32
 UPDATES = 500
 
@@ -75,21 +75,21 @@ def _queries(figures: Figures) -> None:
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         client.connect(("127.0.0.1", port))
         client.settimeout(2)
-        _ask(client, packets)  # compiled from here on
+        _send_queries(client, packets)  # warm-up: responses are precompiled from here on
         random.Random(1).shuffle(packets)
         started, before = time.perf_counter(), process_cpu_seconds(server.pid or 0)
-        took = [one for _ in range(QUESTIONS // NAMES) for one in _ask(client, packets)]
+        took = [one for _ in range(QUERIES // NAMES) for one in _send_queries(client, packets)]
         used = process_cpu_seconds(server.pid or 0) - before
-        figures.add("federation_dns_answers_per_cpu_second", QUESTIONS / max(used, 0.01), "1/s")
-        figures.add("federation_dns_answers_per_second", QUESTIONS / (time.perf_counter() - started), "1/s")
+        figures.add("federation_dns_answers_per_cpu_second", QUERIES / max(used, 0.01), "1/s")
+        figures.add("federation_dns_answers_per_second", QUERIES / (time.perf_counter() - started), "1/s")
         figures.add("federation_dns_answer_p99", sorted(took)[int(len(took) * 0.99)] * 1000, "ms")
         figures.add("federation_dns_change_visible_p99", _visible(client, ours, names[0]), "ms")
     ours.send(None)
     server.join()
 
 
-def _ask(client: socket.socket, packets: list[bytes]) -> list[float]:
-    """All of them, WINDOW at a time; seconds from the first packet of a window to each answer of it."""
+def _send_queries(client: socket.socket, packets: list[bytes]) -> list[float]:
+    """Send the packets WINDOW at a time. Return each response's latency from the start of its window."""
     took = []
     for start in range(0, len(packets), WINDOW):
         batch = packets[start : start + WINDOW]
@@ -103,7 +103,7 @@ def _ask(client: socket.socket, packets: list[bytes]) -> list[float]:
 
 
 def _visible(client: socket.socket, server: Connection, name: bytes) -> float:
-    """Milliseconds from a change in the server's informer to the first answer that shows it, 99 of 100."""
+    """Return the p99 delay in milliseconds from an informer change to the first response that reflects it."""
     took = []
     query = build_query(1, name, Type.A)
     for turn in range(100):

@@ -1,4 +1,4 @@
-"""Rows 8, 10 and 25: how soon a lost member is known, that being cut off is no loss, how long a join takes."""
+"""Rows 8, 10 and 25: time to detect a lost member, behaviour when the federation is isolated, and time to join."""
 
 import asyncio
 import tempfile
@@ -17,7 +17,7 @@ from tests.federations.world import World, world
 
 LOSS = 0.05
 OUTAGE = 20.0
-"""Seconds: more than twice as long as it takes to give a member up."""
+"""Seconds: more than twice the time after which a member is declared lost."""
 
 
 async def detection(figures: Figures) -> None:
@@ -55,7 +55,7 @@ async def _false_alarms(seconds: float) -> int:
 
 
 async def isolation(figures: Figures) -> None:
-    """Every member is cut off at once: the federation has to take itself to be the one that is."""
+    """Disconnect all members simultaneously. The federation must conclude that it is the one that is isolated."""
     with tempfile.TemporaryDirectory() as home:
         async with world(Path(home), members=10) as federation:
             await federation.wait_phase(*federation.members)
@@ -89,7 +89,7 @@ def _deletes(federation: World) -> int:
 
 
 async def joining(figures: Figures) -> None:
-    """From the command's first request to a Ready Cluster with APIs, zones and capacity."""
+    """Measure from the join command's first request to a Ready Cluster with APIs, zones and capacity."""
     tries = 10 if figures.full else 3
     with tempfile.TemporaryDirectory() as home:
         async with world(Path(home)) as federation:

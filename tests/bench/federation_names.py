@@ -1,4 +1,4 @@
-"""Rows 17, 18, 19 and 26: how soon answers follow endpoints and clusters, and what users see of it; a shared zone."""
+"""Rows 17, 18, 19 and 26: how fast DNS follows endpoints and clusters, the effect on clients, and a shared zone."""
 
 import asyncio
 import itertools
@@ -33,7 +33,7 @@ zone "example.com" {{ type forward; forward only; forwarders {{ 127.0.0.1 port {
 
 
 async def endpoints(figures: Figures) -> None:
-    """17: from the last endpoint's end, and from a cluster's, to the name server's answer."""
+    """Row 17: time from the loss of the last endpoint, or of a cluster, to the updated DNS response."""
     rounds, losses = (1000, 10) if figures.full else (100, 2)
     with tempfile.TemporaryDirectory() as home:
         async with named_world(Path(home), 2) as names:
@@ -55,7 +55,7 @@ async def endpoints(figures: Figures) -> None:
 
 
 async def clients(figures: Figures) -> None:
-    """18: the same for a client behind a resolver that caches, TTL 5."""
+    """Row 18: as row 17, for a client behind a caching resolver with TTL 5."""
     if missing("bind"):
         return
     rounds, losses = (60, 10) if figures.full else (5, 1)
@@ -83,7 +83,7 @@ async def clients(figures: Figures) -> None:
 
 
 async def zone(figures: Figures) -> None:
-    """19: a zone of two federations and a person."""
+    """Row 19: a zone shared by two federations and manual edits."""
     if missing("bind"):
         return
     changes = 10_000 if figures.full else 500
@@ -98,21 +98,21 @@ async def zone(figures: Figures) -> None:
 
 @dataclass
 class Outage:
-    """What users of a name see while one of two clusters has no power, and when it has it again."""
+    """The requests of a DNS name's clients while one of two clusters loses power and recovers."""
 
     names: Names
     dead: str = ""
-    """Address where nobody answers."""
+    """The address that does not respond."""
     answer: list[str] = field(default_factory=list)
     good_until: float = 0.0
     failed: list[float] = field(default_factory=list)
-    """When requests failed, the second try included."""
+    """Times of requests that failed even after one retry."""
     slow: list[float] = field(default_factory=list)
-    """When the first try did."""
+    """Times of requests whose first attempt failed."""
     sent: int = 0
 
     async def requests(self) -> None:
-        """A hundred a second, each to one of the answer's addresses and, if nobody is there, to the next. For ever."""
+        """Send 100 requests per second until cancelled, each to one resolved address and on failure to the next."""
         chance = random.Random(26)
         due = time.monotonic()
         while True:
@@ -130,7 +130,7 @@ class Outage:
 
 
 async def power_cut(figures: Figures) -> None:
-    """26: an answer is kept for its TTL, and whoever gets no connection tries the answer's next address."""
+    """Row 26: clients cache a response for its TTL and try the next address if a connection fails."""
     with tempfile.TemporaryDirectory() as home:
         async with named_world(Path(home), 2) as names:
             await names.policy(ttl=TTL)
@@ -144,8 +144,8 @@ async def power_cut(figures: Figures) -> None:
                 names.world.to_members["m0"].turn(SWALLOW)
                 await names.until([B], seconds=60)
                 await asyncio.sleep(2 * TTL)
-                _tell_outage(figures, "cut", cut, seen)
-                # Its apiserver is back before its Pods are, and takes a while to know that they have died.
+                _report_outage(figures, "cut", cut, seen)
+                # The API server returns before the Pods do, and takes a while to notice that they died.
                 back = time.monotonic()
                 names.world.to_members["m0"].turn(PASS)
                 await asyncio.sleep(10)
@@ -155,12 +155,12 @@ async def power_cut(figures: Figures) -> None:
                 names.endpoints("m0", ready=True)
                 await names.until([A, B], seconds=180)
                 await asyncio.sleep(2 * TTL)
-                _tell_outage(figures, "return", back, seen)
+                _report_outage(figures, "return", back, seen)
             finally:
                 users.cancel()
 
 
-def _tell_outage(figures: Figures, what: str, since: float, seen: Outage) -> None:
+def _report_outage(figures: Figures, what: str, since: float, seen: Outage) -> None:
     for how, times in (("one retry", seen.failed), ("no retry", seen.slow)):
         lasted = max((one - since for one in times if one >= since), default=0.0)
         figures.add(f"federation 26: power {what}, seconds until the last failed request, {how}", lasted, "s")
@@ -182,7 +182,7 @@ async def _timed(names: Names, wanted: str, happens: Callable[[], None]) -> floa
 
 
 async def _changes(names: Names) -> int:
-    """Of the answer, while endpoints come and go every half second."""
+    """Count the changes of the DNS response while endpoints flap every half second."""
     seen: list[list[str]] = []
     until = time.monotonic() + 20
     for at in itertools.count():
@@ -199,7 +199,7 @@ async def _changes(names: Names) -> int:
 
 @asynccontextmanager
 async def _cache(where: Path, ours: int) -> AsyncIterator[int]:
-    """A BIND that forwards to us and keeps answers for their TTL."""
+    """Run a BIND that forwards to the federation's name server and caches responses."""
     port = free_port()
     (where / "conf").write_text(CACHE.format(where=where, port=port, ours=ours))
     with (where / "log").open("wb") as log:

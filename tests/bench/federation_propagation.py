@@ -1,4 +1,4 @@
-"""Rows 1, 2, 4, 5 and 6: how soon objects arrive, one by one, many at once, behind a backlog, beside a slow member."""
+"""Rows 1, 2, 4, 5 and 6: propagation latency when idle, in a burst, behind a backlog and with a slow member."""
 
 import asyncio
 import tempfile
@@ -66,7 +66,7 @@ async def burst(figures: Figures) -> None:
 
 
 async def kubectl_loop(members: Iterable[FakeMember], objects: list[Object]) -> float:
-    """Seconds that `kubectl apply` of a file takes, one member after the other: what people do without a federation."""
+    """Return the seconds that `kubectl apply` takes for each member in turn: the baseline without a federation."""
     assert KUBECTL is not None
     text = orjson.dumps({"apiVersion": "v1", "kind": "List", "items": objects})
     began = time.perf_counter()
@@ -90,7 +90,7 @@ async def kubectl_loop(members: Iterable[FakeMember], objects: list[Object]) -> 
 
 
 async def backlog(figures: Figures) -> None:
-    """A member joins that has everything to get; users change single objects meanwhile."""
+    """Measure single edits while a new member receives all objects."""
     number = 5000 if figures.full else 1000
     with tempfile.TemporaryDirectory() as home:
         async with world(Path(home), members=1) as federation:
@@ -114,10 +114,10 @@ async def backlog(figures: Figures) -> None:
 
 async def slow_member(figures: Figures) -> None:
     """
-    In turns, so that whatever else the machine does falls on all of them; in between the slow one catches up.
+    Measure the cost of a slow member, in latency and in the federation's CPU time.
 
-    That nobody waits for it is for a test to show, by order (test_federation_links.py). Here is what it costs, in time
-    and in CPU seconds of the federation, which say the same on a crowded machine.
+    The variants alternate, so that background load affects them equally and the slow member can catch up.
+    test_federation_links.py verifies that other members do not wait for it.
     """
     turns, number = (10, 100) if figures.full else (4, 30)
     took: dict[str, list[float]] = {"none": [], "2 s late": [], "hung": []}
@@ -153,7 +153,7 @@ async def slow_member(figures: Figures) -> None:
 
 
 async def store_writes(figures: Figures) -> None:
-    """The store's revision counts writes; what an idle federation writes is taken off."""
+    """Count store writes by revision, minus those of an idle federation."""
     changes = 10
     with tempfile.TemporaryDirectory() as home:
         async with world(Path(home), members=50) as federation:
@@ -173,7 +173,7 @@ async def store_writes(figures: Figures) -> None:
 
 
 async def settle(federation: World) -> None:
-    """Everybody is Ready and one object has gone everywhere."""
+    """Wait until all members are Ready and one object has reached all of them."""
     await federation.wait_phase(*federation.members)
     arrivals = Arrivals(federation.members.values())
     await federation.api.create(CONFIG_MAPS, config_map("first", "1"))
@@ -202,7 +202,7 @@ async def _one_by_one(federation: World, arrivals: Arrivals, number: int, prefix
 
 
 async def fill(federation: World, number: int) -> None:
-    """Objects that are in every member when this returns."""
+    """Create objects and wait until every member has them."""
     arrivals = Arrivals(federation.members.values())
     for start in range(0, number, 100):
         names = [f"f{at}" for at in range(start, min(start + 100, number))]

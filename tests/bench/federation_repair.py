@@ -1,4 +1,4 @@
-"""Rows 9, 15 and 16: replicas of a lost member elsewhere, drift undone, statuses up."""
+"""Rows 9, 15 and 16: replica failover, drift correction and status aggregation."""
 
 import asyncio
 import tempfile
@@ -72,7 +72,7 @@ async def drift(figures: Figures) -> None:
 
 
 async def statuses(figures: Figures) -> None:
-    """From a change in a member to the template's status, read by a watch as `kubectl wait` does."""
+    """Measure from a change in a member to the template's status, observed by a watch as `kubectl wait` does."""
     times = 100 if figures.full else 20
     with tempfile.TemporaryDirectory() as home:
         async with world(Path(home), members=3) as federation:
@@ -83,7 +83,7 @@ async def statuses(figures: Figures) -> None:
             there = member.get(DEPLOYMENTS, "web", "default")
             assert there is not None
             mine = there["status"]["readyReplicas"]
-            member.behaves.ready = False  # from here on it is us who writes statuses
+            member.behaves.ready = False  # the benchmark writes the statuses from here on
             took = []
             for at in range(times):
                 ready = at % 2 * mine

@@ -1,4 +1,4 @@
-"""Rows 3, 7 and 24, and a hollow federation: what a federation at rest and its restart cost."""
+"""Rows 3, 7 and 24, and a hollow federation: the cost of an idle federation and of a restart."""
 
 import asyncio
 import tempfile
@@ -17,7 +17,7 @@ HOLLOW_MEMBERS, HOLLOW_NODES = 100, 1000
 
 
 async def rest_and_restart(figures: Figures) -> None:
-    """Everything is in sync; then nothing is written by anybody, also after a restart."""
+    """Count writes once everything is in sync, and after a restart. There should be none."""
     number = 10_000 if figures.full else 2_000
     with tempfile.TemporaryDirectory() as home:
         async with world(Path(home), members=3) as federation:
@@ -48,7 +48,7 @@ async def rest_and_restart(figures: Figures) -> None:
 
 
 async def hollow(figures: Figures) -> None:
-    """A hundred members with a thousand nodes each; their lists are made of the same bytes."""
+    """Measure 100 members with 1,000 nodes each, which share their serialized lists."""
     members = HOLLOW_MEMBERS if figures.full else 20
     with tempfile.TemporaryDirectory() as home:
         behaves = {f"h{at:03d}": Peculiarities(nodes=HOLLOW_NODES) for at in range(members)}
@@ -69,7 +69,9 @@ async def hollow(figures: Figures) -> None:
 
 
 async def _restarted(federation: World) -> float:
-    """Seconds from the start of a new controller manager until an object that was made meanwhile is everywhere."""
+    """
+    Return the seconds from a controller manager's start until an object created during the downtime is propagated.
+    """
     await stop(federation.manager)
     arrivals = Arrivals(federation.members.values())
     await federation.api.create(CONFIG_MAPS, config_map("after-restart", "1"))

@@ -1,4 +1,4 @@
-"""Row 23: Pods of ten members as one list, a hundred thousand of them."""
+"""Row 23: a merged list of 100,000 Pods from ten members."""
 
 import statistics
 import tempfile

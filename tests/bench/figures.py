@@ -1,19 +1,19 @@
-"""What was measured: printed at once, kept for the JSON."""
+"""Benchmark results: printed immediately and collected for the JSON file."""
 
 import time
 from pathlib import Path
 from typing import Any, TextIO
 
-_TICKS_PER_SECOND = 100  # USER_HZ, the same on every Linux that a user sees
+_TICKS_PER_SECOND = 100  # USER_HZ, which is constant in Linux's user space ABI
 
 
 class Figures:
-    """name, value, unit: one line each."""
+    """Collects figures and prints one line for each: name, value and unit."""
 
     def __init__(self, out: TextIO, *, full: bool = False) -> None:
         self._out = out
         self.full = full
-        """Whether suites that have a short form are to take the long one."""
+        """Whether suites run their long form."""
         self._rows: list[dict[str, Any]] = []
 
     def add(self, name: str, value: float, unit: str) -> None:
@@ -27,7 +27,7 @@ class Figures:
 
 
 def machine_cpu_seconds() -> float:
-    """CPU seconds that everything on this machine has used since it booted, idle and waiting left out."""
+    """Return the machine's total CPU seconds since boot, excluding idle and I/O wait."""
     user, nice, system, _, _, irq, softirq = map(int, Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:8])
     return (user + nice + system + irq + softirq) / _TICKS_PER_SECOND
 
@@ -46,7 +46,7 @@ def resident_memory(pid: int) -> float:
 
 
 def process_memory(pid: int) -> float:
-    """Resident MiB, with shared pages divided among those who share them."""
+    """Return the proportional set size (PSS) in MiB."""
     for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
         if line.startswith("Pss:"):
             return int(line.split()[1]) / 1024

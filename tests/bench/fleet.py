@@ -1,4 +1,4 @@
-"""Hundreds of hosts at once: what it costs the operator's machine to ask them all."""
+"""Benchmark the load on the operator's machine when it contacts hundreds of hosts concurrently."""
 
 import contextlib
 import os
@@ -20,7 +20,7 @@ BIN = pathlib.Path(sys.executable).parent
 
 @dataclass(frozen=True)
 class Cost:
-    """Of one process. `memory` is its highest, in MiB."""
+    """The resource usage of one process. `memory` is the peak, in MiB."""
 
     seconds: float
     cpu: float
@@ -46,7 +46,7 @@ def measure(figures: Figures) -> None:
 
 @contextlib.contextmanager
 def stub_hosts(count: int) -> Iterator[tuple[pathlib.Path, pathlib.Path]]:
-    """Yields a folder for the operator's state and the file that describes the hosts: three masters, the rest nodes."""
+    """Yield a state directory and an inventory of stub hosts: three masters, and workers for the rest."""
     [port] = free_ports(1)
     with tempfile.TemporaryDirectory(prefix="hanse-fleet-") as name:
         folder = pathlib.Path(name)
@@ -67,7 +67,7 @@ def stub_hosts(count: int) -> Iterator[tuple[pathlib.Path, pathlib.Path]]:
 
 
 def run(argv: list[str], home: pathlib.Path) -> Cost:
-    """Raises SystemExit with what it said, when it does not end well."""
+    """Run a command and return its cost. Raises SystemExit with its output if it fails."""
     began = time.monotonic()
     with (home / "said").open("w+") as said:
         process = subprocess.Popen(

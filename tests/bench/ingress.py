@@ -1,6 +1,7 @@
 """
-The ingress of real nodes, asked by clients of which some keep their connection, while it is reloaded, while its Pods
-are rolled, and while endpoints, certificates and a thousand Ingresses change.
+Benchmark the ingress on real nodes, with new and keep-alive connections.
+
+Requests run during reloads and rollouts, and while endpoints, certificates and 1,000 Ingresses change.
 """
 
 import asyncio
@@ -33,26 +34,26 @@ DEPLOYMENTS = resources.named("deployments.apps")
 NAMESPACE, HOST, OWN = "default", "web.example.com", "own.example.com"
 RELOADS, ROLLOUTS, CHANGES = 30, 10, 20
 MANY, PATHS = 1_000, 2
-PATIENCE = 120.0  # seconds
+TIMEOUT = 120.0  # seconds
 PAGE = """
 mkdir /tmp/www; echo page > /tmp/www/index.html
 busybox httpd -f -p 80 -h /tmp/www & trap "kill $!" TERM; wait; sleep 0.5
 """
-"""Told to end, it closes its port at once, and lets the answers that it has begun come to their end."""
+"""A server that closes its port immediately on SIGTERM and finishes the responses in progress."""
 WEB = {"name": "web", "image": "hanse.local/web:1", "command": ["/bin/catatonit", "--", "/bin/sh", "-c", PAGE]}
-"""A file: the image's own page is a script that takes a hundred times as long."""
+"""Serves a static file, because the image's default page is a script that is 100 times slower."""
 COUNTED = "hanse_ingress_reloads_total "
 METRICS = (
     """python3 -c 'from urllib.request import *; print(urlopen("http://127.0.0.1:10254/metrics").read().decode())'"""
 )
 ANNOTATION = "nginx.ingress.kubernetes.io/proxy-read-timeout"
-"""A change of it is a reload."""
-Says = Callable[..., Awaitable[str]]
+"""Changing this annotation forces a reload."""
+Fetch = Callable[..., Awaitable[str]]
 Reloads = Callable[[], Awaitable[int]]
 
 
 async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node: Object) -> None:
-    """`node`: any that is there until the end. A pool has to have an address."""
+    """Run the ingress benchmarks. `node` must stay up throughout, and a pool must have a free address."""
     place = internal_address(node)
     pods = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [WEB]}}
     spec = {"replicas": 4, "selector": {"matchLabels": {"app": "web"}}, "template": pods}
@@ -66,14 +67,14 @@ async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node:
     address = await _address(api)
 
     async def reloads() -> int:
-        """Of the HAProxy of that node, as its keeper counts them."""
+        """Return the number of HAProxy reloads on the node."""
         told = await asyncio.to_thread(cluster.shell, place, METRICS)
         return next((int(float(line.split()[1])) for line in told.splitlines() if line.startswith(COUNTED)), 0)
 
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as session:
 
         async def says(host: str, where: str = address, path: str = "/") -> str:
-            """Over a new connection."""
+            """Send a request over a new connection."""
             try:
                 async with session.get(f"http://{where}{path}", headers={"Host": host}) as response:
                     return f"{response.status} {(await response.text()).strip()[:20]}"
@@ -86,15 +87,15 @@ async def measure(figures: Figures, cluster: LocalCluster, api: ApiClient, node:
                 first = await reloads()
                 await until(lambda: _reaches(reloads(), first + RELOADS), timeout=10 * RELOADS, interval=1)
                 done = await reloads() - first
-            _tell(figures, f"{done} reloads", results)
+            _report(figures, f"{done} reloads", results)
         async with load(f"http://{address}/", host=HOST, every=0.5) as results:
             await _roll(cluster)
-        _tell(figures, f"{ROLLOUTS} rollouts", results)
+        _report(figures, f"{ROLLOUTS} rollouts", results)
         async with load(f"http://{address}/", host=HOST, every=0.5) as results, _reloading(api, "web"):
             first = await reloads()
             await _roll(cluster)
             done = await reloads() - first
-        _tell(figures, f"{ROLLOUTS} rollouts with {done} reloads in them", results)
+        _report(figures, f"{ROLLOUTS} rollouts with {done} reloads in them", results)
 
         await _endpoints(figures, api, says, place, reloads)
         first = await reloads()
@@ -111,7 +112,7 @@ async def _roll(cluster: LocalCluster) -> None:
 
 @contextlib.asynccontextmanager
 async def _reloading(api: ApiClient, ingress: str) -> AsyncIterator[None]:
-    """As often as HAProxy will, until the block ends."""
+    """Reload HAProxy as often as it allows until the block exits."""
 
     async def change() -> None:
         for seconds in itertools.count(100):
@@ -126,8 +127,8 @@ async def _reloading(api: ApiClient, ingress: str) -> AsyncIterator[None]:
 
 
 @contextlib.asynccontextmanager
-async def _own_service(api: ApiClient, says: Says, node: str) -> AsyncIterator[dict[str, int]]:
-    """One that leads to this machine, to the first of two servers: what they say, and their ports."""
+async def _own_service(api: ApiClient, says: Fetch, node: str) -> AsyncIterator[dict[str, int]]:
+    """Create a Service for the first of two servers on this machine. Yield their ports by response body."""
     here, metadata = own_address(node), {"name": "own", "namespace": NAMESPACE}
     async with _server(here, "one") as one, _server(here, "two") as two:
         await api.create(resources.SERVICES, {"metadata": metadata, "spec": {"ports": [{"port": 80}]}})
@@ -145,7 +146,7 @@ async def _own_service(api: ApiClient, says: Says, node: str) -> AsyncIterator[d
         await api.delete(resource, "own", namespace=NAMESPACE)
 
 
-async def _endpoints(figures: Figures, api: ApiClient, says: Says, node: str, reloads: Reloads) -> None:
+async def _endpoints(figures: Figures, api: ApiClient, says: Fetch, node: str, reloads: Reloads) -> None:
     async with _own_service(api, says, node) as servers:
         changes, first = [], await reloads()
         for number in range(CHANGES):
@@ -177,11 +178,11 @@ async def _many(
     figures: Figures,
     cluster: LocalCluster,
     api: ApiClient,
-    says: Says,
+    says: Fetch,
     node: str,
     reloads: Reloads,
 ) -> None:
-    """The count of reloads begins anew with the process."""
+    """Measure with many Ingresses. The reload counter resets when the process restarts."""
     names = [f"host-{number}" for number in range(MANY)]
     for at in range(0, MANY, 20):
         made = (api.create(INGRESSES, _ingress(name, f"{name}.example.com")) for name in names[at : at + 20])
@@ -229,7 +230,7 @@ def _certificate() -> Object:
 
 
 async def _address(api: ApiClient) -> str:
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(TIMEOUT):
         while True:
             status = (await api.get(INGRESSES, "web", namespace=NAMESPACE)).get("status") or {}
             if found := (status.get("loadBalancer") or {}).get("ingress"):
@@ -253,19 +254,19 @@ async def _shows_another(address: str, before: bytes | None) -> bool:
 
 
 def _shown(address: str) -> bytes | None:
-    """The certificate of the host, whoever signed it."""
-    anybody = ssl.create_default_context()
-    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
+    """Return the host's certificate without verifying it."""
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     with (
         socket.create_connection((address, 443), 10) as plain,
-        anybody.wrap_socket(plain, server_hostname=HOST) as secured,
+        context.wrap_socket(plain, server_hostname=HOST) as secured,
     ):
         return secured.getpeercert(binary_form=True)
 
 
 @contextlib.asynccontextmanager
 async def _server(address: str, says: str) -> AsyncIterator[int]:
-    """Its port."""
+    """Run an HTTP server with a fixed response and yield its port."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
@@ -280,7 +281,7 @@ async def _server(address: str, says: str) -> AsyncIterator[int]:
         server.close()
 
 
-def _tell(figures: Figures, what: str, results: Counter[str]) -> None:
+def _report(figures: Figures, what: str, results: Counter[str]) -> None:
     failed = {said: count for said, count in results.items() if not said.endswith(" 200")}
     figures.add(f"ingress: {what}, requests", results.total(), "requests")
     figures.add(f"ingress: {what}, failed {failed or ''}".rstrip(), sum(failed.values()), "requests")

@@ -1,4 +1,4 @@
-"""Load on a TLS server on loopback: wrk for requests, a small event loop of our own for watches and creates."""
+"""Generate load on a loopback TLS server: wrk for requests, and a minimal client for watches and creates."""
 
 import json
 import re
@@ -33,14 +33,14 @@ end
 
 @dataclass(frozen=True, slots=True)
 class Rate:
-    """What one run of the load brought."""
+    """The result of one load run."""
 
     requests: int
     seconds: float
     cpu_seconds: float
-    """Of the server's process."""
+    """CPU seconds of the server process."""
     refused: int
-    """Answers other than 2xx and 3xx, and broken connections."""
+    """Responses other than 2xx and 3xx, plus connection errors."""
 
     @property
     def per_second(self) -> float:
@@ -85,10 +85,10 @@ def requests(
 @dataclass(frozen=True, slots=True)
 class Events:
     per_second: float
-    """That reached all watchers, from the first write to the last event."""
+    """Events delivered to all watchers, from the first write to the last event."""
     writes_per_second: float
     cpu_microseconds: float
-    """Of the server's process, an event; the writes and the opening of the watches are in it."""
+    """Server CPU time per event, including the writes and the opening of the watches."""
 
 
 def events(server: Server, watchers: int, writes: int) -> Events:
@@ -100,7 +100,7 @@ def events(server: Server, watchers: int, writes: int) -> Events:
 
 
 def creates(server: Server, number: int, kind: str = "configmaps", spec: str = "{}") -> Rate:
-    """Create objects (ConfigMaps or Pods, which get `spec` on top) over CONNECTIONS connections."""
+    """Create ConfigMaps, or Pods with `spec` merged in, over CONNECTIONS connections."""
     argv = [sys.executable, "-m", "tests.bench.watchers", str(server.port), "0", str(number), kind, spec]
     before = process_cpu_seconds(server.pid)
     told = json.loads(subprocess.run(argv, capture_output=True, text=True, check=True, timeout=180).stdout)

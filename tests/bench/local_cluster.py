@@ -1,4 +1,4 @@
-"""A cluster of local machines to measure at: the command that made it, its kubeconfig, and shells on its hosts."""
+"""A cluster of local machines for benchmarks, with helpers for provision, kubectl and SSH."""
 
 import os
 import pathlib
@@ -22,18 +22,18 @@ class LocalCluster:
     def kubeconfig(self) -> pathlib.Path:
         return self.folder / "kubeconfig"
 
-    def provision(self, *words: str) -> None:
-        """Raises CalledProcessError, with what the command said."""
+    def provision(self, *args: str) -> None:
+        """Run `provision`. Raises CalledProcessError with its output."""
         environment = {**os.environ, "HANSE_HOME": str(HOME)}
-        subprocess.run([str(BIN / "provision"), *words], env=environment, capture_output=True, check=True)
+        subprocess.run([str(BIN / "provision"), *args], env=environment, capture_output=True, check=True)
 
-    def kubectl(self, *words: str) -> None:
+    def kubectl(self, *args: str) -> None:
         subprocess.run(
-            [str(BIN / "kubectl"), f"--kubeconfig={self.kubeconfig}", *words], check=True, capture_output=True
+            [str(BIN / "kubectl"), f"--kubeconfig={self.kubeconfig}", *args], check=True, capture_output=True
         )
 
     def shell(self, address: str, script: str) -> str:
-        """What a script says on the host that has this address."""
+        """Run a script on the host with this address and return its output."""
         known = f"-oUserKnownHostsFile={self.folder / 'known_hosts'}"
         ssh = ["ssh", "-i", str(self.folder / "ssh" / "id_ed25519"), known, f"root@{address}", "sh", "-s"]
         return subprocess.run(ssh, input=script, capture_output=True, text=True, check=True, timeout=120).stdout

@@ -1,4 +1,4 @@
-"""What a node's log shipper uses while its Pods write 5,000 lines a second, and whether all of them arrive."""
+"""Benchmark a node's log shipper at 5,000 lines per second: resource usage and lost lines."""
 
 import asyncio
 import tempfile
@@ -11,7 +11,7 @@ from tests.bench.figures import Figures, process_cpu_seconds, resident_memory
 from tests.fakes.log_writer import LogWriter
 from tests.log_shipper_process import start_log_shipper
 
-LINES = 5000  # a second
+LINES = 5000  # per second
 STEP = 0.1  # seconds
 
 
@@ -37,14 +37,14 @@ async def _measure(figures: Figures, seconds: int) -> None:
         writer = LogWriter(folder / "pods", kept=4)
         shipper = await start_log_shipper(folder, runner.addresses[0][1])
         writer.write(LINES)
-        while got < LINES:  # noqa: ASYNC110  (it starts, and finds the file)
+        while got < LINES:  # noqa: ASYNC110  (waits for the shipper to start)
             await asyncio.sleep(STEP)
         used, began, most = process_cpu_seconds(shipper.pid), time.monotonic(), 0.0
         for number in range(1, round(seconds / STEP) + 1):
             writer.write(round(LINES * STEP))
             most = max(most, resident_memory(shipper.pid))
             await asyncio.sleep(max(0.0, began + number * STEP - time.monotonic()))
-        while got < writer.lines and time.monotonic() - began < 3 * seconds:  # noqa: ASYNC110  (another process's)
+        while got < writer.lines and time.monotonic() - began < 3 * seconds:  # noqa: ASYNC110  (polls another process)
             await asyncio.sleep(STEP)
         share = (process_cpu_seconds(shipper.pid) - used) / seconds
         shipper.terminate()

@@ -1,4 +1,4 @@
-"""`kubectl top`: whether its figures are true, what a node that hangs does to it, and what a hundred nodes cost."""
+"""Benchmark `kubectl top`: its accuracy, the effect of a hung node, and the cost of 100 nodes."""
 
 import asyncio
 import json
@@ -31,7 +31,7 @@ BURNER = {
 
 
 async def top(api: ApiClient, what: str) -> list[Object]:
-    """Nothing while the API has no figures."""
+    """Return the metrics, or an empty list while the API has none."""
     try:
         return list(json.loads(await api.request("GET", f"/apis/metrics.k8s.io/v1beta1/{what}"))["items"])
     except ApiError:
@@ -39,13 +39,13 @@ async def top(api: ApiClient, what: str) -> list[Object]:
 
 
 async def on_hosts(figures: Figures, cluster: LocalCluster, api: ApiClient) -> None:
-    """The last node hangs for a while."""
+    """Measure on real hosts, pausing the last node's kubelet for a while."""
     *others, last = (await api.list(resources.NODES))["items"]
     await api.create(resources.NAMESPACES, {"metadata": {"name": NAMESPACE}})
     await until(lambda: _has(api, resources.SERVICE_ACCOUNTS), timeout=120, interval=0.02)
     spec = {"nodeName": others[-1]["metadata"]["name"], "containers": [BURNER]}
     await api.create(resources.PODS, {"metadata": {"name": "burner", "namespace": NAMESPACE}, "spec": spec})
-    for _ in range(4):  # who asks keeps the figures new
+    for _ in range(4):  # requests keep the metrics fresh
         await asyncio.sleep(PERIOD_SECONDS)
         shown = await top(api, f"namespaces/{NAMESPACE}/pods")
     cores = parse_quantity(shown[0]["containers"][0]["usage"]["cpu"])
@@ -71,7 +71,7 @@ async def _has(api: ApiClient, resource: resources.Resource) -> bool:
 
 
 async def of_hollow_nodes(figures: Figures) -> None:
-    """The scraper has a thread of its own, whose time is counted."""
+    """Measure the CPU time of the scraper's thread with hollow nodes."""
 
     async def cores() -> Mapping[tuple[str, str, str], float]:
         return {("default", f"web-{number}", "main"): 0.1 for number in range(PODS_A_NODE)}
@@ -85,7 +85,7 @@ async def of_hollow_nodes(figures: Figures) -> None:
 
 
 async def _scrape(port: int) -> float:
-    """Its share of a core, while somebody wants to know."""
+    """Return the fraction of a core that the scraper uses while metrics are requested."""
     nodes = [{"metadata": {"name": f"node-{number}"}, "status": where(port)} for number in range(HOLLOW)]
     scraper = Scraper(Addresses({f"node-{number}": port for number in range(HOLLOW)}), lambda: nodes)
     used = time.thread_time()

@@ -1,6 +1,8 @@
 """
-Five real hosts with a hundred Pods are watched: how soon `kubectl top` and the first board have figures, and what
-Prometheus uses. `--full` watches for an hour, else for five minutes.
+Benchmark monitoring on five real hosts with 100 Pods.
+
+Measures the time until `kubectl top` and the first dashboard have data, and Prometheus's resource usage, over five
+minutes (an hour with `--full`).
 """
 
 import asyncio
@@ -21,13 +23,13 @@ from tests.waiting import until
 
 CLUSTER = LocalCluster("monitoring")
 NODES, PODS = 5, 100
-LOOK = 5.0  # seconds between two looks at its memory
+SAMPLE_INTERVAL = 5.0  # seconds between memory samples
 WEB = "--image=hanse.local/web:1"
 
 
 def measure(figures: Figures) -> None:
     asyncio.run(metrics_api.of_hollow_nodes(figures))
-    with contextlib.suppress(Exception):  # there may be none of an earlier run
+    with contextlib.suppress(Exception):  # there may be no cluster from an earlier run
         CLUSTER.provision("destroy", CLUSTER.name, "--purge")
     try:
         CLUSTER.provision("cluster", CLUSTER.name, "--nodes", str(NODES), "--no-merge")
@@ -45,7 +47,7 @@ async def _measure(figures: Figures) -> None:
         await asyncio.to_thread(CLUSTER.provision, "cluster", CLUSTER.name, "--monitoring", "--no-merge")
         figures.add("provision cluster --monitoring", time.monotonic() - began, "s")
         await asyncio.to_thread(CLUSTER.kubectl, "create", "deployment", "web", WEB, f"--replicas={PODS}")
-        await until(lambda: _board_is_filled(api), timeout=600, interval=5)
+        await until(lambda: _dashboard_has_data(api), timeout=600, interval=5)
         figures.add("provision cluster --monitoring → first board filled", time.monotonic() - began, "s")
         await asyncio.to_thread(CLUSTER.kubectl, "rollout", "status", "deployment/web")
         await _prometheus(figures, api, 60 if figures.full else 5)
@@ -56,23 +58,23 @@ async def _top_has_all_nodes(api: ApiClient) -> bool:
     return len(await metrics_api.top(api, "nodes")) == NODES
 
 
-async def _ask(api: ApiClient, query: str) -> list[float]:
-    """The value of each series, now."""
+async def _query(api: ApiClient, query: str) -> list[float]:
+    """Return the current value of each series of a query."""
     told = json.loads(await api.request("GET", "/prometheus/api/v1/query", params={"query": query}))
     return [float(one["value"][1]) for one in told["data"]["result"]]
 
 
-async def _board_is_filled(api: ApiClient) -> bool:
-    """Each of its panels shows something."""
+async def _dashboard_has_data(api: ApiClient) -> bool:
+    """Return whether every panel of the first dashboard has data."""
     for panel in render.board(render.CLUSTER_DASHBOARDS[0])["panels"]:
         queries = [re.sub(r"\$(cluster|namespace|node)\b", ".+", target["expr"]) for target in panel["targets"]]
-        if not any([await _ask(api, query.replace("$__rate_interval", "2m")) for query in queries]):
+        if not any([await _query(api, query.replace("$__rate_interval", "2m")) for query in queries]):
             return False
     return True
 
 
 async def _prometheus(figures: Figures, api: ApiClient, minutes: int) -> None:
-    """Somebody looks at the first board all the time."""
+    """Measure Prometheus while the first dashboard is refreshed continuously."""
     addresses = [node["status"]["addresses"][0]["address"] for node in (await api.list(resources.NODES))["items"]]
     ours = {f"--web.listen-address={address}" for address in addresses}
     [pid] = [
@@ -81,14 +83,14 @@ async def _prometheus(figures: Figures, api: ApiClient, minutes: int) -> None:
         if one.info["name"] == "prometheus" and ours & {word.rpartition(":")[0] for word in one.info["cmdline"]}
     ]
     used, began, most = process_cpu_seconds(pid), time.monotonic(), 0.0
-    for look in range(round(60 * minutes / LOOK)):
-        if look % round(30 / LOOK) == 0:
-            await _board_is_filled(api)
+    for look in range(round(60 * minutes / SAMPLE_INTERVAL)):
+        if look % round(30 / SAMPLE_INTERVAL) == 0:
+            await _dashboard_has_data(api)
         most = max(most, resident_memory(pid))
-        await asyncio.sleep(max(0.0, began + (look + 1) * LOOK - time.monotonic()))
+        await asyncio.sleep(max(0.0, began + (look + 1) * SAMPLE_INTERVAL - time.monotonic()))
     name = f"Prometheus, {NODES} nodes, {PODS} Pods, {minutes} min"
     figures.add(f"{name}: CPU", 100 * (process_cpu_seconds(pid) - used) / (time.monotonic() - began), "% of a core")
     figures.add(f"{name}: memory at most", most, "MiB")
-    figures.add(f"{name}: series", sum(await _ask(api, "scrape_samples_post_metric_relabeling")), "series")
-    [answered] = await _ask(api, f"avg(avg_over_time(up[{minutes}m]))")
+    figures.add(f"{name}: series", sum(await _query(api, "scrape_samples_post_metric_relabeling")), "series")
+    [answered] = await _query(api, f"avg(avg_over_time(up[{minutes}m]))")
     figures.add(f"{name}: pages that answered", 100 * answered, "%")

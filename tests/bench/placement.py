@@ -1,4 +1,4 @@
-"""Placements a second, over 10 and 100 clusters."""
+"""Benchmark placements per second over 10 and 100 clusters."""
 
 import time
 
@@ -27,7 +27,7 @@ def measure(figures: Figures) -> None:
 
 
 def plans_by_capacity(clusters: int) -> float:
-    """A second."""
+    """Return the number of capacity-based plans per second."""
     members = [Member(f"member-{at:03d}", capacity=Capacity(1000, 64_000, 2**38)) for at in range(clusters)]
     return _rate(members, PropagationPolicy("p", "n", division=Division(preference=CAPACITY)), Situation())
 
@@ -51,9 +51,9 @@ def _rate(members: list[Member], policy: PropagationPolicy, situation: Situation
 
 
 def _burst(figures: Figures) -> None:
-    """Five hundred at once by capacity, every plan knowing the promises of those before."""
-    room = 40
-    members = {f"member-{at}": Member(f"member-{at}", capacity=Capacity(room, 10**9, 2**50)) for at in range(10)}
+    """Place 500 workloads by capacity in a burst, each plan accounting for the earlier reservations."""
+    limit = 40
+    members = {f"member-{at}": Member(f"member-{at}", capacity=Capacity(limit, 10**9, 2**50)) for at in range(10)}
     policy = PropagationPolicy("p", "n", division=Division(preference=CAPACITY))
     given = dict.fromkeys(members, 0)
     began = time.perf_counter()
@@ -63,4 +63,4 @@ def _burst(figures: Figures) -> None:
             given[one.cluster] += one.replicas or 0
             members[one.cluster] = members[one.cluster].less(one.replicas or 0, found.demand)
     figures.add(f"{BURST} placements at once, 10 clusters with promises", time.perf_counter() - began, "s")
-    figures.add("replicas promised beyond capacity", sum(max(0, count - room) for count in given.values()), "")
+    figures.add("replicas promised beyond capacity", sum(max(0, count - limit) for count in given.values()), "")

@@ -1,4 +1,4 @@
-"""Pods that come to one real node at once: from the create request until each is Ready."""
+"""Benchmark concurrent Pod starts on one real node, from the create request until each is Ready."""
 
 import asyncio
 import math
@@ -11,16 +11,16 @@ from cluster.client.rest import ApiClient
 from cluster.machinery.objects import Object
 from tests.bench.figures import Figures
 
-AT_ONCE = (1, 10, 50)
+BATCH_SIZES = (1, 10, 50)
 PODS = 50
-"""Of each number as many rounds as make so many Pods, ten at most."""
+"""Each batch size runs enough rounds to start this many Pods, up to MOST_ROUNDS."""
 MOST_ROUNDS = 10
 NAMESPACE = "default"
 LABEL = "bench=starts"
 
 
 def measure(figures: Figures, kubeconfig: Path) -> None:
-    """On the last node of a cluster that is there."""
+    """Measure on the last node of an existing cluster."""
     for number, seconds in asyncio.run(_starts(kubeconfig)).items():
         ranked = sorted(seconds)
         figures.add(f"{number} Pods at once on a node, Ready, p50", 1e3 * statistics.median(ranked), "ms")
@@ -32,9 +32,9 @@ def measure(figures: Figures, kubeconfig: Path) -> None:
 async def _starts(kubeconfig: Path) -> dict[int, list[float]]:
     async with ApiClient.from_kubeconfig(kubeconfig) as api:
         node = (await api.list(resources.NODES))["items"][-1]["metadata"]["name"]
-        await _round(api, node, 1)  # the image is unpacked by then
+        await _round(api, node, 1)  # warm-up: unpacks the image
         found: dict[int, list[float]] = {}
-        for number in AT_ONCE:
+        for number in BATCH_SIZES:
             found[number] = []
             for _ in range(min(MOST_ROUNDS, PODS // number)):
                 found[number] += await _round(api, node, number)
@@ -42,7 +42,7 @@ async def _starts(kubeconfig: Path) -> dict[int, list[float]]:
 
 
 async def _round(api: ApiClient, node: str, number: int) -> list[float]:
-    """Seconds of each Pod; they are gone when it returns."""
+    """Start Pods concurrently and return each one's start time in seconds. Deletes them afterwards."""
     opened, ready, began = asyncio.Event(), dict[str, float](), dict[str, float]()
     everybody = asyncio.Event()
 
@@ -84,7 +84,7 @@ def _is_ready(pod: Object) -> bool:
 
 
 def _pod(name: str, node: str) -> Object:
-    """Scheduled as any other, to that node."""
+    """Return a Pod that the scheduler places on the given node."""
     container = {"name": "main", "image": "hanse.local/web:1", "resources": {"requests": {"cpu": "1m"}}}
     return {
         "apiVersion": "v1",

@@ -1,6 +1,8 @@
 """
-Five bare local machines become a cluster: each phase, the second run, services at rest, a worker more and away again,
-removal. A machine with 12 GiB free also gets twenty nodes, and one more.
+Benchmark provisioning of five local machines: each phase, a second run, idle services, adding and removing a worker,
+and destroy.
+
+With 12 GiB of free memory, it also provisions twenty nodes and adds one more.
 """
 
 import json
@@ -20,7 +22,7 @@ from tests.bench.local_cluster import BIN, HOME
 NAME = "bench"
 NODES = 5
 MANY, MEMORY_FOR_MANY = 20, 12 << 30
-REST = 30.0  # seconds over which services are watched doing nothing
+REST = 30.0  # seconds over which idle services are measured
 SERVICES = (
     "etcd",
     "kube-apiserver",
@@ -35,7 +37,7 @@ SERVICES = (
 
 def measure(figures: Figures) -> None:
     _provision("destroy", NAME)
-    # The base image and the bundle are made once a user, so a throw-away machine makes them first.
+    # The base image and bundle are built once per user, so build them first with a throwaway machine.
     _provision("cluster", NAME, "--nodes", "1", "--no-merge")
     _provision("destroy", NAME)
     try:
@@ -43,10 +45,10 @@ def measure(figures: Figures) -> None:
         pod_starts.measure(figures, HOME / "clusters" / NAME / "kubeconfig")
         _second_run(figures)
         _services_at_rest(figures)
-        _one_more_and_away(figures, NODES)
+        _add_and_remove_worker(figures, NODES)
         if _free_memory() > MEMORY_FOR_MANY:
             _provision("nodes", "add", NAME, "--count", str(MANY - NODES))
-            _one_more_and_away(figures, MANY)
+            _add_and_remove_worker(figures, MANY)
     finally:
         began = time.monotonic()
         _provision("destroy", NAME)
@@ -94,8 +96,8 @@ def _second_run(figures: Figures) -> None:
     figures.add("second run, median of 3", statistics.median(times), "s")
 
 
-def _one_more_and_away(figures: Figures, nodes: int) -> None:
-    """Names of machines are not used twice, so the one that came is the one to remove."""
+def _add_and_remove_worker(figures: Figures, nodes: int) -> None:
+    """Add a worker and remove it again. Machine names are not reused, so the new one is removed."""
     began, cpu = time.monotonic(), machine_cpu_seconds()
     [added] = [event["added"] for event in _events("nodes", "add", NAME) if event["event"] == "done"]
     figures.add(f"a worker more on {nodes} nodes", time.monotonic() - began, "s")
@@ -110,13 +112,13 @@ def _one_more_and_away(figures: Figures, nodes: int) -> None:
 
 
 def _free_memory() -> int:
-    """Bytes."""
+    """Return the available memory in bytes."""
     [line] = [x for x in pathlib.Path("/proc/meminfo").read_text().splitlines() if x.startswith("MemAvailable")]
     return int(line.split()[1]) * 1024
 
 
 def _services_at_rest(figures: Figures) -> None:
-    time.sleep(10)  # what the runs before left in queues
+    time.sleep(10)  # let the work queues drain
     processes = _service_processes()
     before = {pid: process_cpu_seconds(pid) for pids in processes.values() for pid in pids}
     time.sleep(REST)
@@ -130,13 +132,13 @@ def _services_at_rest(figures: Figures) -> None:
 
 
 def _service_processes() -> dict[str, list[int]]:
-    """Service -> process ids, over all machines: they run below this one and are seen from here."""
+    """Return the process IDs of each service on all local machines, which are visible from the host."""
     found: dict[str, list[int]] = defaultdict(list)
     for folder in pathlib.Path("/proc").glob("[0-9]*"):
         try:
             words = (folder / "cmdline").read_bytes().split(b"\0")
         except OSError:
-            continue  # it ended meanwhile
+            continue  # the process exited
         programs = [word.decode(errors="replace") for word in words[:3]]
         for service in SERVICES:
             if f"/opt/hanse/current/bin/{service}" in programs:

@@ -1,8 +1,9 @@
 """
-Pods bound a second, from the first create to the last binding: etcd, apiserver and scheduler as processes.
+Benchmark Pods bound per second, from the first create to the last binding, with etcd, API server and scheduler
+processes.
 
-The Nodes have no machines. `--full` takes all loads; else there are plain Pods alone, and the scheduler's decision by
-itself (scheduling_cycle.py), which is what the size of a cluster bears on.
+The Nodes are hollow. `--full` runs all workloads; the default runs only plain Pods and the scheduling cycle alone
+(scheduling_cycle.py), which is the part that depends on cluster size.
 """
 
 import contextlib
@@ -20,7 +21,7 @@ from tests.bench.figures import Figures, process_cpu_seconds
 
 PODS = 1500
 PEER = 145
-"""What kube-scheduler 1.36.2 with kube-apiserver bound a second with 5,000 Nodes, on the machine this is built on."""
+"""Pods per second of kube-scheduler 1.36.2 with kube-apiserver and 5,000 Nodes, on the reference machine."""
 _PRIORITY = {
     "apiVersion": "scheduling.k8s.io/v1",
     "kind": "PriorityClass",
@@ -34,20 +35,20 @@ def measure(figures: Figures) -> None:
     for name in (*scheduling_cycle.RULES, "preemption") if figures.full else ("basic",):
         rates = {}
         for size in scheduling_cycle.SIZES:
-            rates[size] = bound_a_second(figures, name, size)
+            rates[size] = bound_per_second(figures, name, size)
         figures.add(f"{name}: 5000 nodes against 1000", rates[5000] / rates[1000], "x")
         if name == "basic":
             figures.add("basic: 5000 nodes against kube-scheduler", rates[5000] / PEER, "x")
 
 
-def bound_a_second(figures: Figures, name: str, size: int) -> float:
+def bound_per_second(figures: Figures, name: str, size: int) -> float:
     preempts = name == "preemption"
     spec = {"priorityClassName": "important"} if preempts else scheduling_cycle.RULES[name]
-    number = min(PODS, size - 1)  # one is bound before the clock starts, and some keep a Node to themselves
+    number = min(PODS, size - 1)  # one Pod is bound before timing starts, and some need a whole Node
     with etcd() as url:
         put(url, {f"/registry/minions/node-{at}": _stored(scheduling_cycle.node(at)) for at in range(size)})
         if preempts:
-            put(url, {f"/registry/pods/{NAMESPACE}/lesser-{at}": _lesser(at) for at in range(size)})
+            put(url, {f"/registry/pods/{NAMESPACE}/lesser-{at}": _low_priority_pod(at) for at in range(size)})
         with apiserver(url) as server, _scheduler(server) as scheduler:
             server.call("POST", "/apis/scheduling.k8s.io/v1/priorityclasses", _PRIORITY)
             _bind_one(server, spec)
@@ -67,14 +68,14 @@ def bound_a_second(figures: Figures, name: str, size: int) -> float:
 
 
 def _stored(obj: dict[str, Any]) -> dict[str, Any]:
-    """As the apiserver would have stored it."""
+    """Return the object as the API server would store it."""
     name = obj["metadata"]["name"]
     obj["metadata"] |= {"uid": f"uid-of-{name}", "creationTimestamp": "2026-01-01T00:00:00Z"}
     return obj
 
 
-def _lesser(number: int) -> dict[str, Any]:
-    """A Pod that fills its Node and leaves at once when it is asked to."""
+def _low_priority_pod(number: int) -> dict[str, Any]:
+    """Return a low-priority Pod that fills its Node and terminates immediately."""
     resources = {"requests": {"cpu": "3900m"}}
     return _stored(
         {
@@ -119,7 +120,7 @@ def _kubeconfig(server: Server) -> Mapping[str, Any]:
 
 
 def _bind_one(server: Server, spec: Mapping[str, Any]) -> None:
-    """Once this one is bound, the scheduler knows all Nodes."""
+    """Bind one Pod, which shows that the scheduler has synced all Nodes."""
     load.creates(server, 1, "pods", json.dumps(spec))
     _wait_for_all(server)
 
@@ -127,7 +128,7 @@ def _bind_one(server: Server, spec: Mapping[str, Any]) -> None:
 def _wait_for_all(server: Server) -> None:
     path = f"/api/v1/namespaces/{NAMESPACE}/pods?fieldSelector=spec.nodeName%3D&limit=1&resourceVersion=0"
     deadline = time.monotonic() + 300
-    with server.connection() as get:  # who asks shall cost the server little of what is measured
+    with server.connection() as get:  # reuse a connection, so that polling adds little load
         while get(path)["items"]:
             if time.monotonic() > deadline:
                 log = Path(server.directory, "scheduler.log").read_text(errors="replace")

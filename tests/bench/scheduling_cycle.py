@@ -1,8 +1,7 @@
 """
-What the scheduler decides in a second of CPU time, without any apiserver, with 1,000 and with 5,000 Nodes.
+Benchmark scheduling decisions per CPU second, without an API server, with 1,000 and 5,000 Nodes.
 
-The loads are upstream's scheduler_perf ones of these names: plain Pods, Pods spread over zones, Pods that keep apart
-from each other, and Pods that others have to make room for.
+The workloads follow upstream's scheduler_perf: plain Pods, zone spreading, anti-affinity and preemption.
 """
 
 import gc
@@ -46,13 +45,13 @@ RULES: Mapping[str, dict[str, Any]] = {
         }
     },
 }
-"""By load, what the Pods' specs have on top."""
+"""Additional Pod spec fields for each workload."""
 
 _numbers = itertools.count()
 
 
 def node(number: int) -> dict[str, Any]:
-    """As hollow Nodes are: 4 cores, three zones."""
+    """Return a hollow Node with 4 cores in one of three zones."""
     name = f"node-{number}"
     return {
         "apiVersion": "v1",
@@ -99,7 +98,7 @@ def _placing(rules: Mapping[str, Any], size: int) -> float:
 
 
 def _mixed(size: int) -> float:
-    """What the cycle remembers of one template is of little use for the next."""
+    """Schedule Pods of many templates, for which the equivalence cache helps little."""
     state, cycle = _cluster(size, [f"web-{number}" for number in range(100)])
     pods = [pod({}, cpu=f"{10 + number % 100}m", owner_name=f"web-{number % 100}") for number in range(500)]
 
@@ -110,7 +109,7 @@ def _mixed(size: int) -> float:
 
 
 def _preempting(size: int) -> float:
-    """Each Pod needs the place of three of the four that every Node has."""
+    """Schedule Pods that each preempt three of a Node's four Pods."""
     state, cycle = _cluster(size)
     for number in range(size):
         for _ in range(4):

@@ -1,4 +1,4 @@
-"""The stores alone: etcd with and without TLS, and the embedded one; writes, reads, pages, a watch, and their cost."""
+"""Benchmark the storage backends (etcd with and without TLS, and embedded): writes, reads, paging and watches."""
 
 import asyncio
 import datetime as dt
@@ -20,7 +20,7 @@ from cluster.store.etcd_client import EtcdClient, EtcdTLS
 from tests.bench.control_plane import OBJECT_BYTES, etcd
 from tests.bench.figures import Figures
 
-AT_ONCE = 64
+CONCURRENCY = 64
 SECONDS = 2.0
 VALUE = b"x" * OBJECT_BYTES
 PREFIX = b"/bench/"
@@ -83,7 +83,7 @@ async def _rate(figures: Figures, name: str, call: Callable[[], Awaitable[None]]
             done += 1
 
     began, cpu = time.perf_counter(), _cpu_seconds()
-    await asyncio.gather(*(caller() for _ in range(AT_ONCE)))
+    await asyncio.gather(*(caller() for _ in range(CONCURRENCY)))
     figures.add(name, done / (time.perf_counter() - began), "/s")
     figures.add(f"{name}: CPU of the client", 1e6 * (_cpu_seconds() - cpu) / done, "us each")
 
@@ -96,7 +96,7 @@ async def _one_at_a_time(figures: Figures, name: str, call: Callable[[], Awaitab
 
 
 async def _pages(figures: Figures, name: str, client: Backend) -> int:
-    """Returns how many objects there are."""
+    """Read all objects in pages and return their number."""
     key, read = PREFIX, 0
     began, cpu = time.perf_counter(), _cpu_seconds()
     while True:
@@ -111,7 +111,7 @@ async def _pages(figures: Figures, name: str, client: Backend) -> int:
 
 
 async def _watch(figures: Figures, name: str, client: Backend, written: int) -> None:
-    """History first, as after a restart: etcd sends it as fast as it can."""
+    """Watch from an old revision, as after a restart, so that etcd sends events at full speed."""
     seen = 0
     began, cpu = time.perf_counter(), _cpu_seconds()
     async for answer in client.watch(PREFIX, range_end(PREFIX), 2, lambda _: None):

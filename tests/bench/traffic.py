@@ -1,7 +1,7 @@
 """
-Ways to Pods on one machine: how fast kube-proxy and HAProxy take changes, and what NetworkPolicies cost. Needs root.
+Benchmark on one machine how fast kube-proxy and HAProxy apply changes, and the cost of NetworkPolicies. Needs root.
 
-What needs nodes is in tests.bench.ways_in.
+Benchmarks that need nodes are in tests.bench.ways_in.
 """
 
 import asyncio
@@ -50,7 +50,7 @@ SERVICES, MANY, PODS = 1_000, 10_000, 5
 POLICIES = 60
 KNOWN_PODS, NODES = 10_000, 100
 INGRESSES, PATHS = 1_000, 2
-STREAM, ROUNDS = 1.0, 5  # seconds of one stream, and how often with and without policies
+STREAM, ROUNDS = 1.0, 5  # seconds per stream, and rounds with and without policies
 NODE_RANGE = "10.244.1.0/24"
 CLIENT, SERVER = "10.244.1.2", "10.244.1.3"
 
@@ -133,7 +133,7 @@ def _policies(figures: Figures) -> None:
 
 
 def _changes_among_many(figures: Figures) -> None:
-    """A policy that opens one node's Pods to a tenth of all others opens them to another tenth."""
+    """Change a policy that allows a tenth of all Pods into one node so that it allows a different tenth."""
     with namespaces("many") as (node,):
         nftables = node.inside(open_nftables)
         rules = PolicyRules("n1", NODE_RANGE)
@@ -159,7 +159,7 @@ def _changes_among_many(figures: Figures) -> None:
 
 
 def _policy_table(rules: PolicyRules) -> str:
-    """Each policy selects the server and lets in others; the last one the client."""
+    """Return rules in which every policy selects the server, and only the last allows the client."""
     rules.put_namespace("bench", {})
     for name, address in (("client", CLIENT), ("server", SERVER)):
         pod = {"metadata": {"name": name, "namespace": "bench", "labels": {"app": name}}}
@@ -176,7 +176,7 @@ def _policy_table(rules: PolicyRules) -> str:
 
 
 def _throughput(client: Namespace, server: Namespace) -> float:
-    """Bytes a second of one stream."""
+    """Return the throughput of one stream in bytes per second."""
     listener, source = server.socket(), client.socket()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     listener.bind((SERVER, 9000))

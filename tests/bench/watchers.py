@@ -1,8 +1,8 @@
 """
-`python -m tests.bench.watchers PORT WATCHERS WRITES [pods [SPEC]]`: open watches, create objects (ConfigMaps unless
-Pods are asked for), count what arrives; JSON. SPEC is JSON that the Pods' specs have on top.
+`python -m tests.bench.watchers PORT WATCHERS WRITES [pods [SPEC]]`: open watches, create objects, print rates as JSON.
 
-Bare protocols: a client library would cost more than the server that is measured.
+Creates ConfigMaps by default. SPEC is JSON to merge into the Pod specs. Uses raw protocols, because a client library
+would cost more than the server under test.
 """
 
 import asyncio
@@ -53,12 +53,12 @@ class _Watch(asyncio.Protocol):
         seen = self._tail + data
         if found := seen.count(_MARK):
             self._count.arrived(found)
-        # Less than a whole mark, so that nothing is counted twice.
+        # Keep less than a full marker, so that nothing is counted twice.
         self._tail = seen[-(len(_MARK) - 1) :]
 
 
 class _Writer(asyncio.Protocol):
-    """Creates objects, the next when the one before is answered."""
+    """Creates objects sequentially over one connection."""
 
     def __init__(self, requests: list[bytes]) -> None:
         self._requests = requests
@@ -111,7 +111,7 @@ async def _measure(
 ) -> dict[str, float]:
     loop = asyncio.get_running_loop()
     context = ssl.create_default_context()
-    # Loopback, and the certificate is made anew for each run.
+    # No verification: the server is on loopback, with a new certificate for each run.
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     count = _Count(watchers * writes)
     opened: list[asyncio.Event] = []
@@ -138,7 +138,7 @@ async def _measure(
 
 
 async def _version(port: int, context: ssl.SSLContext) -> str:
-    """The resourceVersion of a list of nothing."""
+    """Return the resourceVersion of an empty list."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
     writer.write(_head("GET", _PATH + "?limit=1&labelSelector=none%3Dsuch") + b"Connection: close\r\n\r\n")
     answer = await reader.read()

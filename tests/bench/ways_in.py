@@ -1,6 +1,8 @@
 """
-Ways into five real hosts: addresses of Services at rest and when their node fails (tests.bench.failover), HAProxy
-beside changes of what it leads to (tests.bench.ingress), Pods that a NetworkPolicy holds from their first instruction.
+Benchmark inbound traffic on five real hosts.
+
+Covers LoadBalancer addresses when idle and on node failure (tests.bench.failover), HAProxy during configuration changes
+(tests.bench.ingress), and NetworkPolicy enforcement from a Pod's first packet.
 """
 
 import asyncio
@@ -28,7 +30,7 @@ TRY = "wget -T {seconds} -q -O /dev/null http://{address}/"
 
 
 def measure(figures: Figures) -> None:
-    with contextlib.suppress(Exception):  # there may be none of an earlier run
+    with contextlib.suppress(Exception):  # there may be no cluster from an earlier run
         CLUSTER.provision("destroy", CLUSTER.name, "--purge")
     try:
         CLUSTER.provision("cluster", CLUSTER.name, "--nodes", str(NODES), "--ingress", "--no-merge")
@@ -54,7 +56,7 @@ async def _measure(figures: Figures) -> None:
 
 
 async def _at_rest(figures: Figures, api: ApiClient, node: Object) -> None:
-    """What everything in the cluster writes by itself, and what of a host is reached by an address of a Service."""
+    """Count the idle cluster's writes, and the host ports that are reachable through a Service address."""
     for number in range(ADDRESSES):
         spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 7777}]}
         metadata = {"name": f"at-{number}", "namespace": NAMESPACE, "labels": {"at": "rest"}}
@@ -69,7 +71,7 @@ async def _at_rest(figures: Figures, api: ApiClient, node: Object) -> None:
     before, theirs = await _revision(api), 0
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(REST):
-            now = str(before)  # what is there already is no write
+            now = str(before)  # skip existing objects
             async for _ in api.watch(resources.LEASES, label_selector="hanse.io/balancer", resource_version=now):
                 theirs += 1
     what = f"{ADDRESSES} addresses, {NODES} nodes, at rest: writes"
@@ -111,7 +113,7 @@ def _pod(name: str, labels: dict[str, str], command: str = "") -> Object:
 
 
 async def _first_packets(figures: Figures, api: ApiClient) -> None:
-    """Half of the Pods may reach a server, half may reach nobody; each tries once, with its first instruction."""
+    """Start Pods that each connect to a server once, immediately. Half are allowed by policy and half are not."""
     await api.create(resources.PODS, _pod("server", {"app": "server"}))
 
     async def address() -> str:

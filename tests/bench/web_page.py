@@ -1,7 +1,4 @@
-"""
-The cluster's page in a real Chromium: how soon it is there, and whether it stays smooth with thousands of Pods that
-change all the time.
-"""
+"""Benchmark the web UI in Chromium: load time, and frame times with thousands of constantly changing Pods."""
 
 import asyncio
 import contextlib
@@ -32,7 +29,7 @@ new MutationObserver(() => {
 new PerformanceObserver((list) => frames.push(...list.getEntries().map((one) => one.duration)))
   .observe({ type: 'long-animation-frame', buffered: true });
 """
-"""`seen`: ms from the start of the navigation; `frames`: ms of those that took longer than 50."""
+"""`seen`: ms since the navigation started. `frames`: durations of frames longer than 50 ms."""
 
 
 def measure(figures: Figures) -> None:
@@ -61,7 +58,7 @@ async def _measure(figures: Figures) -> None:
 
 @contextlib.asynccontextmanager
 async def _signed_in(address: str, server: Server) -> AsyncIterator[Page]:
-    """With everything in the browser's cache, as on the second day."""
+    """Yield a signed-in page with a warm browser cache."""
     async with chromium.page(address) as page:
         await page.size(1400, 900)
         await page.open(f"{server.url}/ui/")
@@ -71,7 +68,7 @@ async def _signed_in(address: str, server: Server) -> AsyncIterator[Page]:
 
 
 async def _open(page: Page, server: Server, place: str, first: str) -> float:
-    """Milliseconds until the first of that was there."""
+    """Open a page and return the milliseconds until the element `first` appeared."""
     await page.open(f"{server.url}/ui/?{time.monotonic_ns()}#/{place}")
     await page.until(f"seen.{first}", 60)
     return float(await page.run(f"seen.{first}"))
@@ -79,7 +76,7 @@ async def _open(page: Page, server: Server, place: str, first: str) -> float:
 
 @contextlib.asynccontextmanager
 async def _changes(server: Server) -> AsyncIterator[None]:
-    """Containers that restart, one after the other, while the block runs."""
+    """Restart containers one after another while the block runs."""
     config = ClientConfig(servers=(server.url,), ca_file=pathlib.Path(server.certificate), token=ADMIN)
     async with ApiClient(config) as client:
 
@@ -102,7 +99,7 @@ async def _changes(server: Server) -> AsyncIterator[None]:
 
 
 def _pod(at: int, restarts: int = 0) -> dict[str, object]:
-    """One that runs, as the store has it."""
+    """Return a running Pod in its stored form."""
     found = control_plane.pod(f"p-{at}")
     found["metadata"] |= {
         "namespace": NAMESPACE,

@@ -1,4 +1,4 @@
-"""What each controller may do: the roles that every cluster starts with, judged by the real authorizer."""
+"""Check controller requests against the bootstrap RBAC roles, using the real authorizer."""
 
 import functools
 
@@ -9,7 +9,7 @@ from cluster.apiserver.requests import Attributes, UserInfo
 from cluster.machinery.status_errors import Forbidden
 from tests.fakes.object_store import FakeObjects
 
-EVERYBODY = ("system:authenticated", "system:serviceaccounts", "system:serviceaccounts:kube-system")
+GROUPS = ("system:authenticated", "system:serviceaccounts", "system:serviceaccounts:kube-system")
 
 
 @functools.cache
@@ -19,9 +19,9 @@ def _authorizer() -> RbacAuthorizer:
 
 
 def check(user: str, verb: str, resource: Resource, namespace: str, name: str, subresource: str = "") -> None:
-    """Raises Forbidden."""
+    """Raise Forbidden unless the user may make the request."""
     about = Attributes(
-        UserInfo(user, EVERYBODY), verb, resource.group, resource.version, resource.plural, subresource, namespace, name
+        UserInfo(user, GROUPS), verb, resource.group, resource.version, resource.plural, subresource, namespace, name
     )
     if not _authorizer().decide(about).allowed:
         part = f"{resource.qualified}/{subresource}" if subresource else resource.qualified

@@ -1,4 +1,4 @@
-"""The real controllers, on a MemoryApi, in virtual time."""
+"""Run the real controllers against a MemoryApi in virtual time."""
 
 import asyncio
 import contextlib
@@ -12,17 +12,17 @@ from cluster.controller_manager.manager import run_controllers
 from tests.fakes.memory_api import Faults, MemoryApi, MemoryClient
 
 QUIET = 700.0
-"""Seconds without a write after which nobody has anything left to do: longer than any back-off."""
+"""Seconds without a write after which the controllers count as idle. Longer than any backoff."""
 
 
 @contextlib.asynccontextmanager
 async def managed(
     api: MemoryApi, controllers: str, faults: Faults | None = None, settings: ManagerSettings | None = None
 ) -> AsyncIterator[MemoryClient]:
-    """These controllers run while the block does, unless their client dies before; each as its own account."""
+    """Run the given controllers, each as its own account, until the block exits or their client dies."""
     client = MemoryClient(api, faults, "system:kube-controller-manager")
     with mock.patch.object(
-        manager, "controller_credentials", lambda client, _: contextlib.nullcontext(_Logins(client))
+        manager, "controller_credentials", lambda client, _: contextlib.nullcontext(_Credentials(client))
     ):
         running = asyncio.ensure_future(
             run_controllers(client, settings or ManagerSettings(), wanted=controllers, own_accounts=True)  # type: ignore[arg-type]
@@ -38,8 +38,8 @@ async def managed(
             await running
 
 
-class _Logins:
-    """In place of tokens, which need an apiserver that signs."""
+class _Credentials:
+    """Replaces ControllerCredentials, whose tokens need a real API server."""
 
     def __init__(self, client: MemoryClient) -> None:
         self._client = client
@@ -52,7 +52,7 @@ class _Logins:
 
 
 async def settle(api: MemoryApi, limit: float = 86400.0) -> None:
-    """Until nothing has been written for a while. Fails when that does not come."""
+    """Wait until there have been no writes for QUIET seconds. Fails after `limit`."""
     async with asyncio.timeout(limit):
         seen = -1
         while seen != api.store.revision:

@@ -1,8 +1,8 @@
 """
-A server that extends an API: it serves one group version behind the apiserver, over real TLS.
+An extension API server that serves one group version over TLS.
 
-It believes whoever shows a certificate of the front proxy's CA, as such servers do, and tells in its answers what it
-was asked and by whom. `pages` adds or replaces answers by path.
+Like real ones, it trusts any client with a front proxy certificate. Its responses echo the request and the user.
+`pages` adds or replaces responses by path.
 """
 
 import asyncio
@@ -29,12 +29,12 @@ def _now() -> dt.datetime:
 
 @dataclass
 class Certificates:
-    """What both sides need, in files of `directory`."""
+    """The certificates for the proxy and the server, written to `directory`."""
 
     directory: Path
     proxies: Authority = field(default_factory=lambda: make_authority("front-proxy-ca", now=_now()))
     proxy_authorities: str = ""
-    """PEM; by default that of `proxies`."""
+    """PEM of the trusted proxy CAs; defaults to that of `proxies`."""
     servers: Authority = field(default_factory=lambda: make_authority("extension-ca", now=_now()))
 
     def _written(self, name: str, pair: KeyPair) -> tuple[Path, Path]:
@@ -63,16 +63,16 @@ class ExtensionServer:
     group: str
     version: str
     resources: list[dict[str, Any]]
-    """Of its APIResourceList."""
+    """The entries of the server's APIResourceList."""
     aggregated: bool = True
-    """Whether it knows the aggregated form of discovery."""
+    """Whether the server supports aggregated discovery."""
     pages: dict[str, Any] = field(default_factory=dict)
-    """JSON by path."""
+    """JSON responses by path."""
     port: int = 0
     fails: bool = False
     slow: bool = False
     asked: list[tuple[str, str, Mapping[str, str]]] = field(default_factory=list)
-    """Method, path with query and headers."""
+    """The received requests: method, path with query, and headers."""
 
     @property
     def root(self) -> str:
@@ -159,7 +159,7 @@ async def _three_events(request: web.BaseRequest) -> web.StreamResponse:
 
 
 def api_service(server: ExtensionServer, namespace: str, authorities: str = "", **spec: Any) -> dict[str, Any]:
-    """The APIService that names Service `extension` in `namespace`; `authorities` is base64, empty skips checking."""
+    """Return an APIService for the Service `extension`. `authorities` is a base64 CA bundle; "" skips verification."""
     trust = {"caBundle": authorities} if authorities else {"insecureSkipTLSVerify": True}
     reference = {"namespace": namespace, "name": "extension", "port": 443}
     return {
@@ -174,7 +174,7 @@ def api_service(server: ExtensionServer, namespace: str, authorities: str = "", 
 
 
 def service_objects(namespace: str, host: str, port: int) -> list[tuple[str, dict[str, Any]]]:
-    """A Service without selector and its EndpointSlice: (path of the collection, object)."""
+    """Return a Service without a selector and its EndpointSlice, each as (collection path, object)."""
     service = {
         "apiVersion": "v1",
         "kind": "Service",

@@ -1,13 +1,13 @@
 """
-A member cluster over real sockets that costs little: what the federation uses of a Kubernetes API, in memory.
+A lightweight in-memory member cluster that serves, over real sockets, the APIs that the federation uses.
 
     async with FakeMember() as member:
         member.behaves.latency = 2.0
         ... ClientConfig(servers=(member.url,)) ...
         member.writes["apply", "deployments.apps"]
 
-It passes the same contract tests as our apiserver (tests/integration/federation/test_member_contract.py).
-`member.behaves` makes it odd, slow or broken while it runs. A hundred fit into one process.
+It passes the same contract tests as Hanse's API server (tests/integration/federation/test_member_contract.py).
+`member.behaves` injects quirks, latency and failures at run time. One process can run a hundred members.
 """
 
 import asyncio
@@ -28,11 +28,11 @@ from cluster.machinery.objects import Key, Object
 from cluster.machinery.status_errors import ApiError, InternalError, NotFound, TooManyRequests, Unauthorized
 from tests.fakes.member.peculiarities import WRITES, Peculiarities
 from tests.fakes.member.requests import WATCH_SECONDS, Api, NoSuchPath, json_answer, require_method
-from tests.fakes.member.writes import MADE, Asked
+from tests.fakes.member.writes import MADE, WriteOptions
 
 
 class FakeMember:
-    """Serves while it is entered. Its objects live as long as it does, through `crash` and `come_back`, too."""
+    """A fake member, which serves inside `async with`. Its objects survive `crash` and `come_back`."""
 
     def __init__(
         self, name: str = "member", behaves: Peculiarities | None = None, *, tls: ssl.SSLContext | None = None
@@ -41,9 +41,9 @@ class FakeMember:
         self.behaves = behaves or Peculiarities()
         self.api = Api(self.behaves)
         self.requests: Counter[tuple[str, str]] = Counter()
-        """Everything that was asked, by verb and resource; empty resource: no resource's path."""
+        """Request counts by verb and resource. The resource is empty for non-resource paths."""
         self.held: list[web.BaseRequest] = []
-        """Requests that wait for `resume`, the oldest first; whoever gives up waits no longer."""
+        """Requests that are waiting for `resume`, oldest first. Cancelled requests are removed."""
         self._tls = tls
         self._port = 0
         self._server = web.Server(self._answer, access_log=None, handler_cancellation=True)
@@ -52,7 +52,7 @@ class FakeMember:
 
     @property
     def writes(self) -> Counter[tuple[str, str]]:
-        """Writes that changed something: create, update, patch, apply, delete, deletecollection, by resource."""
+        """Counts of writes that changed something, by verb and resource."""
         return self.api.writes.done
 
     @property
@@ -71,10 +71,10 @@ class FakeMember:
         await self.crash()
         await self._server.shutdown(0.1)
 
-    # --- trouble
+    # --- fault injection
 
     async def come_back(self) -> None:
-        """Listen, on the port of before; nothing happens where it does."""
+        """Listen on the previous port, unless already listening."""
         if self._listener is not None:
             return
         loop = asyncio.get_running_loop()
@@ -84,7 +84,7 @@ class FakeMember:
         self._port = self._listener.sockets[0].getsockname()[1]
 
     async def crash(self) -> None:
-        """No connection is taken and all that there are break, in the middle of whatever they do."""
+        """Stop listening and abort all open connections."""
         if self._listener is not None:
             self._listener.close()
             self._listener = None
@@ -94,7 +94,7 @@ class FakeMember:
         await asyncio.sleep(0)
 
     def hang(self) -> None:
-        """Requests are taken and not answered, watches bring nothing, until `resume`."""
+        """Accept requests without responding, and pause watches, until `resume`."""
         self._resumed.clear()
         self.behaves.hangs = True
 
@@ -103,18 +103,18 @@ class FakeMember:
         self._resumed.set()
 
     def forget_history(self) -> None:
-        """Compaction: every watch ends with 410, and no version of before can be watched from."""
+        """Simulate compaction: end every watch with 410 and expire all earlier resourceVersions."""
         self.api.store.forget()
         for watcher in list(self.api.watchers):
             watcher.fail(ApiError("The resourceVersion for the provided watch is too old.", code=410, reason="Expired"))
 
     def go_back(self, version: int = 1) -> None:
-        """resourceVersions begin again from `version`, as in a cluster that was restored from a snapshot."""
+        """Restart resourceVersions from `version`, as in a cluster restored from a snapshot."""
         self.api.store.go_back(version)
         for watcher in list(self.api.watchers):
             watcher.end()
 
-    # --- objects, behind the API's back
+    # --- direct object access
 
     def get(self, resource: Resource, name: str, namespace: str = "") -> Object | None:
         stored = self.api.store.get(resource, Key(namespace, name))
@@ -124,19 +124,21 @@ class FakeMember:
         return [stored.decode(resource) for stored in self.api.store.objects(resource, namespace)]
 
     def put(self, resource: Resource, obj: Object) -> None:
-        """As somebody in the member would: not counted, no request."""
+        """Create or update an object as a user of the member would. Not counted as a request."""
         metadata = obj["metadata"]
         key = Key(metadata.get("namespace") or "", metadata["name"])
-        asked = Asked(MADE, manager="somebody")
+        asked = WriteOptions(MADE, manager="somebody")
         if self.api.store.get(resource, key) is None:
             self.api.writes.create(resource, key.namespace, obj, asked)
         else:
             self.api.writes.update(resource, key, lambda _: obj, asked)
 
     def put_status(self, resource: Resource, obj: Object) -> None:
-        """As a controller of the member would."""
+        """Update an object's status as one of the member's controllers would."""
         key = Key(obj["metadata"].get("namespace") or "", obj["metadata"]["name"])
-        self.api.writes.update(resource, key, lambda _: obj, Asked(MADE, manager="somebody", subresource="status"))
+        self.api.writes.update(
+            resource, key, lambda _: obj, WriteOptions(MADE, manager="somebody", subresource="status")
+        )
 
     def remove(self, resource: Resource, name: str, namespace: str = "") -> None:
         self.api.store.remove(resource, Key(namespace, name))
@@ -191,7 +193,7 @@ class FakeMember:
         body = await request.read()
         if behaves.write_latency:
             await asyncio.sleep(behaves.write_latency)
-        asked = Asked(
+        asked = WriteOptions(
             verb,
             manager=query.get("fieldManager") or request.headers.get("User-Agent", "unknown").partition("/")[0],
             dry_run=query.get("dryRun") == "All",
@@ -240,7 +242,7 @@ class FakeMember:
         try:
             response = web.StreamResponse(headers={"Content-Type": "application/json"})
             response.enable_chunked_encoding()
-            with contextlib.suppress(ConnectionError):  # whoever watched is gone
+            with contextlib.suppress(ConnectionError):  # the client disconnected
                 await response.prepare(request)
                 await watcher.serve(response, seconds, self.api.store, self.behaves, self._resumed)
                 await response.write_eof()
@@ -249,14 +251,14 @@ class FakeMember:
         return response
 
     def _write(
-        self, resource: Resource, key: Key, asked: Asked, query: Mapping[str, str], body: bytes, content: str
+        self, resource: Resource, key: Key, asked: WriteOptions, query: Mapping[str, str], body: bytes, content: str
     ) -> web.Response:
-        """At once, without a pause: two writes never meet."""
+        """Perform a write synchronously, so that writes never interleave."""
         api, verb = self.api, asked.verb
         if verb in ("delete", "deletecollection"):
             options: Object = orjson.loads(body) if body else {}
             if options.get("dryRun") == ["All"]:
-                asked = Asked(verb, dry_run=True)
+                asked = WriteOptions(verb, dry_run=True)
             if "propagationPolicy" in query:
                 options["propagationPolicy"] = query["propagationPolicy"]
             if verb == "deletecollection":
@@ -291,7 +293,7 @@ def _not_found(resource: Resource, key: Key) -> NotFound:
 
 
 def _deleted(resource: Resource, stored: Any) -> bytes:
-    """A Status, as for every kind that goes at once."""
+    """Return the Status response for an object that was deleted immediately."""
     uid = orjson.loads(stored.body)["metadata"]["uid"]
     details = {"name": stored.key.name, "kind": resource.plural, "uid": uid}
     if resource.group:

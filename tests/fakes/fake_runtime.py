@@ -1,8 +1,8 @@
 """
-A container runtime in memory, for tests of whatever stands on `cluster.kubelet.runtime.interface.ContainerRuntime`.
+An in-memory `cluster.kubelet.runtime.interface.ContainerRuntime` for tests.
 
-It runs nothing: containers run until a test (or `stop_container`) ends them. The contract test
-tests/integration/kubelet/test_runtime_contract.py holds it to what the real runtime does.
+It runs no processes: containers stay running until a test or `stop_container` ends them. The contract test
+tests/integration/kubelet/test_runtime_contract.py checks it against the real runtime.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ from cluster.kubelet.runtime.interface import (
 @dataclass
 class FakeRuntime:
     images: dict[str, Image] = field(default_factory=dict)
-    """Reference -> image: what is present; `remote` is what a pull can bring."""
+    """Local images by reference. `remote` holds the images that can be pulled."""
     remote: dict[str, Image] = field(default_factory=dict)
     sandboxes: dict[str, Sandbox] = field(default_factory=dict)
     containers: dict[str, Container] = field(default_factory=dict)
@@ -49,7 +49,7 @@ class FakeRuntime:
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def end(self, container_id: str, exit_code: int, reason: str = "") -> None:
-        """A container's process ends by itself."""
+        """Simulate the exit of a container's process."""
         run = self._container(container_id)
         self.containers[container_id] = dataclasses.replace(
             run, state=ContainerState.EXITED, finished_at=time.time_ns(), exit_code=exit_code, reason=reason

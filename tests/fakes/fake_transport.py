@@ -1,4 +1,4 @@
-"""A host without a host: commands are answered from a table. Keeps the contract that test_transport_contract states."""
+"""A fake host transport that answers commands from a table. Checked by test_transport_contract."""
 
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
@@ -10,7 +10,7 @@ Answer = Callable[[Sequence[str], bytes], CommandResult]
 
 
 class FakeTransport:
-    """Remembers `commands`; `answers` maps a program's name to what it says. An unknown program is exit code 127."""
+    """Records `commands`. `answers` maps a program name to its result; an unknown program exits with 127."""
 
     def __init__(self, host: str = "fake", locks: set[str] | None = None) -> None:
         self.host = host

@@ -1,4 +1,4 @@
-"""What a host says to preflight that is as it should be."""
+"""The preflight report of a host that passes all checks."""
 
 from typing import Any
 

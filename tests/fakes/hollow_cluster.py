@@ -1,7 +1,4 @@
-"""
-Scheduler and kubelets of a MemoryApi: Pods are bound to Nodes that exist, run, end when their script says so, and go
-when they are deleted.
-"""
+"""A fake scheduler and kubelets for a MemoryApi: Pods are bound, run, exit as scripted, and are removed on deletion."""
 
 import asyncio
 import datetime as dt
@@ -15,7 +12,7 @@ from cluster.machinery.timestamps import format_time
 from tests.fakes.memory_api import Change, MemoryApi
 
 Script = Callable[[Object], int | None]
-"""The exit code that a Pod's containers end with; None while they run."""
+"""Returns the exit code of a Pod's containers, or None while they run."""
 
 
 class HollowCluster:
@@ -32,9 +29,9 @@ class HollowCluster:
             node = await self._api.create(resources.NODES, {"metadata": {"name": name, "labels": labels}})
             node["status"] = {"conditions": [{"type": "Ready", "status": "True"}], "allocatable": {"pods": "110"}}
             await self._api.update(resources.NODES, node, "status")
-        self._api.store.listeners.append(self._heard)
+        self._api.store.listeners.append(self._on_change)
 
-    def _heard(self, change: Change) -> None:
+    def _on_change(self, change: Change) -> None:
         if change.place == "pods" and change.type != "DELETED":
             task = asyncio.get_running_loop().create_task(self._serve(change.entry.namespace, change.entry.name))
             self._tasks.add(task)
@@ -48,7 +45,7 @@ class HollowCluster:
         try:
             await self._step(pod, namespace, name)
         except ApiError:
-            await self._serve(namespace, name)  # somebody else wrote; look again
+            await self._serve(namespace, name)  # concurrent write: retry
 
     async def _step(self, pod: Object, namespace: str, name: str) -> None:
         phase, going = pod["status"]["phase"], bool(pod["metadata"].get("deletionTimestamp"))
@@ -64,15 +61,15 @@ class HollowCluster:
             return
         if going:
             if phase not in ("Succeeded", "Failed"):
-                await self._say(pod, 137)
+                await self._report_status(pod, 137)
             elif not pod["metadata"].get("finalizers"):
                 await self._api.delete(resources.PODS, namespace, name, {"gracePeriodSeconds": 0})
         elif phase == "Pending":
-            await self._say(pod, None)
+            await self._report_status(pod, None)
         elif phase == "Running" and (code := self._script(pod)) is not None:
-            await self._say(pod, code)
+            await self._report_status(pod, code)
 
-    async def _say(self, pod: Object, code: int | None) -> None:
+    async def _report_status(self, pod: Object, code: int | None) -> None:
         now = format_time(dt.datetime.now(dt.UTC))
         state = {"running": {}} if code is None else {"terminated": {"exitCode": code, "finishedAt": now}}
         pod["status"] |= {
@@ -93,7 +90,7 @@ class HollowCluster:
 
 
 def wanted_node(pod: Object) -> str:
-    """The one Node that a daemon is meant for."""
+    """Return the Node that a daemon Pod targets."""
     affinity = (pod["spec"].get("affinity") or {}).get("nodeAffinity") or {}
     required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or {}
     for term in required.get("nodeSelectorTerms") or ():

@@ -1,4 +1,4 @@
-"""The other side of an HTTP/2 connection, which says what a test tells it to: well-behaved or not."""
+"""A scriptable HTTP/2 peer that can also violate the protocol."""
 
 import asyncio
 from collections.abc import Callable
@@ -23,7 +23,7 @@ def message(data: bytes) -> bytes:
 
 
 def answer(stream: int, data: bytes) -> bytes:
-    """All frames of a call that went well."""
+    """Return all frames of a successful call."""
     return (
         frames.frame(frames.HEADERS, frames.END_HEADERS, stream, OK_HEADERS)
         + frames.frame(frames.DATA, 0, stream, message(data))
@@ -32,7 +32,7 @@ def answer(stream: int, data: bytes) -> bytes:
 
 
 class Peer(asyncio.Protocol):
-    """One accepted connection. `frames` holds what came behind the preface; `send` says anything."""
+    """One accepted connection. `frames` holds the frames received after the preface; `send` writes raw bytes."""
 
     def __init__(self, on_made: Callable[["Peer"], None]) -> None:
         self._on_made = on_made
@@ -69,7 +69,7 @@ class Peer(asyncio.Protocol):
         return [frame for frame in self.frames if frame[0] == kind]
 
     async def until(self, kind: int, number: int = 1) -> frames.Frame:
-        """The `number`th frame of that kind, once it has come. Raises TimeoutError."""
+        """Wait for the `number`th frame of a kind and return it. Raises TimeoutError."""
         async with asyncio.timeout(TIMEOUT):
             while len(self.of(kind)) < number:
                 self._news.clear()
@@ -84,7 +84,7 @@ class Peer(asyncio.Protocol):
 
 
 class PeerServer:
-    """Accepts on a unix socket. `greet` sends SETTINGS at once, as servers do."""
+    """Listens on a Unix socket. With `greet`, sends SETTINGS immediately, as servers do."""
 
     def __init__(self, path: Path, *, greet: bool = True) -> None:
         self.path = path
@@ -118,7 +118,7 @@ class PeerServer:
         self._arrival.set()
 
     async def peer(self, number: int = 1) -> Peer:
-        """The `number`th connection, once it was made."""
+        """Wait for the `number`th connection and return it."""
         async with asyncio.timeout(TIMEOUT):
             while len(self.peers) < number:
                 self._arrival.clear()

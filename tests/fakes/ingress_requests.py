@@ -1,4 +1,4 @@
-"""Which route a request takes, by the rules of `cluster.ingress.routes`: HAProxy comes to the same by its maps."""
+"""A reference implementation of request routing by `cluster.ingress.routes`, which HAProxy's maps must match."""
 
 import re
 from collections.abc import Mapping
@@ -9,7 +9,7 @@ from cluster.ingress.routes import Match, PathKind, Route, Traffic, ValueMatch
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """As a rule sees it."""
+    """The parts of a request that routes match on."""
 
     host: str
     path: str = "/"
@@ -20,7 +20,7 @@ class Request:
 
 
 def find(traffic: Traffic, request: Request) -> Route | None:
-    """The route that a request takes; None: 404."""
+    """Return the route for a request, or None for a 404."""
     host = request.host.lower().partition(":")[0]
     ours = [each for each in traffic.listeners if each.port == request.port and each.host.matches(host)]
     if not ours:

@@ -1,4 +1,4 @@
-"""Three Kafka brokers on loopback, in this process: those that librdkafka carries for its own tests."""
+"""Three in-process Kafka brokers on loopback, using librdkafka's mock cluster."""
 
 import ctypes
 from collections.abc import Sequence
@@ -8,7 +8,7 @@ import confluent_kafka
 from confluent_kafka import Consumer, TopicPartition
 
 PRODUCE = 0
-"""Kafka's number of that request."""
+"""The Kafka API key of the Produce request."""
 NOT_LEADER, TIMED_OUT, TOO_FEW_REPLICAS = 6, 7, 19
 
 
@@ -32,7 +32,7 @@ class KafkaCluster:
         return function(*arguments)
 
     def fail_next(self, errors: Sequence[int]) -> None:
-        """Each of the next produce requests is answered with one of them."""
+        """Fail the next produce requests, one per error code."""
         array = (ctypes.c_int * len(errors))(*errors)
         count = ctypes.c_size_t(len(errors))
         self._call(
@@ -40,7 +40,7 @@ class KafkaCluster:
         )
 
     def read(self, topic: str, messages: int, seconds: float) -> list[tuple[bytes, bytes]]:
-        """(key, value) of that many, partition by partition in their order; fewer when the time is over."""
+        """Return up to `messages` (key, value) pairs in partition order, or fewer on timeout."""
         consumer = Consumer({"bootstrap.servers": self.servers, "group.id": "test", "enable.partition.eof": False})
         partitions = consumer.list_topics(topic, timeout=seconds).topics[topic].partitions
         consumer.assign([TopicPartition(topic, partition, 0) for partition in partitions])

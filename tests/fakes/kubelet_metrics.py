@@ -1,6 +1,4 @@
-"""
-Kubelets that answer /metrics/resource over real TLS, for nodes without machines: their containers use what a test says.
-"""
+"""Fake kubelets that serve /metrics/resource over TLS for hollow nodes, with usage set by the test."""
 
 import contextlib
 import datetime as dt
@@ -24,11 +22,11 @@ from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 
 MEBIBYTE = 1 << 20
 Cores = Callable[[], Awaitable[Mapping[tuple[str, str, str], float]]]
-"""What each container uses at the moment, by namespace, Pod and container."""
+"""Returns the current CPU usage by namespace, Pod and container."""
 
 
 class FakeKubelet:
-    """One for any number of nodes: they all say the same."""
+    """One fake kubelet for any number of nodes, which all report the same metrics."""
 
     def __init__(self, cores: Cores) -> None:
         self._cores = cores
@@ -46,7 +44,7 @@ class FakeKubelet:
         passed, self._last = now - self._last, now
         running, usage, total = [], {}, 0.0
         for key, cores in rates.items():
-            # Whoever is there for the first time has been so for a while: nobody shall have to wait.
+            # Backdate new containers, so that rates are available immediately.
             self._used[key] = self._used.get(key, 60 * cores) + cores * passed
             started = self._started.setdefault(key, now - 60)
             total += self._used[key]
@@ -62,7 +60,7 @@ class FakeKubelet:
 
     @contextlib.asynccontextmanager
     async def running(self, directory: Path) -> AsyncIterator[None]:
-        """Serves while the block runs; `directory` takes its key."""
+        """Serve until the block exits. The TLS key is written to `directory`."""
         runner = web.ServerRunner(web.Server(self._answer, access_log=None), shutdown_timeout=0.1)
         await runner.setup()
         try:
@@ -74,7 +72,7 @@ class FakeKubelet:
             await runner.cleanup()
 
     async def serve_for(self, client: ApiClient, node: str) -> None:
-        """The node says that its kubelet is here."""
+        """Point a node's kubelet endpoint at this server."""
         await client.patch(resources.NODES, node, {"status": where(self.port)}, subresource="status")
 
 

@@ -1,4 +1,4 @@
-"""A container's log as containerd writes it and the kubelet rotates it, with numbered lines."""
+"""Write a container log with numbered lines, in containerd's format and with the kubelet's rotation."""
 
 from pathlib import Path
 
@@ -6,7 +6,7 @@ NAME = "default_web-1_0a1b/main"
 
 
 class LogWriter:
-    """Files that were set aside are deleted beyond `kept`."""
+    """Writes and rotates a container log, keeping `kept` rotated files."""
 
     def __init__(self, root: Path, kept: int = 3) -> None:
         self.folder, self.kept, self.lines, self.rotations = root / NAME, kept, 0, 0

@@ -1,8 +1,8 @@
 """
-An apiserver without a network: the real write path (defaults, validation, generations, finalizers) on a dictionary,
-and a client of it that satisfies ApiClient as far as controllers ask.
+An in-memory API server with the real write path (defaults, validation, generations, finalizers), and a client that
+implements the parts of ApiClient that controllers use.
 
-A client can die after a write, and its watches can be late, end too soon and forget: see `Faults`.
+`Faults` can kill a client after a write, and delay, interrupt or expire its watches.
 """
 
 import asyncio
@@ -47,7 +47,7 @@ class Change:
 
 
 class _Store:
-    """Objects in a dictionary, with the promises of ObjectStore."""
+    """An ObjectStore backed by a dictionary."""
 
     def __init__(self) -> None:
         self.entries: dict[tuple[str, str, str], Entry] = {}
@@ -71,7 +71,7 @@ class _Store:
         self._check(place, namespace, name, revision)
         last = self.entries.pop((place, namespace, name))
         self.revision += 1
-        self._tell("DELETED", place, last.at_revision(self.revision))
+        self._notify("DELETED", place, last.at_revision(self.revision))
         return self.revision
 
     async def update(self, place: str, namespace: str, name: str, change: Any, **_: Any) -> tuple[Entry, bool]:
@@ -95,10 +95,10 @@ class _Store:
     def _put(self, kind: str, place: str, namespace: str, name: str, obj: Object) -> Entry:
         self.revision += 1
         entry = self.entries[place, namespace, name] = Entry.of(obj, encode_stored(obj), self.revision)
-        self._tell(kind, place, entry)
+        self._notify(kind, place, entry)
         return entry
 
-    def _tell(self, kind: str, place: str, entry: Entry) -> None:
+    def _notify(self, kind: str, place: str, entry: Entry) -> None:
         change = Change(self.revision, kind, place, entry)
         self.log.append(change)
         for listener in self.listeners:
@@ -106,7 +106,7 @@ class _Store:
 
 
 class MemoryApi:
-    """The server's side: everything that is stored, and every write there was."""
+    """The server: all stored objects and the history of writes."""
 
     def __init__(self) -> None:
         self.store = _Store()
@@ -185,15 +185,15 @@ def _context() -> WriteContext:
 
 @dataclass(slots=True)
 class Faults:
-    """What a client suffers. The default is a perfect connection."""
+    """The faults to inject into a client. The default is a reliable connection."""
 
     seed: int = 0
     dies_after: int = 0
-    """Writes until the client is gone: the last one is committed and its answer never arrives. 0: it lives."""
+    """Number of writes until the client dies; the last is committed but gets no response. 0 disables this."""
     delay: float = 0.0
-    """Seconds an event may be late, at most; those of one watch stay in order."""
+    """Maximum delay of an event in seconds. Events of one watch stay in order."""
     breaks: float = 0.0
-    """Share of events before which the watch ends. Half of the time the server has forgotten what came before."""
+    """Fraction of events before which the watch breaks. Half of the breaks also expire the watch's version."""
     chance: random.Random = field(init=False)
 
     def __post_init__(self) -> None:
@@ -201,10 +201,10 @@ class Faults:
 
 
 class MemoryClient:
-    """What a controller manager is given instead of an ApiClient."""
+    """A replacement for ApiClient in controller tests."""
 
     def __init__(self, api: MemoryApi, faults: Faults | None = None, user: str = "") -> None:
-        """`user` may do what a new cluster allows it; nobody in particular may do everything."""
+        """`user` is authorized by the bootstrap roles. Without a user, everything is allowed."""
         self.api, self.faults, self.user = api, faults or Faults(), user
         self.writes: list[str] = []
         self.refused: list[str] = []
@@ -212,12 +212,12 @@ class MemoryClient:
         self.returns = 0
 
     def acting_as(self, user: str) -> "MemoryClient":
-        """The same program under another name."""
+        """Return the same client with another user."""
         other = copy.copy(self)
         other.user = user
         return other
 
-    def _may(self, verb: str, resource: Resource, namespace: str, name: str, subresource: str = "") -> None:
+    def _authorize(self, verb: str, resource: Resource, namespace: str, name: str, subresource: str = "") -> None:
         if self.user:
             try:
                 controller_rights.check(self.user, verb, resource, namespace, name, subresource)
@@ -238,7 +238,7 @@ class MemoryClient:
         return answer
 
     async def get(self, resource: Resource, name: str, *, namespace: str = "", subresource: str = "") -> Object:
-        self._may("get", resource, namespace, name, subresource)
+        self._authorize("get", resource, namespace, name, subresource)
         found = self.api.get(resource, namespace, name)
         if found is None or subresource:
             raise NotFound(f'{resource.qualified} "{name}" not found')
@@ -247,7 +247,7 @@ class MemoryClient:
     async def list(
         self, resource: Resource, *, namespace: str = "", label_selector: str = "", field_selector: str = "", **_: Any
     ) -> Object:
-        self._may("list", resource, namespace, "")
+        self._authorize("list", resource, namespace, "")
         selector = Selector.parse(label_selector)
         items = [o for o in self.api.list(resource, namespace) if selector.matches(o["metadata"].get("labels"))]
         if node := FieldSelector.parse(field_selector).exact("spec.nodeName"):
@@ -257,7 +257,7 @@ class MemoryClient:
     async def create(
         self, resource: Resource, obj: Object, *, namespace: str = "", subresource: str = "", name: str = "", **_: Any
     ) -> Object:
-        self._may("create", resource, key_of(obj).namespace, name, subresource)
+        self._authorize("create", resource, key_of(obj).namespace, name, subresource)
         if subresource == "binding":
 
             async def bind(pod: Object) -> Object:
@@ -273,7 +273,7 @@ class MemoryClient:
         return await self._wrote("create", resource, made["metadata"]["name"], made)
 
     async def update(self, resource: Resource, obj: Object, *, subresource: str = "") -> Object:
-        self._may("update", resource, *key_of(obj), subresource)
+        self._authorize("update", resource, *key_of(obj), subresource)
         before = self.api.store.revision
         written = await self.api.update(resource, obj, subresource)
         return await self._changed(before, "update", resource, obj["metadata"]["name"], written)
@@ -289,7 +289,7 @@ class MemoryClient:
         subresource: str = "",
         **_: Any,
     ) -> Object:
-        self._may("patch", resource, namespace, name, subresource)
+        self._authorize("patch", resource, namespace, name, subresource)
         before = self.api.store.revision
         written = await self.api.patch(resource, namespace, name, patch, patch_type, subresource)
         return await self._changed(before, "patch", resource, name, written)
@@ -297,19 +297,19 @@ class MemoryClient:
     async def delete(
         self, resource: Resource, name: str, *, namespace: str = "", options: Mapping[str, Any] | None = None
     ) -> Object:
-        self._may("delete", resource, namespace, name)
+        self._authorize("delete", resource, namespace, name)
         before = self.api.store.revision
         last = await self.api.delete(resource, namespace, name, options or {})
         return await self._changed(before, "delete", resource, name, last)
 
     async def _changed(self, before: int, verb: str, resource: Resource, name: str, answer: Object) -> Object:
-        """A write that changed nothing is none: dying after it is dying before the next."""
+        """Count a write only if it changed something: dying after a no-op equals dying before the next write."""
         return answer if self.api.store.revision == before else await self._wrote(verb, resource, name, answer)
 
     async def watch(
         self, resource: Resource, *, namespace: str = "", resource_version: str = "", on_open: Any = None, **_: Any
     ) -> AsyncIterator[WatchEvent]:
-        self._may("watch", resource, namespace, "")
+        self._authorize("watch", resource, namespace, "")
         store, faults = self.api.store, self.faults
         seen = int(resource_version)
         news = asyncio.Event()
@@ -344,10 +344,10 @@ class MemoryClient:
     async def request(
         self, method: str, path: str, *, params: Mapping[str, str] | None = None, body: bytes | None = None, **_: Any
     ) -> bytes:
-        """Discovery, in its aggregated form, and what the kubelets serve about their disks."""
+        """Serve aggregated discovery and the kubelets' volume API."""
         if path.startswith("/api/v1/nodes/"):
             node = path.split("/")[4]
-            self._may({"GET": "get", "PUT": "update"}.get(method, "delete"), resources.NODES, "", node, "proxy")
+            self._authorize({"GET": "get", "PUT": "update"}.get(method, "delete"), resources.NODES, "", node, "proxy")
             answer = self.api.disks.answer(method, path, params or {})
             if method != "GET":
                 await self._wrote(method, resources.NODES, path.removeprefix("/api/v1/nodes/"), {})

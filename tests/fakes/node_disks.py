@@ -1,4 +1,4 @@
-"""The directories that kubelets keep for volumes: what they answer about them, without a disk."""
+"""A fake of the kubelets' volume API, without real disks."""
 
 from collections.abc import Mapping
 
@@ -14,19 +14,19 @@ class NodeDisks:
         self.size = 100 * 2**30
         """Bytes of each Node's disk."""
         self.free: int | None = None
-        """What Nodes say that is left; less than nothing where other files took what is kept free."""
+        """Overrides of the free bytes that Nodes report. Negative if other files use the reserve."""
         self.volumes: dict[str, dict[str, int]] = {}
-        """Promised bytes by Node and volume."""
+        """Allocated bytes by Node and volume."""
         self.images: set[str] = set()
-        """Volumes that are always asked for as images."""
+        """Volumes that were requested as images."""
         self.used: set[str] = set()
         """Volumes that Pods have mounted."""
         self.copied: dict[str, str] = {}
-        """What volumes and snapshots were copied of."""
+        """The source of each copied volume or snapshot."""
         self.has_quotas = False
-        """Whether directories cannot grow beyond what was asked for."""
+        """Whether size limits are enforced for directories."""
         self.silent: set[str] = set()
-        """Nodes that do not answer."""
+        """Nodes that do not respond."""
 
     def answer(self, method: str, path: str, params: Mapping[str, str]) -> bytes:
         node, _, _, _, *volume = path.removeprefix("/api/v1/nodes/").split("/")
@@ -56,7 +56,7 @@ class NodeDisks:
         return orjson.dumps({"path": path, "limited": as_image or self.has_quotas})
 
     def _copy(self, there: dict[str, int], name: str, source: str, params: Mapping[str, str]) -> bytes:
-        """Done when it is asked for again."""
+        """Start a copy, which completes on the next request."""
         if name not in there:
             if source not in there:
                 raise ApiError(f"there is no volume {source} on this node", code=404)

@@ -1,4 +1,4 @@
-"""A fake of the apiserver's ObjectReader and ObjectWriter: objects in a dictionary, versions that grow."""
+"""A fake of the API server's ObjectReader and ObjectWriter, backed by a dictionary."""
 
 from collections.abc import Sequence
 
@@ -9,9 +9,9 @@ from cluster.machinery.status_errors import already_exists, conflict, not_found
 
 class FakeObjects:
     """
-    Satisfies ObjectReader and ObjectWriter.
+    Implements ObjectReader and ObjectWriter.
 
-    `late` objects are seen by `get_current` alone, as those that the watch cache does not have yet.
+    Objects in `late` are visible only to `get_current`, like objects that the watch cache does not have yet.
     """
 
     def __init__(self, *objects: Object) -> None:
@@ -51,7 +51,7 @@ class FakeObjects:
 
     async def create(self, resource: Resource, obj: Object) -> Object:
         namespace, name = key_of(obj)
-        # Looked up and stored without a pause between, as a transaction would.
+        # No await between the check and the write, as in a transaction.
         if self._stored(resource, namespace, name) is not None:
             raise already_exists(resource.group, resource.plural, name)
         self.writes.append(("create", f"{resource.qualified}/{key_of(obj)}"))

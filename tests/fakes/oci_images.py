@@ -1,7 +1,7 @@
 """
-Container images made from files of this machine, without a registry: an OCI layout in one tar.
+Build container images as OCI layout tarballs from local files, without a registry.
 
-Used by tests that need a real runtime: a pause image (catatonit), a shell image (busybox), a whole Debian.
+For tests that need a real runtime: a pause image (catatonit), a shell image (busybox), and a full Debian.
 """
 
 import hashlib
@@ -49,7 +49,7 @@ def layer_archive(
     command: Sequence[str] = (),
     user: str = "",
 ) -> bytes:
-    """`image_archive` of a root file system that is a tar already. Not compressed: it goes not far."""
+    """Like `image_archive`, for a root file system that is already a tarball. The layer is not compressed."""
     config = _json(
         {
             "architecture": "amd64",
@@ -87,7 +87,7 @@ def layer_archive(
 
 
 def busybox_image(name: str = "hanse.local/busybox:1") -> bytes:
-    """A shell with the usual applets; runs as root and sleeps for ever by default."""
+    """Return a busybox image that runs as root and sleeps forever by default."""
     return image_archive(
         name,
         {

@@ -1,4 +1,4 @@
-"""JSON objects as Go's generated code writes them in protobuf: for tests of the decoder only."""
+"""Encode JSON objects as protobuf, as Go's generated code does. Only for testing the decoder."""
 
 import base64
 import json

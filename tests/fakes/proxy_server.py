@@ -1,7 +1,7 @@
 """
-A proxy on loopback that speaks HTTP and SOCKS5, over TLS where it is given a certificate.
+An HTTP and SOCKS5 proxy on loopback, with optional TLS.
 
-It leads wherever the test says, whatever name it is asked for: no name is ever looked up, nothing else is dialled.
+It forwards every connection to one target set by the test, and never resolves or dials the requested host.
 """
 
 import asyncio
@@ -15,11 +15,11 @@ class ProxyServer:
     def __init__(self, target: str, *, tls: ssl.SSLContext | None = None, login: str = "") -> None:
         """
         Args:
-            target: `127.0.0.1:PORT`, where every connection ends up.
-            login: USER:PASSWORD that it wants.
+            target: `127.0.0.1:PORT`, the destination of every connection.
+            login: the required USER:PASSWORD.
         """
         self.asked: list[str] = []
-        """host:port of each connection that was wanted."""
+        """The host:port requested by each connection."""
         self._target, self._tls, self._login = target, tls, login
         self._tasks: set[asyncio.Task[None]] = set()
 

@@ -1,10 +1,10 @@
 """
-Hundreds of hosts in one process: a real SSH server on a loopback address each.
+Simulate hundreds of hosts in one process, each a real SSH server on its own loopback address.
 
-They speak the protocol of the provisioner's helper and answer what it asks of new hosts; nothing is run. Whatever they
-do not know is a program that is missing.
+They implement the provisioner helper's protocol and respond as new hosts would, without running anything. Unknown
+commands fail as missing programs.
 
-    python -m tests.fakes.ssh_hosts COUNT FOLDER PORT    says `ready` when all listen; FOLDER/client is the key
+    python -m tests.fakes.ssh_hosts COUNT FOLDER PORT    prints `ready` when all listen; FOLDER/client is the key
 """
 
 import argparse
@@ -33,12 +33,12 @@ _CALL = inspect.getsource(probe_peers).encode()
 
 
 def address_of(number: int) -> str:
-    """Of the host with this number, from 0."""
+    """Return the address of the host with this zero-based number."""
     return f"127.1.{number // 200}.{number % 200 + 1}"
 
 
 class StubHost:
-    """What one host is and has."""
+    """The state of one simulated host."""
 
     def __init__(self, number: int) -> None:
         self.address = address_of(number)

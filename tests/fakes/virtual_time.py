@@ -1,8 +1,7 @@
 """
-Hours pass in no time: an event loop whose clock jumps to the next timer as soon as nothing else is left to do, and
-with it the time of day.
+Virtual time: an event loop whose clock, and the wall clock, jump to the next timer whenever it is idle.
 
-For code that does no I/O of its own and asks `datetime.datetime.now` and `time` by their modules.
+For code that does no I/O and calls `datetime.datetime.now` and `time` through their modules.
 """
 
 import asyncio
@@ -19,7 +18,7 @@ T = TypeVar("T")
 
 
 class _Leaping(selectors.SelectSelector):
-    """Waits for nothing: what it would have waited is added to the clock."""
+    """A selector that advances the clock instead of waiting."""
 
     now = 0.0
 
@@ -48,7 +47,7 @@ class _VirtualDatetime(datetime.datetime):
 
 
 def run(main: Coroutine[Any, Any, T]) -> T:
-    started = time.time() // 60 * 60.0  # a whole minute, so that schedules strike at the same moments in every run
+    started = time.time() // 60 * 60.0  # a full minute, so that schedules fire at the same offsets in every run
     with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
         clock = runner.get_loop().time
 
@@ -64,5 +63,5 @@ def run(main: Coroutine[Any, Any, T]) -> T:
 
 
 def stamp() -> str:
-    """The time of day as API objects have it."""
+    """Return the current time in the API's format."""
     return format_time(datetime.datetime.now(datetime.UTC))

@@ -1,4 +1,4 @@
-"""What a page owes to people who see little, or use no mouse: contrast, names, an order, and room for a finger."""
+"""Accessibility checks for web pages: contrast, accessible names, structure and target size."""
 
 from pathlib import Path
 
@@ -7,13 +7,13 @@ from tests.integration.federation.chromium import Page
 NAMED = frozenset(
     {"button", "checkbox", "combobox", "dialog", "grid", "image", "link", "searchbox", "spinbutton", "tab", "textbox"}
 )
-"""Roles that say nothing without a name."""
-_FAULTS = Path(__file__).with_suffix(".js")
+"""Roles that require an accessible name."""
+_SCRIPT = Path(__file__).with_suffix(".js")
 
 
-async def faults(page: Page) -> list[str]:
-    """None on a page that is fit for all."""
-    found: list[str] = await page.run(_FAULTS.read_text())
+async def accessibility_problems(page: Page) -> list[str]:
+    """Return the page's accessibility problems."""
+    found: list[str] = await page.run(_SCRIPT.read_text())
     tree = await page.send("Accessibility.getFullAXTree")
     for node in tree["nodes"]:
         role = node.get("role", {}).get("value")

@@ -1,7 +1,7 @@
 """
-A real etcd and a real apiserver, on loopback, for every test that wants them.
+Fixtures for a real etcd and a real API server on loopback.
 
-etcd is found on PATH, in $HANSE_ETCD_BIN or under /opt/hanse/current/bin; without it the tests are skipped.
+etcd is looked up on PATH, in $HANSE_ETCD_BIN and in /opt/hanse/current/bin. Without it, the tests are skipped.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ LONGEST = (
     "badinput/test_generated_requests.py", "test_certificate_renewal.py", "federation/test_chaos.py",
     "federation/test_members.py", "federation/test_zone_leaders.py", "apiserver/test_history.py",
 )  # fmt: skip
-"""They begin first: no process of several is left alone with one of them in the end."""
+"""The slowest test files run first, so that parallel workers finish at about the same time."""
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -49,7 +49,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture
 def dialled(monkeypatch: pytest.MonkeyPatch) -> set[str]:
-    """HOST:PORT of all that this process wants to reach; whoever is not on loopback is not asked."""
+    """Record the HOST:PORT of every connection attempt, and block those that are not on loopback."""
     found = set[str]()
     ask, connect = socket.getaddrinfo, socket.socket.connect
 
@@ -73,12 +73,12 @@ def dialled(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 
 
 def etcd_program() -> str:
-    """Skips the test when there is no etcd."""
+    """Return the path of etcd, or skip the test."""
     return release_program("etcd")
 
 
 def release_program(name: str) -> str:
-    """One that releases bring along. Skips the test when it is not there."""
+    """Return the path of a program that releases include, or skip the test."""
     directories = [os.environ.get("HANSE_ETCD_BIN", ""), "/opt/hanse/current/bin"]
     found = shutil.which(name) or shutil.which(name, path=os.pathsep.join(d for d in directories if d))
     if found is None:
@@ -88,7 +88,7 @@ def release_program(name: str) -> str:
 
 @pytest.fixture(scope="module")
 def etcd_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """One etcd for the tests of a file, which keep apart by namespaces."""
+    """Run one etcd per test module. Tests isolate themselves with namespaces."""
     program = etcd_program()
     client, peer = free_ports(2)
     url, peer_url = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
@@ -128,7 +128,7 @@ def _wait_healthy(url: str, process: "subprocess.Popen[bytes]") -> None:
 
 @dataclass(frozen=True, slots=True)
 class Api:
-    """A client of the server under test; answers are (HTTP status, decoded body)."""
+    """A client for the server under test. Calls return (HTTP status, decoded body)."""
 
     server: Apiserver
     session: aiohttp.ClientSession
@@ -146,7 +146,7 @@ class Api:
             return answer.status, json.loads(raw) if "json" in answer.content_type else raw.decode()
 
     async def namespace(self, name: str) -> str:
-        """A new namespace with the ServiceAccount that pods need; returns its path prefix in core v1."""
+        """Create a namespace with its default ServiceAccount and return its core v1 path prefix."""
         meta = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
         assert (await self.call("POST", "/api/v1/namespaces", meta))[0] == 201
         account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
@@ -171,7 +171,7 @@ def server_options(etcd_url: str, directory: Path, *extra: str) -> options.Optio
 
 @contextlib.asynccontextmanager
 async def serving(etcd_url: str, directory: Path, *flags: str) -> AsyncIterator[Api]:
-    """A server with these flags besides, and its administrator's client."""
+    """Run an API server with additional flags and yield an admin client."""
     server = Apiserver(server_options(etcd_url, directory, *flags))
     context = ssl.create_default_context(cafile=server.serving[0])
     async with server.run():
@@ -184,7 +184,7 @@ async def serving(etcd_url: str, directory: Path, *flags: str) -> AsyncIterator[
 
 @pytest.fixture
 def store_url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
-    """Where the server under test keeps its objects: etcd, and on BOTH_STORES' wish a file of its own."""
+    """Return the store URL for the server under test: etcd, or an embedded store with BOTH_STORES."""
     if getattr(request, "param", "etcd") == "etcd":
         return str(request.getfixturevalue("etcd_url"))
     if "etcd_url" in request.fixturenames:
@@ -193,7 +193,7 @@ def store_url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
 
 
 BOTH_STORES = pytest.mark.parametrize("store_url", ["etcd", "embedded"], indirect=True)
-"""As a module's pytestmark: each test runs on etcd and on the embedded store."""
+"""A pytestmark that runs each test on both etcd and the embedded store."""
 
 
 @pytest.fixture

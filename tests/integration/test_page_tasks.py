@@ -12,7 +12,7 @@ import pytest
 
 from cluster.testing import ControlPlane, control_plane
 from tests.helm_programs import PINS, helm_program
-from tests.integration.accessibility import faults
+from tests.integration.accessibility import accessibility_problems
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
 from tests.integration.web_page import (
     PLACES,
@@ -275,5 +275,5 @@ async def test_every_page_fits_in_every_language(admin: Page, plane: ControlPlan
         for width in (1400, 1250, 870, 375):
             await admin.size(width, 812)
             found[f"{address} {width}"] = await faulty_words(admin)
-        found[address] = await faults(admin)
+        found[address] = await accessibility_problems(admin)
     assert {address: told for address, told in found.items() if told} == {}

@@ -13,7 +13,7 @@ import pytest
 from cluster.api import resources
 from cluster.client.rest import ApiClient
 from cluster.testing import ControlPlane, control_plane
-from tests.integration.accessibility import faults
+from tests.integration.accessibility import accessibility_problems
 from tests.integration.federation.chromium import NEEDS_CHROMIUM, Page
 from tests.integration.web_page import (
     IS_SHOWN,
@@ -230,14 +230,14 @@ async def test_every_page_can_be_read_and_used_by_all(
     await page.run(f"localStorage.setItem('hanse-ui-theme', '{theme}')")
     await page.open(f"{plane.url}/ui/?{theme}")
     await page.until("document.getElementById('sign-in')?.hidden === false")
-    found = {"sign-in": await faults(page)}
+    found = {"sign-in": await accessibility_problems(page)}
     await sign_in(page, plane.url, plane.token)
     tabs = [f"deployments/{space}/web{tab}" for tab in ("", "/logs", "/events", "/yaml")]
     for width in (1400, 375):
         await page.size(width, 812)
         for address in (*PLACES, *tabs, f"deployments/{space}/greedy", "nodes/-/node-1", "pods/default/none"):
             await look_at(page, address)
-            found[f"{address} {width}"] = await faults(page)
+            found[f"{address} {width}"] = await accessibility_problems(page)
         await page.run("document.getElementById('menu').open = true")
-        found[f"menu {width}"] = await faults(page)
+        found[f"menu {width}"] = await accessibility_problems(page)
     assert {address: told for address, told in found.items() if told} == {}

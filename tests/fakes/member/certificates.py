@@ -1,4 +1,4 @@
-"""Certificates that a fake member shows: a good one, one that has expired, one of another authority."""
+"""Server certificates for a fake member: valid, expired, or signed by another CA."""
 
 import datetime as dt
 import ssl
@@ -11,7 +11,7 @@ LONG_AGO = dt.timedelta(days=365)
 
 
 class MemberCertificates:
-    """`context` is the server's; `use_…` changes what new connections are shown."""
+    """`context` is the server's TLS context. The `use_*` methods change the certificate for new connections."""
 
     def __init__(self, directory: Path, address: str = "127.0.0.1") -> None:
         self._directory = directory

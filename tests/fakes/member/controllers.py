@@ -1,7 +1,7 @@
 """
-What happens in a fake member by itself: workloads become ready, Services get endpoints and addresses, Namespaces end.
+A fake member's controllers: workloads become ready, Services get endpoints and addresses, Namespaces finalize.
 
-Runs at each change, at once and without a task; its writes are not counted.
+They run synchronously on each change, and their writes are not counted.
 """
 
 import asyncio
@@ -31,13 +31,13 @@ class Controllers:
         self._writes = writes
         self._behaves = behaves
         self._refresh = refresh
-        """Called when a CustomResourceDefinition has come, changed or gone."""
+        """Called when a CustomResourceDefinition is added, changed or deleted."""
         self._begun: dict[str, float] = {}
-        """When the Pods of Jobs began, by uid."""
+        """The start time of each Job's Pods, by Job UID."""
         store.listeners.append(self._changed)
 
     def _changed(self, change: Change) -> None:
-        """Its own writes come back here; each step writes only what differs, so that this ends."""
+        """Handle a change, including this class's own. Each step writes only differences, so the recursion ends."""
         group, plural = change.place
         gone = change.type == DELETED
         if change.place in _WORKLOADS:
@@ -59,7 +59,7 @@ class Controllers:
             self._refresh()
 
     def _put(self, resource: Resource, obj: Object) -> None:
-        """If it differs from what is there."""
+        """Store an object if it differs from the stored one."""
         key = Key(obj["metadata"].get("namespace") or "", obj["metadata"]["name"])
         present = self._store.get(resource, key)
         if present is not None:
@@ -87,7 +87,7 @@ class Controllers:
             self._store.put(resource, obj)
 
     def _runs(self, job: Object, key: Key) -> bool:
-        """Whether its Pods are at work; then it is looked at again."""
+        """Return whether the Job's Pods are still running, and if so schedule another check."""
         if not self._behaves.job_seconds:
             return False
         loop = asyncio.get_running_loop()
@@ -119,9 +119,9 @@ class Controllers:
             counts["fullyLabeledReplicas"] = wanted
         if obj["kind"] == "Deployment":
             counts["updatedReplicas"] = wanted
-            well = ready >= wanted
+            healthy = ready >= wanted
             counts["conditions"] = [
-                _condition("Available", well=well, reason="MinimumReplicasAvailable", obj=obj),
+                _condition("Available", well=healthy, reason="MinimumReplicasAvailable", obj=obj),
                 _condition("Progressing", well=True, reason="NewReplicaSetAvailable", obj=obj),
             ]
             if wanted > ready:
@@ -157,7 +157,7 @@ class Controllers:
         name, namespace = key.name, key.namespace
         endpoints = resources.ENDPOINTS
         subsets = [{"addresses": [{"ip": one} for one in addresses], "ports": ports}] if addresses else []
-        labels = service["metadata"].get("labels") or {}  # both kinds take over those of the Service
+        labels = service["metadata"].get("labels") or {}  # Endpoints and slices inherit the Service's labels
         described: Object = {"metadata": {"name": name, "namespace": namespace, "labels": labels}, "subsets": subsets}
         self._put(endpoints, {"kind": "Endpoints", "apiVersion": "v1", **described})
         slices = resources.ENDPOINT_SLICES
@@ -177,7 +177,7 @@ class Controllers:
         )
 
     def _ready_behind(self, key: Key, selector: Mapping[str, str]) -> int:
-        """Replicas whose Pods a Service would select."""
+        """Return the number of ready replicas that a Service selects."""
         wanted, ready = Selector.from_labels(selector), 0
         for resource in _WORKLOADS.values():
             for stored in self._store.objects(resource, key.namespace):
@@ -227,7 +227,7 @@ class Controllers:
 
 
 def _condition(kind: str, *, well: bool, reason: str, obj: Object) -> Object:
-    """At the object's creation, so that it does not change with each look."""
+    """Return a condition timestamped with the object's creation, so that it is stable."""
     when = obj["metadata"]["creationTimestamp"]
     known = (obj.get("status") or {}).get("conditions") or ()
     for one in known:

@@ -1,4 +1,4 @@
-"""Nodes and Pods by the thousand, made once a process where members may share them."""
+"""Generate thousands of Nodes and Pods, cached per process where members can share them."""
 
 import functools
 
@@ -54,7 +54,7 @@ def _nodes(number: int, zones: tuple[str, ...], region: str) -> list[Stored]:
 
 
 def pods(number: int, prefix: str, namespace: str = "default") -> tuple[Resource, list[Stored]]:
-    """Running ones of about 1.5 kB. Their names begin with `prefix`, so that members' differ."""
+    """Return running Pods of about 1.5 kB each. `prefix` makes the names unique per member."""
     found = []
     for at in range(number):
         name = f"{prefix}-{at:06d}"

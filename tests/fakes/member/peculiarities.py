@@ -1,7 +1,7 @@
 """
-In what a member differs from the one in the book. Every field may be changed while it serves.
+Settings that make a fake member deviate from a standard cluster. Every field can be changed at run time.
 
-Times are seconds. The defaults are a well-behaved Kubernetes 1.36.
+Times are in seconds. The defaults model a healthy Kubernetes 1.36.
 """
 
 from collections.abc import Collection, Mapping
@@ -16,48 +16,48 @@ WRITES = frozenset({"create", "update", "patch", "apply", "delete", "deletecolle
 class Peculiarities:
     version: str = "v1.36.2"
     server_side_apply: bool = True
-    """Without it apply patches are 415 and nobody keeps managedFields, as before 1.16."""
+    """If False, apply patches get 415 and managedFields are not tracked, as before 1.16."""
     aggregated_discovery: bool = True
     watch_list: bool = True
-    """Without it sendInitialEvents is an unknown parameter, as before 1.32."""
+    """If False, sendInitialEvents is an unknown parameter, as before 1.32."""
     bookmarks: bool = True
     without_groups: Collection[str] = ()
-    """API groups, or group versions as `policy/v1`, that are not served."""
+    """API groups, or group versions such as `policy/v1`, that are not served."""
 
     latency: float = 0.0
-    """Before each answer and each event of a watch."""
+    """Delay before each response and each watch event."""
     write_latency: float = 0.0
     watch_delay: float = 0.0
-    """Between a change and its event."""
+    """Delay between a change and its watch event."""
     hangs: bool = False
-    """Takes requests and says nothing, until this is False again."""
+    """Accept requests without responding while this is True."""
     throttled: float = 0.0
-    """Share of writes that are answered 429."""
+    """Fraction of writes that get a 429."""
     retry_after: int = 1
     error_burst: int = 0
-    """So many requests from now on are answered 500; it counts down by itself."""
+    """Number of upcoming requests that get a 500. Decremented automatically."""
     refused: Mapping[str, str] = field(default_factory=dict)
-    """Why objects of a kind are refused with 403, by the kind."""
+    """Kinds whose writes get a 403, with the message."""
     losing_answers: float = 0.0
-    """Share of writes that are done and whose connection is cut before the answer."""
+    """Fraction of writes that succeed but lose their connection before the response."""
 
     sidecar: Object | None = None
-    """A container that a webhook puts into every Pod template."""
+    """A container that a simulated webhook injects into every Pod template."""
     clock_skew: float = 0.0
     token: str = ""
-    """The only bearer token that is let in, beside those that were requested here; empty lets everybody in."""
+    """The only accepted bearer token, apart from those issued by TokenRequest. Empty disables authentication."""
     validates: bool = True
-    """Objects are checked as upstream checks them; half of a write's time."""
+    """Validate objects as upstream does, which takes half of a write's time."""
     ready: bool = True
-    """Workloads are made ready at once; else their status stays as it is."""
+    """Make workloads ready immediately. If False, their status is not updated."""
     ready_share: float = 1.0
-    """Of a workload's replicas that become ready."""
+    """Fraction of a workload's replicas that become ready."""
     job_seconds: float = 0.0
     """How long the Pods of a Job run."""
     load_balancer: str = ""
     """Address that Services of type LoadBalancer get."""
     nodes: int = 0
-    """Generated Ready nodes, 8 cores and 32 Gi each, that nobody changes."""
+    """Number of generated, static Ready nodes with 8 cores and 32 Gi each."""
     zones: tuple[str, ...] = ("a", "b", "c")
     region: str = ""
 
@@ -66,7 +66,7 @@ class Peculiarities:
 
 
 def old_cluster(version: str = "v1.15.12") -> Peculiarities:
-    """One from before server-side apply, EndpointSlices and policy/v1."""
+    """Return the settings of a cluster that predates server-side apply, EndpointSlices and policy/v1."""
     return Peculiarities(
         version=version,
         server_side_apply=False,

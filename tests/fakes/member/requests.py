@@ -1,7 +1,7 @@
 """
-One request to a fake member, from its path to the answer; the verbs of a resource.
+A fake member's request routing and resource verbs.
 
-Not here    sockets, tokens and trouble (tests.fakes.fake_member).
+Sockets, authentication and fault injection are in tests.fakes.fake_member.
 """
 
 import datetime as dt
@@ -38,7 +38,7 @@ from tests.fakes.member.generated import nodes
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.fakes.member.store import Rest, Store, Stored
 from tests.fakes.member.watching import Matches, Watcher
-from tests.fakes.member.writes import MADE, Asked, Writes
+from tests.fakes.member.writes import MADE, WriteOptions, Writes
 
 _PATCHES = {
     "application/json-patch+json": "json",
@@ -46,13 +46,13 @@ _PATCHES = {
     "application/strategic-merge-patch+json": "strategic",
     "application/apply-patch+yaml": "apply",
 }
-"""In the order in which refusals name them."""
+"""The patch types, in the order in which error messages list them."""
 WATCH_SECONDS = 1800.0
 JSON = "application/json"
 
 
 class Api:
-    """A member's objects and what may be asked of them."""
+    """A member's objects and the API operations on them."""
 
     def __init__(self, behaves: Peculiarities) -> None:
         self.behaves = behaves
@@ -60,10 +60,10 @@ class Api:
         self.writes = Writes(self.store, behaves)
         self.watchers: set[Watcher] = set()
         self.tokens: set[str] = set()
-        """Those that were requested here."""
+        """Tokens issued by TokenRequest."""
         self._by_path: dict[tuple[str, str, str], Resource] = {}
         self._discovery: Discovery | None = None
-        self.store.listeners.append(self._tell)
+        self.store.listeners.append(self._notify_watchers)
         Controllers(self.store, self.writes, behaves, self.refresh)
         if behaves.nodes:
             self.store.fill(*nodes(behaves))
@@ -72,18 +72,18 @@ class Api:
 
     def create_namespace(self, name: str) -> None:
         obj: Object = {"kind": "Namespace", "apiVersion": "v1", "metadata": {"name": name}}
-        self.writes.create(NAMESPACES, "", obj, Asked(MADE))
+        self.writes.create(NAMESPACES, "", obj, WriteOptions(MADE))
 
     def refresh(self) -> None:
-        """What is served has changed."""
+        """Invalidate discovery after the served resources changed."""
         self._by_path.clear()
         self._discovery = None
 
-    def _tell(self, change: Any) -> None:
+    def _notify_watchers(self, change: Any) -> None:
         for watcher in list(self.watchers):
-            watcher.tell(change)
+            watcher.notify(change)
 
-    # --- what there is
+    # --- discovery
 
     def _resources(self) -> Mapping[tuple[str, str, str], Resource]:
         if not self._by_path:
@@ -96,7 +96,7 @@ class Api:
         return self._by_path
 
     def document(self, path: str, accept: str) -> Document | None:
-        """Of discovery; None for a path that is none of its."""
+        """Return the discovery document for a path, or None if there is none."""
         if self._discovery is None:
             self._discovery = Discovery(self._resources().values(), "192.0.2.1:6443")
         found = self._discovery
@@ -117,13 +117,13 @@ class Api:
         return None
 
     def find(self, path: str) -> tuple[Resource, str, str, str]:
-        """Resource, namespace, name and subresource. Raises NoSuchPath."""
+        """Parse a path into resource, namespace, name and subresource. Raises NoSuchPath."""
         parts = [unquote(part) for part in path.strip("/").split("/")]
         group, rest = ("", parts[1:]) if parts[0] == "api" else (parts[1] if len(parts) > 1 else "", parts[2:])
         if parts[0] not in ("api", "apis") or len(rest) < 2:
             raise NoSuchPath(path)
         version, rest, namespace = rest[0], rest[1:], ""
-        # `namespaces/x` and `namespaces/x/status` are of the Namespace; three parts more are of what is in it.
+        # `namespaces/x` and `namespaces/x/status` address the Namespace; other paths address objects in it.
         if rest[0] == "namespaces" and len(rest) > 2 and not (not group and rest[2] in ("status", "finalize")):
             namespace, rest = rest[1], rest[2:]
         resource = self._resources().get((group, version, rest[0]))
@@ -134,7 +134,7 @@ class Api:
     # --- reading
 
     def matches(self, resource: Resource, query: Mapping[str, str], name: str = "") -> Matches | None:
-        """None selects everything. Raises BadRequest."""
+        """Return a predicate for the query's selectors, or None to select everything. Raises BadRequest."""
         labels = Selector.parse(query["labelSelector"]) if query.get("labelSelector") else None
         fields = FieldSelector.parse(query["fieldSelector"]) if query.get("fieldSelector") else None
         for term in fields.terms if fields is not None else ():
@@ -183,7 +183,7 @@ class Api:
     def watch(
         self, resource: Resource, namespace: str, name: str, query: Mapping[str, str], *, partial: bool
     ) -> Watcher:
-        """One that has all events up to now. Raises BadRequest."""
+        """Return a watcher that already holds the events up to now. Raises BadRequest."""
         matches = self.matches(resource, query, name)
         watcher = Watcher(resource, namespace, matches or (lambda _: True), self.encoder(resource, partial=partial))
         asked = query.get("resourceVersion") or ""
@@ -200,7 +200,7 @@ class Api:
                 raise BadRequest(f'Invalid value: "{asked}": strconv.ParseUint: parsing "{asked}": invalid syntax')
             try:
                 for change in self.store.since(int(asked)):
-                    watcher.tell(change)
+                    watcher.notify(change)
             except ApiError as error:
                 watcher.fail(error)
         self.watchers.add(watcher)
@@ -209,7 +209,13 @@ class Api:
     # --- writing
 
     def patch(
-        self, resource: Resource, key: Key, content_type: str, body: bytes, query: Mapping[str, str], asked: Asked
+        self,
+        resource: Resource,
+        key: Key,
+        content_type: str,
+        body: bytes,
+        query: Mapping[str, str],
+        asked: WriteOptions,
     ) -> tuple[Stored, int]:
         form = _PATCHES.get(media_type(content_type))
         usable = [
@@ -239,7 +245,7 @@ class Api:
         return self.writes.update(resource, key, make, asked), 200
 
     def _apply(
-        self, resource: Resource, key: Key, body: bytes, query: Mapping[str, str], asked: Asked
+        self, resource: Resource, key: Key, body: bytes, query: Mapping[str, str], asked: WriteOptions
     ) -> tuple[Stored, int]:
         if not query.get("fieldManager"):
             raise BadRequest(
@@ -266,7 +272,7 @@ class Api:
         return self.writes.create(resource, key.namespace, obj, asked), 201
 
     def delete_all(
-        self, resource: Resource, namespace: str, query: Mapping[str, str], options: Object, asked: Asked
+        self, resource: Resource, namespace: str, query: Mapping[str, str], options: Object, asked: WriteOptions
     ) -> bytes:
         matches = self.matches(resource, query)
         chosen = [one for one in self.store.objects(resource, namespace) if matches is None or matches(one)]
@@ -278,7 +284,7 @@ class Api:
         return b'%s,"metadata":%s,"items":[%s]}' % (head, metadata, items)
 
     def token(self, namespace: str, name: str, request: Object) -> Object:
-        """A TokenRequest's answer; the token is good here from now on."""
+        """Issue a token and return the TokenRequest response."""
         seconds = int((request.get("spec") or {}).get("expirationSeconds") or 3600)
         token = f"fake.{name}.{uuid.uuid4()}"
         self.tokens.add(token)
@@ -302,7 +308,7 @@ class Api:
 
 
 class NoSuchPath(Exception):
-    """No group version is served there. Upstream answers it in plain text."""
+    """No group version is served at the path. Upstream responds in plain text."""
 
 
 def require_method(method: str) -> MethodNotAllowed:

@@ -1,7 +1,7 @@
 """
-Objects of a fake member: their JSON, a version that grows with every change, and the changes since a while.
+A fake member's object store: JSON bodies, a version counter, and recent changes.
 
-An object is kept as bytes without kind and apiVersion, which are those of whoever asks. Nothing here waits.
+Objects are stored as bytes without kind and apiVersion, which depend on the request. All methods are synchronous.
 """
 
 import base64
@@ -19,12 +19,12 @@ from cluster.machinery.status_errors import BadRequest, Gone
 
 ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 HISTORY = 5000
-"""Changes that a watch can still begin at."""
+"""Number of changes kept for watches."""
 SNAPSHOTS = 64
-"""Lists that have a page left."""
+"""Number of paginated lists kept for continuation."""
 
 Place = tuple[str, str]
-"""Group and plural: where objects of all versions of a resource are."""
+"""Group and plural, which identify a resource across all versions."""
 
 
 def place_of(resource: Resource) -> Place:
@@ -32,7 +32,7 @@ def place_of(resource: Resource) -> Place:
 
 
 class Stored(NamedTuple):
-    """One object as it was at a version. Shared; nobody changes it."""
+    """One version of an object. Shared and immutable."""
 
     key: Key
     version: int
@@ -41,7 +41,7 @@ class Stored(NamedTuple):
     labels: Mapping[str, str]
 
     def decode(self, resource: Resource) -> Object:
-        """A copy of one's own."""
+        """Return a mutable copy of the object."""
         return {"kind": resource.kind, "apiVersion": resource.api_version, **orjson.loads(self.body)}
 
     def encode(self, resource: Resource) -> bytes:
@@ -53,7 +53,7 @@ class Stored(NamedTuple):
 
 
 class Rest(NamedTuple):
-    """What of a list is still to be told."""
+    """The remaining items of a paginated list."""
 
     version: int
     listed: Sequence[Stored]
@@ -65,7 +65,7 @@ class Change(NamedTuple):
     version: int
     place: Place
     stored: Stored
-    """At a deletion: as it was last, with the deletion's version."""
+    """For a deletion: the object's last state, with the deletion's version."""
     old: Stored | None
 
 
@@ -76,13 +76,13 @@ class Store:
         self._history: deque[Change] = deque(maxlen=HISTORY)
         self._snapshots: dict[str, Rest] = {}
         self._listed: dict[tuple[Place, str], Sequence[Stored]] = {}
-        """Whole lists by place and namespace, until something in the place changes."""
+        """Cached lists by resource and namespace, invalidated on change."""
         self._tokens = itertools.count(1)
         self._forgotten = 0
-        """Version before which no change is known any more."""
+        """The version before which changes have been compacted."""
         self.version = 1
         self.listeners: list[Callable[[Change], None]] = []
-        """Told of every change, in order."""
+        """Callbacks that receive every change, in order."""
 
     # --- reading
 
@@ -90,7 +90,7 @@ class Store:
         return self._objects.get(place_of(resource), {}).get(key)
 
     def objects(self, resource: Resource, namespace: str = "") -> Sequence[Stored]:
-        """In the order of namespaces and names. What is returned does not change any more."""
+        """Return an immutable list of objects, sorted by namespace and name."""
         place = place_of(resource)
         listed = self._listed.get((place, namespace))
         if listed is None:
@@ -113,16 +113,16 @@ class Store:
         return [(place, key) for place, key in found if key.namespace == namespace]
 
     def since(self, version: int) -> list[Change]:
-        """Changes after a version. Raises Gone when some of them are forgotten."""
+        """Return the changes after a version. Raises Gone if some were compacted."""
         if version < self._forgotten or version > self.version:
-            # A version of the future is one from before this store went back.
+            # A future version dates from before the store was rewound.
             raise Gone(f"too old resource version: {version} ({self._forgotten + 1})")
         return [change for change in self._history if change.version > version]
 
     # --- pages
 
     def page(self, rest: Rest, limit: int) -> tuple[Sequence[Stored], str]:
-        """The first of a list, and the token for what is left."""
+        """Return the next page of a list and its continue token."""
         start, left = rest.start, len(rest.listed) - rest.start
         if not limit or left <= limit:
             return rest.listed[start:], ""
@@ -133,7 +133,7 @@ class Store:
         return rest.listed[start : start + limit], token
 
     def continued(self, token: str) -> Rest:
-        """Raises Gone, BadRequest."""
+        """Return the rest of a list for a continue token. Raises Gone or BadRequest."""
         found = self._snapshots.get(token)
         if found is None:
             if not token.startswith("eyJ"):
@@ -144,7 +144,7 @@ class Store:
     # --- writing
 
     def put(self, resource: Resource, obj: Object) -> Stored:
-        """`obj` gets its version. It replaces what is there, whatever that is."""
+        """Store `obj` unconditionally and set its resourceVersion."""
         place, key = place_of(resource), key_of(obj)
         self.version += 1
         obj["metadata"]["resourceVersion"] = str(self.version)
@@ -154,7 +154,7 @@ class Store:
         self._objects[place][key] = stored
         if old is None:
             bisect.insort(self._order.setdefault(place, []), key)
-        self._tell(Change(ADDED if old is None else MODIFIED, self.version, place, stored, old))
+        self._notify(Change(ADDED if old is None else MODIFIED, self.version, place, stored, old))
         return stored
 
     def remove(self, resource: Resource, key: Key) -> Stored | None:
@@ -170,18 +170,18 @@ class Store:
         content: dict[str, Any] = orjson.loads(old.body)
         content["metadata"]["resourceVersion"] = str(self.version)
         last = Stored(key, self.version, orjson.dumps(content), old.labels)
-        self._tell(Change(DELETED, self.version, place, last, old))
+        self._notify(Change(DELETED, self.version, place, last, old))
         return last
 
     def fill(self, resource: Resource, objects: Iterable[Stored]) -> None:
-        """Objects that were there before anybody looked, without a change each."""
+        """Load objects in bulk, without generating changes."""
         place = place_of(resource)
         self._objects.setdefault(place, {}).update({stored.key: stored for stored in objects})
         self._order[place] = sorted(self._objects[place])
         self._changed(place)
         self._forgotten = self.version
 
-    def _tell(self, change: Change) -> None:
+    def _notify(self, change: Change) -> None:
         self._changed(change.place)
         if len(self._history) == HISTORY:
             self._forgotten = self._history[0].version
@@ -193,16 +193,16 @@ class Store:
         for known in [known for known in self._listed if known[0] == place]:
             del self._listed[known]
 
-    # --- trouble
+    # --- fault injection
 
     def forget(self) -> None:
-        """Compaction: no watch can begin before now, and no list goes on."""
+        """Simulate compaction: expire all earlier versions and continue tokens."""
         self._history.clear()
         self._snapshots.clear()
         self._forgotten = self.version
 
     def go_back(self, version: int) -> None:
-        """Versions start again from a smaller one, as after the restore of a snapshot; objects stay."""
+        """Restart versions from a lower number, as after a snapshot restore. Objects are kept."""
         self._history.clear()
         self._snapshots.clear()
         self.version = version

@@ -1,4 +1,4 @@
-"""Watches of a fake member: events as lines, in order, with bookmarks; a watch that cannot go on says 410."""
+"""A fake member's watches: ordered event lines with bookmarks, ending with 410 if the version has expired."""
 
 import asyncio
 from collections import deque
@@ -17,7 +17,7 @@ Matches = Callable[[Stored], bool]
 
 
 class Watcher:
-    """One watch. Changes come in at once; `serve` writes them."""
+    """One watch. Changes are queued synchronously, and `serve` writes them."""
 
     def __init__(self, resource: Resource, namespace: str, matches: Matches, encode: Callable[[Stored], bytes]) -> None:
         self.resource = resource
@@ -29,7 +29,7 @@ class Watcher:
         self._wake = asyncio.Event()
         self._ended = False
 
-    def tell(self, change: Change) -> None:
+    def notify(self, change: Change) -> None:
         if change.place != self._place or (self._namespace and change.stored.key.namespace != self._namespace):
             return
         now = change.type != DELETED and self._matches(change.stored)
@@ -51,12 +51,12 @@ class Watcher:
         self.line("BOOKMARK", orjson.dumps(obj))
 
     def fail(self, fault: ApiError) -> None:
-        """A last line that says why."""
+        """End the watch with an ERROR event."""
         self.line("ERROR", orjson.dumps(fault.status))
         self.end()
 
     def end(self) -> None:
-        """After what is still to be written."""
+        """End the watch after the queued events."""
         self._ended = True
         self._wake.set()
 

@@ -1,8 +1,7 @@
 """
-What a write does to an object of a fake member: defaults, ownership of fields, versions, generations, finalizers.
+A fake member's write path: defaults, field ownership, versions, generations and finalizers.
 
-The rules that clients see are those of the real thing; what needs a whole control plane (quotas, admission plugins,
-allocation of addresses beyond the next free one) is left out.
+Client-visible rules match the real API server. Quotas, admission plugins and real address allocation are omitted.
 """
 
 import datetime as dt
@@ -43,20 +42,20 @@ _WITHOUT_GENERATION_GROUPS = frozenset(
      "discovery.k8s.io", "authentication.k8s.io"}
 )  # fmt: skip
 MADE = "made"
-"""The verb of what happens in the member without a request."""
+"""The verb for internal writes, which have no request."""
 Make = Callable[[Object], Object]
 
 
 @dataclass(frozen=True)
-class Asked:
-    """What a request says besides the object."""
+class WriteOptions:
+    """The options of a write request."""
 
     verb: str
     manager: str = "unknown"
     dry_run: bool = False
     subresource: str = ""
     tracks: bool = True
-    """False when the caller keeps managedFields itself: an apply does."""
+    """False if the caller maintains managedFields itself, as apply does."""
 
 
 class Writes:
@@ -66,13 +65,13 @@ class Writes:
         self._addresses = itertools.count(1)
         self._ports = itertools.count(30000)
         self.done: Counter[tuple[str, str]] = Counter()
-        """Writes that changed something, by verb and resource (`deployments.apps`). Dry runs are none."""
+        """Counts of writes that changed something, by verb and resource (`deployments.apps`). Excludes dry runs."""
 
     def now(self) -> str:
         return format_time(dt.datetime.now(dt.UTC) + dt.timedelta(seconds=self._behaves.clock_skew))
 
-    def create(self, resource: Resource, namespace: str, obj: Object, asked: Asked) -> Stored:
-        """Raises ApiError. `obj` is changed."""
+    def create(self, resource: Resource, namespace: str, obj: Object, asked: WriteOptions) -> Stored:
+        """Create an object, modifying `obj`. Raises ApiError."""
         rules.normalize(resource, obj)
         metadata = obj["metadata"] if isinstance(obj.get("metadata"), dict) else obj.setdefault("metadata", {})
         self._require_namespace(resource, namespace, metadata, new=True)
@@ -102,8 +101,8 @@ class Writes:
             raise already_exists(resource.group, resource.plural, key.name)
         return self._stored(resource, obj, asked)
 
-    def update(self, resource: Resource, key: Key, make: Make, asked: Asked) -> Stored:
-        """`make` gets a copy of the present object. Raises ApiError; NotFound when there is none."""
+    def update(self, resource: Resource, key: Key, make: Make, asked: WriteOptions) -> Stored:
+        """Update an object. `make` receives a copy of the current one. Raises ApiError, including NotFound."""
         present = self._store.get(resource, key)
         if present is None:
             raise not_found(resource.group, resource.plural, key.name)
@@ -138,15 +137,15 @@ class Writes:
             return present if asked.dry_run else self._removed(resource, key, asked)
         return self._stored(resource, new, asked)
 
-    def delete(self, resource: Resource, key: Key, options: Object, asked: Asked) -> tuple[Stored, bool]:
-        """The object's last state, and whether it is gone. Raises NotFound, Conflict."""
+    def delete(self, resource: Resource, key: Key, options: Object, asked: WriteOptions) -> tuple[Stored, bool]:
+        """Return the object's last state and whether it was removed. Raises NotFound or Conflict."""
         present = self._store.get(resource, key)
         if present is None:
             raise not_found(resource.group, resource.plural, key.name)
         obj = present.decode(resource)
         check_preconditions(resource, obj, options.get("preconditions") or {})
         metadata = obj["metadata"]
-        # Nothing depends on anything here, so that waiting for dependents has always ended.
+        # There are no dependents here, so foreground deletion never waits.
         wanted = finalizers_for(options, metadata.get("finalizers") or [], "Background")
         held = [name for name in wanted if name not in ("orphan", "foregroundDeletion")]
         if asked.dry_run:
@@ -162,19 +161,19 @@ class Writes:
             metadata["generation"] = int(metadata.get("generation") or 0) + 1
         return self._stored(resource, obj, asked), False
 
-    # --- parts
+    # --- helpers
 
-    def _count(self, resource: Resource, asked: Asked) -> None:
+    def _count(self, resource: Resource, asked: WriteOptions) -> None:
         if asked.verb != MADE:
             self.done[asked.verb, resource.qualified] += 1
 
-    def _removed(self, resource: Resource, key: Key, asked: Asked) -> Stored:
+    def _removed(self, resource: Resource, key: Key, asked: WriteOptions) -> Stored:
         self._count(resource, asked)
         removed = self._store.remove(resource, key)
-        assert removed is not None  # it was there a moment ago, and nothing waits here
+        assert removed is not None  # just read, with no await in between
         return removed
 
-    def _stored(self, resource: Resource, obj: Object, asked: Asked) -> Stored:
+    def _stored(self, resource: Resource, obj: Object, asked: WriteOptions) -> Stored:
         if asked.dry_run:
             content = {name: value for name, value in obj.items() if name not in ("kind", "apiVersion")}
             metadata = obj["metadata"]
@@ -199,14 +198,14 @@ class Writes:
             why = f"unable to create new content in namespace {namespace} because it is being terminated"
             raise forbidden(resource.group, resource.plural, metadata.get("name") or "", why)
 
-    def _track(self, resource: Resource, old: Object | None, new: Object, asked: Asked) -> None:
+    def _track(self, resource: Resource, old: Object | None, new: Object, asked: WriteOptions) -> None:
         if not self._behaves.server_side_apply:
             new["metadata"].pop("managedFields", None)
         elif asked.tracks:
             managed_fields.on_update(resource, old, new, asked.manager, self.now(), asked.subresource)
 
-    def _keep_other_part(self, resource: Resource, new: Object, old: Object, asked: Asked) -> None:
-        """A write to /status changes nothing else, and any other write no status."""
+    def _keep_other_part(self, resource: Resource, new: Object, old: Object, asked: WriteOptions) -> None:
+        """Make a /status write change only the status, and any other write leave it unchanged."""
         if asked.subresource == "status":
             kept = {name: value for name, value in old.items() if name not in ("status", "metadata")}
             metadata = {**old["metadata"], "managedFields": new["metadata"].get("managedFields")}
@@ -221,7 +220,7 @@ class Writes:
                 new["status"] = old["status"]
 
     def _complete(self, resource: Resource, obj: Object, old: Object | None = None) -> None:
-        """What a member gives an object of its own: addresses, ports, a Namespace's finalizer."""
+        """Fill in server-assigned fields: addresses, ports and a Namespace's finalizer."""
         if resource.qualified == "services":
             self._allocate(obj["spec"], (old or {}).get("spec") or {})
         elif resource.qualified == "jobs.batch" and old is None:
@@ -235,7 +234,7 @@ class Writes:
             }
 
     def _select_pods(self, job: Object) -> None:
-        """As servers do for a Job, unless it selects its Pods itself."""
+        """Generate a Job's selector, unless it has a manual one."""
         name, uid, spec = job["metadata"]["name"], job["metadata"]["uid"], job["spec"]
         if spec.get("manualSelector"):
             return
@@ -271,7 +270,7 @@ class Writes:
             pod["containers"].append(copy_object(sidecar))
             rules.apply_defaults(resource, obj)
 
-    def _validate(self, resource: Resource, new: Object, old: Object | None, asked: Asked) -> None:
+    def _validate(self, resource: Resource, new: Object, old: Object | None, asked: WriteOptions) -> None:
         why = self._behaves.refused.get(resource.kind)
         name = new["metadata"].get("name") or ""
         if why is not None:
@@ -302,7 +301,7 @@ def _content(obj: Object) -> Object:
 
 
 def _unchanged(new: Object, old: Object) -> bool:
-    """A write that changes nothing is none: times in managedFields do not count."""
+    """Return whether a write is a no-op, ignoring the timestamps in managedFields."""
     if {**new, "metadata": None} != {**old, "metadata": None}:
         return False
     return _timeless(new["metadata"]) == _timeless(old["metadata"])

@@ -71,7 +71,7 @@ export function accessPage(app, root) {
     const all = whoCan(Object.fromEntries(READ.map((plural, at) => [plural, found[at]])), verb.trim(), resource.trim(), namespace.trim());
     const parts = all.filter(isSystemBinding);
     fill(result, found.includes(null) ? el("p", { class: "hint" }, t("access.partly")) : null,
-      all.length ? null : el("p", { class: "nothing" }, t("access.nobody")),
+      all.length ? null : el("p", { class: "nothing" }, t("access.noSubjects")),
       el("ul", { class: "who" }, all.filter((one) => !isSystemBinding(one)).map(row)), parts.length ? el("details", {}, el("summary", {}, t("access.parts", { n: parts.length })), el("ul", { class: "who" }, parts.map(row))) : null);
   }
 

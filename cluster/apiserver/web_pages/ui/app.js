@@ -163,15 +163,15 @@ function translate() {
 
 async function submitted(event) {
   event.preventDefault();
-  const error = byId("sign-in-error");
-  error.textContent = "";
+  const notice = byId("sign-in-error");
+  notice.textContent = "";
   try {
     await signIn(byId("token").value.trim(), byId("keep").checked);
     byId("token").value = "";
     byId("page").focus();
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
-    error.textContent = error.code === 401 ? t("signIn.refused") : error.message;
+    notice.textContent = error.code === 401 ? t("signIn.refused") : error.message;
   }
 }
 

@@ -315,7 +315,7 @@ export default {
   "access.verb": "Verb",
   "access.resource": "Resource",
   "access.ask": "Check access",
-  "access.nobody": "No role grants this permission. Members of system:masters have all permissions.",
+  "access.noSubjects": "No role grants this permission. Members of system:masters have all permissions.",
   "access.partly": "You cannot view all roles and bindings, so this list may be incomplete.",
   "access.only": "only {names}",
   "access.own": "Your permissions",
@@ -360,7 +360,7 @@ export default {
   "field.selector": "Selector",
   "field.taints": "Taints",
 
-  "claim.room": "Free disk space",
+  "claim.freeSpace": "Free disk space",
   "claim.modes": "Access modes",
   "claim.shared": "{size} · disk {share} full",
   "claim.volume": "Volume",

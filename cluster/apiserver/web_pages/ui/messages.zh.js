@@ -315,7 +315,7 @@ export default {
   "access.verb": "动作",
   "access.resource": "资源",
   "access.ask": "查询",
-  "access.nobody": "按此集群的角色，没有人可以。system:masters 的成员可以做任何事。",
+  "access.noSubjects": "按此集群的角色，没有人可以。system:masters 的成员可以做任何事。",
   "access.partly": "您只能读取部分角色和绑定：可能还有其他人。",
   "access.only": "仅限 {names}",
   "access.own": "您可以做什么",
@@ -360,7 +360,7 @@ export default {
   "field.selector": "选择器",
   "field.taints": "污点",
 
-  "claim.room": "磁盘剩余",
+  "claim.freeSpace": "磁盘剩余",
   "claim.modes": "访问模式",
   "claim.shared": "{size} · 磁盘已用 {share}",
   "claim.volume": "存储卷",

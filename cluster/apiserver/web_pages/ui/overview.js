@@ -41,7 +41,7 @@ export function overviewPage(app, root) {
       el("p", { class: "lead" }, isKnown ? summary(pods, nodes, workloads) : t("list.loading")),
       found.length ? el("ol", { class: "troubles" }, shown.map(trouble)) : null,
       found.length > shown.length ? el("button", { type: "button", onclick: () => { all = true; draw(); } }, t("overview.more", { n: found.length - shown.length })) : null,
-      el("div", { class: "below" }, isKnown ? room(pods, nodes, usage) : null, history.show(), fullestQuotas(of("resourcequotas")),
+      el("div", { class: "below" }, isKnown ? capacitySection(pods, nodes, usage) : null, history.show(), fullestQuotas(of("resourcequotas")),
         el("div", { class: "two" }, warnings(app.live.store("events")), changes(workloads))));
   }
 
@@ -74,7 +74,7 @@ function changes(workloads) {
       el("span", { class: "message" }, one.namespace, " · ", t(one.changed.time === one.created ? "overview.made" : "overview.by", { manager: one.changed.by }))))))) : null;
 }
 
-function room(pods, nodes, usage) {
+function capacitySection(pods, nodes, usage) {
   const ready = [...nodes.all.values()].filter((one) => one.isReady);
   const running = [...pods.all.values()].filter((one) => one.node && !one.isDone);
   const sum = (list, value) => list.reduce((total, one) => total + value(one), 0);

@@ -54,7 +54,7 @@ export function claimFacts(app, object, fullness) {
   return [
     section(t("summary.about"), facts([
       [t("column.size"), share(claim, full)],
-      [t("claim.room"), full ? [bytes(full.available), " ", full.state ? mark(full.state) : null] : ""],
+      [t("claim.freeSpace"), full ? [bytes(full.available), " ", full.state ? mark(full.state) : null] : ""],
       ["StorageClass", claim.className],
       [t("claim.modes"), claim.modes.join(", ")],
       [t("claim.volume"), claim.volume && el("a", { href: link(kindOf("persistentvolumes"), "-", claim.volume) }, foreign(claim.volume, 253))],

@@ -132,9 +132,9 @@ export class Table {
       const next = Math.max(0, Math.min(last, at + steps[event.key]));
       this.#active = this.#items[next].key;
       const top = next * height;
-      const room = this.root.clientHeight - this.head.offsetHeight;
+      const viewport = this.root.clientHeight - this.head.offsetHeight;
       if (top < this.root.scrollTop) this.root.scrollTop = top;
-      else if (top + height > this.root.scrollTop + room) this.root.scrollTop = top + height - room;
+      else if (top + height > this.root.scrollTop + viewport) this.root.scrollTop = top + height - viewport;
       this.#draw();
     } else {
       return;
