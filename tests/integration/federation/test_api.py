@@ -140,7 +140,7 @@ def test_users_define_kinds_and_not_in_the_federations_groups(federation: Endpoi
     for plural in ("lamps", "placements"):
         taken = DEFINITION.replace("PLURAL", plural).replace("GROUP", "federation.hanse.io")
         refused = federation.kubectl("apply", "-f", "-", stdin=taken)
-        assert "this server serves the group itself" in refused.stderr
+        assert "the group is reserved by this server" in refused.stderr
     assert "federation" not in federation.did("get", "crd", "-o", "name")
     federation.did("delete", "crd", "lamps.example.com", "--timeout=20s")
 

@@ -67,7 +67,7 @@ async def test_the_ingress_does_its_work_and_no_more(store_url: str, tmp_path: p
             await ingress.update(resources.LEASES, await ingress.create(resources.LEASES, lease))
 
             change = {"spec": {"selector": {"app": "mine"}}}
-            with pytest.raises(Forbidden, match="can only change what it has made"):
+            with pytest.raises(Forbidden, match="can only modify objects that it created"):
                 await ingress.patch(resources.SERVICES, "web", change, namespace="default")
             with pytest.raises(Forbidden, match="endpoints that are nodes"):
                 await offer(ingress, slices, slice_of(service, "node-2", "198.51.100.7", (80, 443), ready=True))
