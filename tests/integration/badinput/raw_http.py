@@ -83,7 +83,7 @@ class Connection:
         self._login = {"Authorization": f"Bearer {token}"} if token else {}
         self._connection = http.client.HTTPSConnection("127.0.0.1", plane.port, timeout=TIMEOUT, context=context)
 
-    def __enter__(self) -> "Talk":
+    def __enter__(self) -> "Connection":
         return self
 
     def __exit__(self, *_: object) -> None:
