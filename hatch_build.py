@@ -1,6 +1,7 @@
 """
-Hatch's build hook: makes the modules and data that are generated and not in git, for every wheel, sdist and editable
-install. A generator is a module `build_*.py` of cluster/; what it makes lies in `generated/` beside it.
+Hatch build hook that runs the code generators for every wheel, sdist and editable install.
+
+A generator is a `build_*.py` module under cluster/. It writes to a `generated/` folder, which git ignores.
 """
 
 import os
@@ -14,9 +15,9 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 class GeneratedFiles(BuildHookInterface[Any]):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Before files are collected. Raises CalledProcessError when a generator fails; its message is above."""
+        """Run the generators before files are collected. Raises CalledProcessError if one fails."""
         root = Path(self.root)
-        # In front of what the builder set: an isolated build finds its packages by the same variable.
+        # Keep the existing value: an isolated build finds its packages through PYTHONPATH.
         search = os.pathsep.join(filter(None, (str(root), os.environ.get("PYTHONPATH"))))
         for generator in sorted(root.glob("cluster/**/build_*.py")):
             module = ".".join(generator.relative_to(root).with_suffix("").parts)

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
-ROOMS = ("cluster", "federation", "inventory", "provisioner")
+PACKAGES = ("cluster", "federation", "inventory", "provisioner")
 FULL = 25
 """Modules of a folder, those below it left out."""
 
@@ -18,7 +18,7 @@ FULL = 25
 def modules(root: Path) -> dict[str, Path]:
     """By dotted name; what builds generate is left out."""
     found = {}
-    for path in sorted(path for room in ROOMS for path in (root / room).rglob("*.py")):
+    for path in sorted(path for room in PACKAGES for path in (root / room).rglob("*.py")):
         if "generated" not in path.parts:
             found[".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__")] = path
     return found

@@ -26,7 +26,8 @@ def test_packages_of_an_extra_that_are_not_installed_are_named(monkeypatch: pyte
 
 def test_no_extras_are_required_without_package_metadata() -> None:
     """As on hosts, where Hanse's packages are in a directory without metadata."""
-    script = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from cluster.cli_support.extras import *; print(missing_packages('dev'))"
+    script = f"import sys; sys.path.insert(0, {str(ROOT)!r}); from cluster.cli_support.extras import *"
+    script += "; print(missing_packages('dev'))"
     done = subprocess.run([sys.executable, "-IS", "-c", script], capture_output=True, text=True, check=True)
     assert done.stdout == "[]\n"
 
@@ -39,8 +40,5 @@ def test_programs_check_for_extra_before_importing_it(program: str) -> None:
     assert done.stdout == "[]\n"
 
 
-def test_build_requirements_are_in_dev_requirements() -> None:
-    assert set(PROJECT["build-system"]["requires"]) <= {
-        *PROJECT["project"]["dependencies"],
-        *PROJECT["project"]["optional-dependencies"]["dev"],
-    }
+def test_builds_use_the_versions_that_developers_have() -> None:
+    assert set(PROJECT["build-system"]["requires"]) <= set((ROOT / "requirements-dev.lock").read_text().split())
