@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
 from cluster.shell_quoting import exported
 from federation.cli.frame import JSON, age, print_json, report_errors
 from federation.dns.providers.choose import PROVIDERS
@@ -23,39 +24,13 @@ from federation.host.provisioning import ProgressCallback
 from federation.host.services import context_name, url
 from federation.wording import counted
 
-ASK_BECOME_PASS = click.option("--ask-become-pass", is_flag=True, help="Prompt for the hosts' sudo password.")
-ACCEPT_NEW_HOST_KEYS = click.option(
-    "--accept-new-host-keys", is_flag=True, help="Accept and pin the SSH keys of unknown hosts."
-)
 LOCAL_ONLY_OPTIONS = ("data_dir", "bind_address", "secure_port", "metrics_port", "dns_port")
 """Options that apply only to a control plane on the local host."""
 
 
 @click.command()
 @click.argument("name")
-@click.option("--dns-zone", default=None, help="DNS zone for federated Services, e.g. fed.example.com.")
-@click.option("--dns-provider", type=click.Choice(PROVIDERS), default=None, help="DNS provider (default embedded).")
-@click.option(
-    "--dns-server",
-    "dns_servers",
-    multiple=True,
-    metavar="ADDRESS[:PORT]",
-    help="rfc2136: name server of the zone, primary first; may be repeated.",
-)
-@click.option(
-    "--dns-key-file",
-    type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    default=None,
-    help="rfc2136: TSIG key for zone updates, in tsig-keygen format. The file is copied.",
-)
-@click.option(
-    "--dns-credentials-file",
-    type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    default=None,
-    help="route53: AWS credentials file, which is copied (default: boto3's credential chain).",
-)
-@click.option("--dns-zone-id", default=None, help="route53: hosted zone ID (default: look it up by zone name).")
-@click.option("--dns-private-zone", is_flag=True, default=None, help="route53: use the private hosted zone.")
+@federation_init_options(click.Choice(PROVIDERS), click.Path(path_type=Path, exists=True, dir_okay=False))
 @click.option("--data-dir", type=click.Path(path_type=Path), default=None, help="Directory for the data store.")
 @click.option("--bind-address", default=None, help="Address to listen on (default 127.0.0.1).")
 @click.option("--secure-port", type=click.IntRange(1, 65535), default=None, help="API server port (default 7443).")
@@ -66,32 +41,6 @@ LOCAL_ONLY_OPTIONS = ("data_dir", "bind_address", "secure_port", "metrics_port",
     help="Controller manager metrics port (default 0: disabled).",
 )
 @click.option("--dns-port", type=click.IntRange(1, 65535), default=None, help="DNS server port (default 10053).")
-@click.option(
-    "--dns-secondary",
-    "dns_secondaries",
-    multiple=True,
-    metavar="[NAME=]ADDRESS[:PORT]",
-    help="Secondary name server to notify of zone changes; may be repeated, '' for none.",
-)
-@click.option(
-    "--dns-transfer-key-file",
-    type=click.Path(path_type=Path, dir_okay=False),
-    help="TSIG key for zone transfers to secondaries; generated if the file does not exist.",
-)
-@click.option("--hosts", default="", metavar="ADDRESS,…", help="Control plane hosts: one, three or five.")
-@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file of the control plane hosts.")
-@click.option("--nodes", type=int, help="Number of control plane machines to create: 1, 3 or 5.")
-@click.option("--provider", type=click.Choice(["local", "static", "aws", "hetzner"]), help="Provider of the hosts.")
-@click.option("--region", default="", help="Cloud: region.")
-@click.option("--zones", default="", help="Cloud: comma-separated availability zones.")
-@click.option("--instance-type", default="", help="Cloud: instance type.")
-@click.option("--image", default="", help="Cloud: Debian 12 image (default: the latest).")
-@click.option("--network", default="", help="Cloud: CIDR of the host network.")
-@click.option("--aws-profile", default="", help="AWS: credentials profile.")
-@click.option("--admin-cidr", multiple=True, metavar="CIDR", help="Cloud: source range allowed to use SSH and the API.")
-@click.option("--ssh-via", type=click.Choice(["public", "private"]), help="Cloud: IP address to use for SSH.")
-@ACCEPT_NEW_HOST_KEYS
-@ASK_BECOME_PASS
 @JSON
 def init(
     name: str,
@@ -111,6 +60,8 @@ def init(
     Create a federation control plane, or restart failed services.
 
     The control plane runs on this host or on dedicated hosts. The command is safe to repeat.
+
+    --dns-secondary='' removes all secondaries. A --dns-transfer-key-file that does not exist is generated.
     """
 
     options = HostOptions(
@@ -120,7 +71,8 @@ def init(
         inventory=inventory,
         accept_new_host_keys=accept_new_host_keys,
         ask_become_pass=ask_become_pass,
-        cloud=_pop_cloud_flags(given),
+        cloud=pop_flags(FEDERATION_CLOUD_OPTIONS, given),
+        skipped_checks=given.pop("skipped"),
     )
     with report_errors(as_json):
         homes.check_name(name)
@@ -155,20 +107,6 @@ def _warn(warnings: Sequence[str]) -> None:
 def _print_transfer_key(description: FederationConfig, key: Path | None) -> None:
     if key is not None:
         click.echo(f"Secondaries transfer the zone {description.dns_zone} with the TSIG key in {key}.")
-
-
-_CLOUD_OPTIONS = ("region", "zones", "instance_type", "image", "network", "aws_profile", "admin_cidr", "ssh_via")
-
-
-def _pop_cloud_flags(given: dict[str, Any]) -> tuple[str, ...]:
-    """Remove the cloud options from `given` and return them as provisioner flags."""
-    said = {name: given.pop(name) for name in _CLOUD_OPTIONS}
-    return tuple(
-        f"--{name.replace('_', '-')}={word}"
-        for name, words in said.items()
-        for word in ((words,) if isinstance(words, str) else words or ())
-        if word
-    )
 
 
 def _dns_options(given: dict[str, Any]) -> dict[str, str | None]:

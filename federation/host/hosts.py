@@ -28,6 +28,7 @@ class HostOptions:
     inventory: Path | None = None
     accept_new_host_keys: bool = False
     ask_become_pass: bool = False
+    skipped_checks: tuple[str, ...] = ()
     cloud: tuple[str, ...] = ()
     """Cloud flags such as the region and instance type."""
 
@@ -46,6 +47,7 @@ class HostOptions:
         found += [f"--hosts={self.hosts}"] if self.hosts else []
         found += [f"--inventory={self.inventory}"] if self.inventory else []
         found += self.cloud
+        found += [f"--skip-check={check}" for check in self.skipped_checks]
         found += ["--accept-new-host-keys"] if self.accept_new_host_keys else []
         return found + (["--ask-become-pass"] if self.ask_become_pass else [])
 

@@ -5,6 +5,7 @@ import ipaddress
 import uuid
 from collections.abc import Callable, Iterable, Mapping
 
+from cluster.cli_support.cloud_defaults import DEFAULT_NETWORK
 from inventory.model import ClusterSpec, Provider
 from inventory.sources.cloud import ANYWHERE, MADE, CloudSettings, InternetAccess
 from provisioner.errors import InventoryError
@@ -21,7 +22,6 @@ from provisioner.state import FEDERATION, ClusterHome, ClusterRecord
 
 NONE = "none"
 ETCD_GIB = 20
-DEFAULT_NETWORK = "10.90.0.0/16"
 NO_CLOUD = CloudOptions()
 
 _CHOOSING: Mapping[Provider, Callable[[CloudOptions], Choices]] = {

@@ -1,65 +1,13 @@
 """Options of `provision cluster` that select the location and type of cloud machines."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
-import click
-
-from provisioner.actions.describe_cloud import DEFAULT_NETWORK
-from provisioner.machines.aws.choose import DEFAULT_TYPES
+from cluster.cli_support.options import CLOUD_OPTIONS, combined
 from provisioner.machines.cloud.options import CloudOptions
 
-_OPTIONS = (
-    click.option(
-        "--zones", default="", help="Cloud: comma-separated zones (default: three that offer the instance type)."
-    ),
-    click.option(
-        "--instance-type",
-        default="",
-        help="Cloud: instance type, optionally followed by comma-separated fallbacks (default on AWS: "
-        + ",".join(DEFAULT_TYPES)
-        + ").",
-    ),
-    click.option("--spot-workers", is_flag=True, help="AWS: run workers on Spot Instances, which AWS may reclaim."),
-    click.option("--image", default="", help="Cloud: Debian 12 image (default: the newest)."),
-    click.option("--aws-profile", default="", help="AWS: credentials profile."),
-    click.option("--network", default="", help=f"Cloud: CIDR of the host network (default: {DEFAULT_NETWORK})."),
-    click.option("--subnets", default="", help="AWS: IDs of existing subnets, one per zone."),
-    click.option(
-        "--private",
-        type=click.Choice(["nat", "none"]),
-        default=None,
-        help="AWS: no public addresses; outbound traffic uses a NAT gateway (nat) or is not possible (none).",
-    ),
-    click.option("--dns-name", default="", help="AWS: DNS name for the API, in a Route53 hosted zone."),
-    click.option(
-        "--admin-cidr",
-        "admin_cidrs",
-        multiple=True,
-        metavar="CIDR",
-        help="Cloud: CIDR allowed to reach SSH and the API.",
-    ),
-    click.option(
-        "--ssh-via",
-        type=click.Choice(["public", "private"]),
-        default=None,
-        help="Cloud: which addresses to connect to; use private if you have a VPN (default: public).",
-    ),
-    click.option(
-        "--control-role",
-        default="",
-        metavar="make|none|PROFILE",
-        help="AWS: IAM role of the masters, used for example for Service load balancers: create one (make, the "
-        "default), use an existing instance profile, or use none.",
-    ),
-)
-
-
-def cloud_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the cloud options to a command. `read_cloud_options` parses their values."""
-    for option in reversed(_OPTIONS):
-        command = option(command)
-    return command
+cloud_options = combined(CLOUD_OPTIONS)
+"""Adds the cloud options to a command. `read_cloud_options` parses their values."""
 
 
 def read_cloud_options(given: Mapping[str, Any]) -> CloudOptions:

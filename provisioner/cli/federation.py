@@ -1,28 +1,26 @@
 """The `provision federation` commands, which manage the hosts of a federation's control plane. Called by `federate`."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import click
 
+from cluster.cli_support.options import federation_init_options
 from inventory.model import ZoneSettings
 from provisioner.actions.cluster.stop import stop_services
 from provisioner.actions.describe import ClusterOptions
 from provisioner.cli import lifecycle
 from provisioner.cli.certs import certs
-from provisioner.cli.cloud_options import cloud_options, read_cloud_options
+from provisioner.cli.cloud_options import read_cloud_options
 from provisioner.cli.etcd import etcd
 from provisioner.cli.frame import (
-    ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS,
     DRY_RUN,
     FEDERATION,
     FORGET_UNREACHABLE,
     JSON,
-    PROVIDER,
     PURGE,
-    SKIP,
     YES,
     ConnectionOptions,
     home_of,
@@ -37,27 +35,6 @@ from provisioner.phases import zone_keys
 
 NAME = click.argument("name")
 _FILE = click.Path(path_type=Path, dir_okay=False)
-_ZONE_OPTIONS = (
-    click.option(
-        "--dns-provider", default="", help="DNS provider for the zone: embedded (default), rfc2136 or route53."
-    ),
-    click.option("--dns-server", "dns_servers", multiple=True, help="rfc2136: name server; list the primary first."),
-    click.option("--dns-key-file", type=_FILE, help="rfc2136: TSIG key authorized to update the zone."),
-    click.option("--dns-zone-id", default="", help="route53: hosted zone ID."),
-    click.option("--dns-private-zone", is_flag=True, help="route53: use the private hosted zone with this name."),
-    click.option("--dns-credentials-file", type=_FILE, help="route53: AWS shared credentials file."),
-    click.option("--dns-secondary", "dns_secondaries", multiple=True, help="embedded: secondary name server."),
-    click.option("--dns-transfer-key-file", type=_FILE, help="embedded: TSIG key for zone transfers."),
-)
-
-
-def zone_options(command: Callable[..., None]) -> Callable[..., None]:
-    """
-    Add the DNS options. If any is given, they replace all previous DNS settings; if none is, the settings are kept.
-    """
-    for option in reversed(_ZONE_OPTIONS):
-        command = option(command)
-    return command
 
 
 @click.group()
@@ -81,22 +58,12 @@ federation.add_command(
 
 @federation.command()
 @NAME
-@click.option("--dns-zone", default="", help="DNS zone that the federation serves, e.g. fed.example.com.")
-@zone_options
-@click.option("--nodes", type=int, help="Number of machines to create: 1, 3 or 5 (default: 1).")
-@PROVIDER
-@click.option("--inventory", type=click.Path(path_type=Path), help="Inventory file that lists the hosts.")
-@click.option("--hosts", default="", metavar="ADDRESS,…", help="Host addresses, instead of an inventory file.")
-@click.option("--region", default="", help="Cloud: region.")
-@cloud_options
+@federation_init_options(click.STRING, _FILE)
 @DRY_RUN
 @JSON
-@ACCEPT_NEW_HOST_KEYS
-@ASK_BECOME_PASS
-@SKIP
 def init(
     name: str,
-    dns_zone: str,
+    dns_zone: str | None,
     nodes: int | None,
     provider: str | None,
     inventory: Path | None,
@@ -109,7 +76,11 @@ def init(
     skipped: tuple[str, ...],
     **given: Any,
 ) -> None:
-    """Install a federation's control plane on hosts, or reconcile it with its inventory. Safe to run repeatedly."""
+    """
+    Install a federation's control plane on hosts, or reconcile it with its inventory. Safe to run repeatedly.
+
+    If any DNS provider option is given, the options replace all previous DNS provider settings.
+    """
     addresses = tuple(word.strip() for word in hosts.split(",") if word.strip())
     served, keys = _zone({key: said for key, said in given.items() if key.startswith("dns_") and key != "dns_name"})
     how = ConnectionOptions(accept_new_host_keys, sudo_password(ask_become_pass), skipped)
@@ -122,7 +93,7 @@ def init(
             hosts=addresses,
             region=region,
             cloud=read_cloud_options(given),
-            dns_zone=dns_zone,
+            dns_zone=dns_zone or "",
             served=served,
             zone_keys=keys,
         )
@@ -156,8 +127,8 @@ def _zone(given: Mapping[str, Any]) -> tuple[ZoneSettings | None, dict[str, Path
     served = ZoneSettings(
         provider=given["dns_provider"] or ZoneSettings().provider,
         servers=given["dns_servers"],
-        zone_id=given["dns_zone_id"],
-        private=given["dns_private_zone"],
+        zone_id=given["dns_zone_id"] or "",
+        private=bool(given["dns_private_zone"]),
         secondaries=given["dns_secondaries"],
     )
     files = {

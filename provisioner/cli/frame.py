@@ -25,6 +25,13 @@ from rich.console import Console
 
 from cluster import text_file
 from cluster.cli_support.operator_files import is_output_closed, refusal
+from cluster.cli_support.options import (
+    ACCEPT_NEW_HOST_KEYS as ACCEPT_NEW_HOST_KEYS,
+    ASK_BECOME_PASS as ASK_BECOME_PASS,
+    PASSWORD_FILE as PASSWORD_FILE,
+    PROVIDER as PROVIDER,
+    SKIP as SKIP,
+)
 from cluster.shell_quoting import pasted
 from inventory.faults import DescriptionError
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
@@ -41,28 +48,12 @@ from provisioner.transports.login import SshAccess
 ResultT = TypeVar("ResultT")
 
 CLUSTER, FEDERATION = "cluster", "federation"
-PASSWORD_FILE = "HANSE_BECOME_PASSWORD_FILE"  # noqa: S105 - a variable name, not a password
 JSON = click.option("--json", "as_json", is_flag=True, help="Print JSON, one object per line.")
-ASK_BECOME_PASS = click.option(
-    "--ask-become-pass",
-    is_flag=True,
-    help=f"Prompt for the hosts' sudo password. To avoid the prompt, set ${PASSWORD_FILE} to a file that contains it.",
-)
 FORGET_UNREACHABLE = click.option(
     "--forget-unreachable", is_flag=True, help="Skip unreachable hosts; nothing is removed from them."
 )
 PURGE = click.option("--purge", is_flag=True, help="Also delete the local snapshots and their encryption keys.")
 YES = click.option("--yes", "sure", is_flag=True, help="Do not prompt for confirmation.")
-ACCEPT_NEW_HOST_KEYS = click.option(
-    "--accept-new-host-keys", is_flag=True, help="Trust the SSH host keys of new hosts."
-)
-PROVIDER = click.option(
-    "--provider",
-    type=click.Choice(["local", "static", "aws", "hetzner"]),
-    default=None,
-    help="Provider of the machines.",
-)
-SKIP = click.option("--skip-check", "skipped", multiple=True, metavar="ID", help="Skip a preflight check.")
 DRY_RUN = click.option("--dry-run", is_flag=True, help="Print the plan without changing anything.")
 
 

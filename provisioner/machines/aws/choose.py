@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
+from cluster.cli_support.cloud_defaults import DEFAULT_AWS_TYPES
 from provisioner.errors import InventoryError
 from provisioner.machines.aws.given_network import read_given
 from provisioner.machines.aws.session import Session, translate_errors
@@ -14,12 +15,11 @@ DEBIAN = {"aws": "136693071363"}
 _IMAGE = "debian-12-{architecture}-*"
 _ARCHITECTURES = {"x86_64": "amd64", "arm64": "arm64"}
 MAX_ZONES = 3
-DEFAULT_TYPES = ("t3.medium", "t3a.medium")
 
 
 def choose(options: CloudOptions) -> Choices:
     """Fill in the options that were not given. Raises InventoryError, CloudError."""
-    session, types = Session(options.region, options.profile), options.instance_types or DEFAULT_TYPES
+    session, types = Session(options.region, options.profile), options.instance_types or DEFAULT_AWS_TYPES
     given = read_given(session, options.subnets) if options.subnets else None
     return Choices(
         region=session.region,
