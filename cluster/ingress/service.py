@@ -30,7 +30,7 @@ from cluster.ingress.routes import Certificate, Traffic
 from cluster.ingress.secrets import ReferencedSecrets
 from cluster.machinery.objects import Key, Object, key_of
 from cluster.machinery.status_errors import ApiError
-from cluster.net.neighbours import Neighbours, addresses_of_others
+from cluster.net.node_prober import NodeProber, addresses_of_others
 from cluster.pki.authority import make_authority
 from cluster.pki.issue import CertificateContent, Usage, issue_key_pair
 from cluster.process.systemd import notify_ready
@@ -96,7 +96,7 @@ class IngressService:
             ),
         )
         sources = [self._traffic_of_ingresses, self._gateways.traffic]
-        self._neighbours = Neighbours(
+        self._neighbours = NodeProber(
             lambda: addresses_of_others(self._nodes.list(), settings.node_name),
             lambda nodes: self._controller.nodes_changed(nodes),
         )

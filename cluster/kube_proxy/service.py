@@ -27,7 +27,7 @@ from cluster.kube_proxy.rules import ProxySettings
 from cluster.kube_proxy.services import NodeContext, ProxiedService
 from cluster.kube_proxy.virtual_address import keep_virtual_address
 from cluster.machinery.objects import Key, Object, key_of
-from cluster.net.neighbours import Neighbours, addresses_of_others
+from cluster.net.node_prober import NodeProber, addresses_of_others
 from cluster.process.systemd import notify, notify_ready
 
 log = logging.getLogger(__name__)
@@ -176,7 +176,7 @@ async def serve_proxy(settings: KubeProxySettings, client: ApiClient, nftables: 
         for proxy in proxies:
             proxy.set_unreachable_nodes(neighbours.silent, services)
 
-    neighbours = Neighbours(lambda: addresses_of_others(informers.nodes.list(), settings.node_name), missed)
+    neighbours = NodeProber(lambda: addresses_of_others(informers.nodes.list(), settings.node_name), missed)
     for proxy in proxies:
         informers.feed(proxy)
     _follow_nodes(informers.nodes, settings.node_name, proxies, agent)

@@ -28,20 +28,22 @@ def parse_flags(argv: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="log-shipper", description=__doc__)
     parser.add_argument("--to", required=True, metavar="ADDRESS", help="the receiver, e.g. kafka://b1:9092/logs")
     parser.add_argument("--credentials-file", type=Path, help="user:password or a token")
-    parser.add_argument("--ca-file", type=Path, help="PEM that the receiver's certificate is checked with")
-    parser.add_argument("--kubeconfig", type=Path, required=True, help="the node's own")
+    parser.add_argument("--ca-file", type=Path, help="CA bundle (PEM) to verify the receiver's certificate")
+    parser.add_argument("--kubeconfig", type=Path, required=True, help="the node's kubeconfig")
     parser.add_argument("--cluster-name", default="kubernetes")
     parser.add_argument("--hostname-override", default=node_name(), help="the Node's name")
     parser.add_argument("--pod-logs-dir", type=Path, default=Path(settings.POD_LOG_DIR))
     parser.add_argument("--state-dir", type=Path, default=Path(settings.LOG_SHIPPER_DIR))
-    parser.add_argument("--units", default="", help="services whose journal is sent, with commas")
-    parser.add_argument("--held-megabytes", type=int, default=256, help="of logs that the kubelet has deleted unsent")
+    parser.add_argument("--units", default="", help="comma-separated units whose journal is sent")
+    parser.add_argument(
+        "--held-megabytes", type=int, default=256, help="limit for unsent logs kept after the kubelet deletes them"
+    )
     parser.add_argument("--metrics-bind-address", type=address_and_port, default=("127.0.0.1", 9154))
     return parser.parse_args(argv)
 
 
 def output_of(receiver: Receiver) -> Output:
-    """Each client is loaded only where it is used."""
+    """Create the output for a receiver, importing only the client that it needs."""
     if receiver.kind == "kafka":
         from cluster.log_shipper.outputs.kafka import KafkaOutput
 
@@ -82,12 +84,12 @@ def _ship(flags: argparse.Namespace, receiver: Receiver, stop: threading.Event, 
     try:
         known = read_positions(file)
     except (ValueError, TypeError, KeyError) as error:
-        log.warning("%s is damaged, so lines are sent again: %s", file, error)
+        log.warning("%s is corrupt, so lines will be sent again: %s", file, error)
         known = Positions()
     node = NodeApi(flags.kubeconfig, flags.cluster_name, flags.hostname_override)
     logs = PodLogs(flags.pod_logs_dir, limit=flags.held_megabytes * 1024 * 1024, saved=known.logs)
     journal = Journal([unit for unit in flags.units.split(",") if unit], known.cursor)
-    sender = Sender(output_of(receiver), wake, node.tell)
+    sender = Sender(output_of(receiver), wake, node.record_event)
     series.FAILING.set_function(sender.failing_seconds)
     service = Source(cluster=flags.cluster_name, node=flags.hostname_override)
     log.info("sending the logs of %s to %s", flags.hostname_override, receiver)

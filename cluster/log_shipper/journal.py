@@ -1,4 +1,4 @@
-"""What this node's services write to systemd's journal, by journalctl: it follows, filters and knows its cursors."""
+"""Follow the systemd journal of this node's services with journalctl."""
 
 import contextlib
 import logging
@@ -13,10 +13,10 @@ import orjson
 log = logging.getLogger(__name__)
 
 FIELDS = "MESSAGE,PRIORITY,_SYSTEMD_UNIT,__REALTIME_TIMESTAMP"
-AHEAD = 500
-"""Entries that are read before they are asked for; then journalctl waits."""
-TRY_AGAIN = 10.0
-"""Seconds until journalctl is started again that has ended."""
+READ_AHEAD = 500
+"""Number of entries that are read ahead before journalctl is blocked."""
+RETRY_DELAY = 10.0
+"""Seconds before journalctl is restarted after it exits."""
 
 
 class JournalEntry(NamedTuple):
@@ -28,13 +28,13 @@ class JournalEntry(NamedTuple):
 
 
 class Journal:
-    """Runs until `close`. `take` never waits."""
+    """Follows the journal until `close`. `take` never blocks."""
 
     def __init__(self, units: Sequence[str], cursor: str = "") -> None:
         self.cursor = cursor
-        """Of the last entry that has arrived; `take` goes on from where it was when this was made."""
+        """Cursor of the last delivered entry. Reading starts after its initial value."""
         self._units = units
-        self._read: queue.Queue[JournalEntry] = queue.Queue(AHEAD)
+        self._read: queue.Queue[JournalEntry] = queue.Queue(READ_AHEAD)
         self._closed = threading.Event()
         self._process: subprocess.Popen[bytes] | None = None
         self._thread = threading.Thread(target=self._follow, args=(cursor,), name="journal", daemon=True)
@@ -57,7 +57,7 @@ class Journal:
             self._process.terminate()
 
     def _follow(self, cursor: str) -> None:
-        """From the boot on where nothing is known."""
+        """Run journalctl and queue its entries. Without a cursor, start at the current boot."""
         while not self._closed.is_set():
             begin = f"--after-cursor={cursor}" if cursor else "--boot"
             units = [f"--unit={unit}" for unit in self._units]
@@ -77,20 +77,20 @@ class Journal:
                         if self._closed.is_set():
                             process.terminate()
                             return
-                said = f"journalctl ended with {process.returncode}"
+                said = f"journalctl exited with {process.returncode}"
             except OSError as error:
-                said = f"journalctl cannot be run: {error}"
+                said = f"cannot run journalctl: {error}"
             if not self._closed.is_set():
-                log.warning("the journal is not read for %g s: %s", TRY_AGAIN, said)
-                self._closed.wait(TRY_AGAIN)
+                log.warning("cannot read the journal, retrying in %g s: %s", RETRY_DELAY, said)
+                self._closed.wait(RETRY_DELAY)
 
 
 def read_entry(line: bytes) -> JournalEntry | None:
-    """None for what has no text."""
+    """Parse a journal entry, or return None if it has no message."""
     try:
         told = orjson.loads(line)
         text = told.get("MESSAGE")
-        if isinstance(text, list):  # what is no UTF-8 comes as numbers
+        if isinstance(text, list):  # non-UTF-8 messages are lists of bytes
             text = bytes(text).decode(errors="replace")
         if not isinstance(text, str):
             return None
@@ -102,5 +102,5 @@ def read_entry(line: bytes) -> JournalEntry | None:
             str(told["__CURSOR"]),
         )
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        log.debug("no entry of the journal: %s", error)
+        log.debug("invalid journal entry: %s", error)
         return None

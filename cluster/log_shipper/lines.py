@@ -1,8 +1,8 @@
 """
-What a runtime writes, `TIME stdout|stderr F|P text` a line -> what an application said: parts of long lines joined,
-and lines that belong together by a rule. Pure: the caller brings the clock.
+Reassemble application messages from CRI log lines (`TIME stdout|stderr F|P text`). No I/O.
 
-Source: the CRI's log format, which containerd cuts at 16 KiB.
+Partial lines, which containerd splits at 16 KiB, are joined, and so are multiline messages that match a pattern. The
+caller supplies the time.
 """
 
 from collections.abc import Iterator
@@ -10,51 +10,51 @@ from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
 MAX_BYTES = 1024 * 1024
-"""Of one message; a longer one becomes several."""
+"""Maximum size of one message. Longer ones are split."""
 MAX_WAIT = 1.0
-"""Seconds that lines wait for more that belongs to them."""
+"""Seconds to wait for further lines of a message."""
 
 
 class Point(NamedTuple):
-    """A place in the logs of one container, which are several files after each other."""
+    """A position in a container's log, which is a sequence of files."""
 
     file: int
     offset: int
 
 
 class Message(NamedTuple):
-    """What is shipped as one."""
+    """One reassembled log message."""
 
     time: str
     """RFC 3339, with the runtime's nanoseconds."""
     stream: str
     text: bytes
     start: Point
-    """Whoever reads from there gets it again."""
+    """The position from which the message can be read again."""
 
 
 class Pattern(Protocol):
-    """Says whether a line begins a message."""
+    """Matches the first line of a multiline message."""
 
     def search(self, text: str, /) -> object: ...
 
 
 @dataclass(slots=True)
 class _Pending:
-    """Lines of one message that is not whole yet."""
+    """The lines of an incomplete message."""
 
     time: str
     start: Point
     since: float
-    """When something was added last."""
+    """When the last line was added."""
     texts: list[bytes] = field(default_factory=list)
     size: int = 0
     partial: bool = False
-    """Its last line goes on."""
+    """Whether the last line is partial."""
 
 
 class Joiner:
-    """Of one container's log. Feed it every line, and ask for what has waited long enough."""
+    """Joins the lines of one container's log. Call `feed` for each line and `flush` for timed-out messages."""
 
     def __init__(self, begins: Pattern | None = None) -> None:
         self._begins = begins
@@ -62,15 +62,15 @@ class Joiner:
         self.malformed = 0
 
     def start(self) -> Point | None:
-        """Where the earliest begins that is still held back."""
+        """Return the position of the earliest pending message."""
         return min((pending.start for pending in self._pending.values()), default=None)
 
     def is_due(self, now: float) -> bool:
-        """Whether `flush` has something."""
+        """Return whether `flush` would yield a message."""
         return any(now - pending.since >= MAX_WAIT for pending in self._pending.values())
 
     def feed(self, raw: bytes, start: Point, now: float) -> Iterator[Message]:
-        """`raw` is a line without its end."""
+        """Add one line, without its newline, and yield any completed messages."""
         parts = raw.split(b" ", 3)
         if len(parts) < 3 or parts[1] not in (b"stdout", b"stderr"):
             self.malformed += 1
@@ -78,8 +78,8 @@ class Joiner:
         stream, text = parts[1].decode(), parts[3] if len(parts) > 3 else b""
         pending = self._pending.get(stream)
         if pending is None or not pending.partial:
-            if pending is not None and not self._goes_on(text):
-                yield self._whole(stream)
+            if pending is not None and not self._is_continuation(text):
+                yield self._complete(stream)
                 pending = None
             if pending is not None:
                 pending.texts.append(b"\n")
@@ -91,16 +91,16 @@ class Joiner:
         pending.since = now
         pending.partial = parts[2].partition(b":")[0] == b"P"
         if pending.size >= MAX_BYTES or not (pending.partial or self._begins):
-            yield self._whole(stream)
+            yield self._complete(stream)
 
     def flush(self, now: float) -> Iterator[Message]:
-        """What nothing was added to in time. A part whose rest never came is better than nothing."""
+        """Yield the messages that have waited MAX_WAIT, even if they are incomplete."""
         for stream in [stream for stream, pending in self._pending.items() if now - pending.since >= MAX_WAIT]:
-            yield self._whole(stream)
+            yield self._complete(stream)
 
-    def _goes_on(self, text: bytes) -> bool:
+    def _is_continuation(self, text: bytes) -> bool:
         return self._begins is not None and not self._begins.search(text.decode(errors="replace"))
 
-    def _whole(self, stream: str) -> Message:
+    def _complete(self, stream: str) -> Message:
         pending = self._pending.pop(stream)
         return Message(pending.time, stream, b"".join(pending.texts), pending.start)

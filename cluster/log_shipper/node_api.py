@@ -1,7 +1,7 @@
 """
-What the shipper asks the API, as its node: which Pods are here, and to take an Event. Blocking.
+The log shipper's API client, which lists this node's Pods and creates Events. Blocking.
 
-By the standard library's client: the one of the other services costs more memory than all the rest of this process.
+It uses the standard library, because the usual client needs more memory than the rest of this process.
 """
 
 import datetime as dt
@@ -24,41 +24,41 @@ from cluster.net.server_verification import verifying_context
 log = logging.getLogger(__name__)
 
 TIMEOUT = 5.0
-ASK_AGAIN = 2.0
-"""Seconds between two lists, however many Pods are new."""
+LIST_INTERVAL = 2.0
+"""Minimum seconds between Pod lists."""
 WAIT_FOR_POD = 10.0
-"""Seconds that lines wait for their Pod's metadata while the API does not answer."""
-TELL_EVERY = 60.0
-BEGINS = "logs.hanse.io/message-begins"
-"""Annotation of a Pod: a pattern (RE2) of the first line of a message of several."""
+"""Seconds that lines wait for their Pod's metadata while the API is unreachable."""
+REPORT_INTERVAL = 60.0
+MULTILINE_ANNOTATION = "logs.hanse.io/message-begins"
+"""Pod annotation with an RE2 pattern that matches the first line of a multiline message."""
 
 
 class NodeApi:
-    """Of one node. Nothing here raises: logs go on without an API."""
+    """API access for one node. No method raises, so that logs are shipped even without an API."""
 
     def __init__(self, kubeconfig: Path, cluster: str, node: str) -> None:
         self._kubeconfig, self._cluster, self._node = kubeconfig, cluster, node
         self._pods: dict[str, tuple[Source, str]] = {}
-        """uid -> what all of its containers have in common, and its pattern."""
+        """Pod UID -> (metadata shared by its containers, multiline pattern)."""
         self._images: dict[tuple[str, str], str] = {}
-        self._asked = 0.0
+        self._listed_at = 0.0
         self._waiting: dict[str, float] = {}
         self._server = 0
-        self._told: dict[str, float] = {}
-        """Reason -> when it may be told again; the empty one is that of an API that does not answer."""
+        self._next_report: dict[str, float] = {}
+        """Event reason -> earliest time of the next report. The empty reason throttles API error logs."""
 
     def describe(self, name: str, now: float) -> tuple[Source, str] | None:
-        """Where a log (`NAMESPACE_NAME_UID/CONTAINER/N`) comes from, and its pattern; None: ask again soon."""
+        """Return the source and pattern of a log (`NAMESPACE_NAME_UID/CONTAINER/N`), or None to retry soon."""
         folder, container, _ = name.split("/")
         namespace, pod, uid = folder.split("_")
-        answered = True
+        listed = True
         if uid not in self._pods:
             since = self._waiting.setdefault(uid, now)
-            if now - self._asked < ASK_AGAIN:
+            if now - self._listed_at < LIST_INTERVAL:
                 return None
-            self._asked = now
-            answered = self._list()
-            if not answered and now - since < WAIT_FOR_POD:
+            self._listed_at = now
+            listed = self._list()
+            if not listed and now - since < WAIT_FOR_POD:
                 return None
         self._waiting.pop(uid, None)
         bare = Source(cluster=self._cluster, node=self._node, namespace=namespace, pod=pod, uid=uid)
@@ -86,20 +86,20 @@ class NodeApi:
         self._pods, self._images = {}, {}
         for pod in told.get("items") or ():
             metadata, spec = pod["metadata"], pod.get("spec") or {}
-            # A static Pod's folder is called by the hash of its manifest.
+            # A static Pod's log directory is named after its manifest hash.
             annotations = metadata.get("annotations") or {}
             uid = annotations.get("kubernetes.io/config.mirror") or metadata["uid"]
             labels = tuple(sorted((k, v) for k, v in (metadata.get("labels") or {}).items() if k in LABELS))
-            self._pods[uid] = Source(cluster="", node="", labels=labels), annotations.get(BEGINS, "")
+            self._pods[uid] = Source(cluster="", node="", labels=labels), annotations.get(MULTILINE_ANNOTATION, "")
             for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
                 self._images[uid, container["name"]] = container.get("image", "")
         return True
 
-    def tell(self, reason: str, message: str) -> None:
-        """A warning about this Node; one a minute of each reason."""
-        if time.monotonic() < self._told.get(reason, 0.0):
+    def record_event(self, reason: str, message: str) -> None:
+        """Record a Warning Event on this Node, at most once per minute and reason."""
+        if time.monotonic() < self._next_report.get(reason, 0.0):
             return
-        self._told[reason] = time.monotonic() + TELL_EVERY
+        self._next_report[reason] = time.monotonic() + REPORT_INTERVAL
         now = dt.datetime.now(dt.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         event = {
             "apiVersion": "v1",
@@ -119,11 +119,11 @@ class NodeApi:
         self._call("POST", "/api/v1/namespaces/default/events", event)
 
     def _call(self, method: str, path: str, body: Any = None) -> dict[str, Any] | None:
-        """None when no apiserver took it; the log says why."""
+        """Send a request to each apiserver in turn. Log the error and return None if all fail."""
         try:
             config = load_kubeconfig(self._kubeconfig)
         except KubeconfigError as error:
-            log.warning("the API is not asked: %s", error)
+            log.warning("cannot load the kubeconfig: %s", error)
             return None
         why = ""
         for _ in config.servers:
@@ -138,14 +138,14 @@ class NodeApi:
                     return told
                 why = f"{server}: {status} {answer[:300].decode(errors='replace')}"
             self._server += 1
-        if time.monotonic() >= self._told.get("", 0.0):
-            self._told[""] = time.monotonic() + TELL_EVERY
-            log.warning("the API does not take %s %s: %s", method, path.partition("?")[0], why)
+        if time.monotonic() >= self._next_report.get("", 0.0):
+            self._next_report[""] = time.monotonic() + REPORT_INTERVAL
+            log.warning("API request %s %s failed: %s", method, path.partition("?")[0], why)
         return None
 
 
 def _request(config: ClientConfig, server: str, method: str, path: str, body: Any) -> tuple[int, bytes]:
-    """Raises OSError, HTTPException."""
+    """Send one request and return its status and body. Raises OSError or HTTPException."""
     parts = urlsplit(server)
     context = verifying_context(cafile=config.ca_file, cadata=config.ca_data)
     if config.cert_file is not None:

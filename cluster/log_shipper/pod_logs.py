@@ -1,12 +1,12 @@
 """
-The logs of this node's containers: found, held, and read in turns.
+Discover, retain and read the logs of this node's containers.
 
-    /var/log/pods/NAMESPACE_NAME_UID/CONTAINER/N.log         what run N of a container writes now
-    …                                        /N.log.TIME     set aside by the kubelet, which deletes the oldest
-    /var/log/pods/.log-shipper/…             /N.NUMBER       a second link to each of them, ours
+    /var/log/pods/NAMESPACE_NAME_UID/CONTAINER/N.log         the current log of container instance N
+    …                                        /N.log.TIME     rotated by the kubelet, which deletes the oldest
+    /var/log/pods/.log-shipper/…             /N.NUMBER       the shipper's hard link to each file
 
-A file is followed by its inode, whatever it is called. What the kubelet deletes before the receiver has it is still
-there by our link, up to a limit of all such files together. Blocking.
+Files are tracked by inode, not by name. The hard links keep files that the kubelet deletes before they are
+delivered, up to a total size limit. Blocking.
 """
 
 import contextlib
@@ -23,12 +23,12 @@ from cluster.log_shipper.lines import Joiner, Message, Point
 log = logging.getLogger(__name__)
 
 HELD = ".log-shipper"
-TURN = 64 * 1024
-"""Bytes that one log is read at a time: a loud one must not keep the others waiting."""
-LONGEST = 4 * 1024 * 1024
-"""Bytes without an end of line that are no log."""
+READ_SIZE = 64 * 1024
+"""Bytes read from one log per turn, so that a busy log cannot starve the others."""
+MAX_LINE_BYTES = 4 * 1024 * 1024
+"""Maximum bytes to read while searching for the end of a line."""
 SETTLED = 2.0
-"""Seconds in which a runtime may still write to a file that it is leaving."""
+"""Seconds during which the runtime may still write to a rotated file."""
 _LOG = re.compile(r"(\d+)\.log(\.\d[\d-]*)?")
 _LINK = re.compile(r"(\d+)\.(\d+)")
 _POD = re.compile(r"[^_.][^_]*_[^_]+_[^_]+")
@@ -40,14 +40,14 @@ BEGIN = Point(0, 0)
 @dataclass(slots=True, eq=False)
 class LogFile:
     number: int
-    """Its place among the files of one run."""
+    """The file's sequence number within one container instance's log."""
     inode: int
     descriptor: int
     link: Path | None
-    """None where none could be made: then it lives as long as this process."""
+    """None if no hard link could be created. The file is then kept only while this process runs."""
     found: float
     deleted: float = 0.0
-    """When it was first seen without the kubelet's name."""
+    """When the kubelet's deletion of the file was first seen."""
 
     def size(self) -> int:
         return os.fstat(self.descriptor).st_size
@@ -55,7 +55,7 @@ class LogFile:
     def is_deleted(self) -> bool:
         return os.fstat(self.descriptor).st_nlink <= (1 if self.link else 0)
 
-    def let_go(self) -> None:
+    def release(self) -> None:
         os.close(self.descriptor)
         if self.link is not None:
             self.link.unlink(missing_ok=True)
@@ -63,23 +63,23 @@ class LogFile:
 
 @dataclass(slots=True, eq=False)
 class ContainerLog:
-    """One run of a container."""
+    """The log of one container instance."""
 
     name: str
     """`NAMESPACE_NAME_UID/CONTAINER/N`."""
     at: Point = BEGIN
-    """What is read next."""
+    """The next position to read."""
     files: list[LogFile] = field(default_factory=list)
-    """Oldest first. Those that have arrived stay while the kubelet has them: so they are known again."""
+    """Oldest first. Delivered files stay listed while the kubelet keeps them, so that they are not read again."""
     joiner: Joiner | None = None
-    """Whoever reads brings it."""
-    on_way: list[Point] = field(default_factory=list)
-    """Where messages begin that were handed out and have not arrived."""
+    """Set by the reader."""
+    in_flight: list[Point] = field(default_factory=list)
+    """Start positions of messages that were read but not yet delivered."""
 
     def safe(self) -> Point:
-        """All before it has arrived."""
+        """Return the position before which everything has been delivered."""
         held_back = self.joiner.start() if self.joiner else None
-        return min((self.at, *self.on_way, *([held_back] if held_back else [])))
+        return min((self.at, *self.in_flight, *([held_back] if held_back else [])))
 
     def current(self) -> LogFile | None:
         return next((file for file in self.files if file.number >= self.at.file), None)
@@ -87,7 +87,7 @@ class ContainerLog:
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """What was given up: the receiver took too little for too long."""
+    """Lines that were dropped because the receiver fell too far behind."""
 
     log: str
     lines: int
@@ -98,9 +98,9 @@ class PodLogs:
     """
     Args:
         root: /var/log/pods.
-        limit: Bytes that are held although the kubelet has deleted them.
-        least_free: Share of the filesystem that they leave free.
-        saved: Name of a log -> how much of it had arrived.
+        limit: Maximum bytes to retain after the kubelet has deleted them.
+        least_free: Fraction of the file system that retained files must leave free.
+        saved: Log name -> position up to which it was delivered.
     """
 
     def __init__(
@@ -108,17 +108,17 @@ class PodLogs:
         root: Path,
         *,
         limit: int = 256 * 1024 * 1024,
-        least_free: float = 0.05,
+        min_free: float = 0.05,
         saved: Mapping[str, Point] | None = None,
     ) -> None:
         self.logs: dict[str, ContainerLog] = {}
-        self._root, self._limit, self._least_free = root, limit, least_free
+        self._root, self._limit, self._min_free = root, limit, min_free
         self._read_at: dict[str, int] = {}
-        """Folder of a container -> its mtime when it was read."""
-        self._take_up(saved or {})
+        """Container directory -> its mtime at the last scan."""
+        self._restore(saved or {})
 
-    def _take_up(self, saved: Mapping[str, Point]) -> None:
-        """What an earlier process held."""
+    def _restore(self, saved: Mapping[str, Point]) -> None:
+        """Reopen the files that an earlier process retained."""
         for link in sorted((self._root / HELD).glob("*/*/*"), key=lambda path: int(path.name.partition(".")[2] or 0)):
             if not (match := _LINK.fullmatch(link.name)):
                 continue
@@ -127,33 +127,33 @@ class PodLogs:
             descriptor = os.open(link, os.O_RDONLY | os.O_CLOEXEC)
             known.files.append(LogFile(number, os.fstat(descriptor).st_ino, descriptor, link, 0.0))
 
-    # --- which files there are --------------------------------------------------------------------------------
+    # --- file discovery ---
 
-    def look(self, now: float) -> list[Lost]:
-        """Find new files, let go of what has arrived and is deleted, and keep the limit."""
+    def scan(self, now: float) -> list[Lost]:
+        """Find new files, release those that are delivered and deleted, and enforce the limit."""
         folders = {f"{folder.parent.name}/{folder.name}": folder for folder in self._folders()}
         self._read_at = {name: changed for name, changed in self._read_at.items() if name in folders}
         for name, folder in folders.items():
             with contextlib.suppress(FileNotFoundError):
                 changed = folder.stat().st_mtime_ns
                 if self._read_at.get(name) != changed and self._read_folder(folder, name, now):
-                    # Another change in the same tick of the clock would leave the same time.
+                    # Another change within the same clock tick would not change the mtime.
                     self._read_at[name] = changed if time.time_ns() - changed > 10**9 else 0
         for known in list(self.logs.values()):
             self._release(known, now)
-        return self._keep_limit()
+        return self._enforce_limit()
 
     def _folders(self) -> Iterator[Path]:
-        with contextlib.suppress(FileNotFoundError):  # no Pod has been here yet
+        with contextlib.suppress(FileNotFoundError):  # no Pod has run here yet
             for pod in [entry.path for entry in os.scandir(self._root) if _POD.fullmatch(entry.name)]:
                 with contextlib.suppress(FileNotFoundError, NotADirectoryError):
                     yield from [Path(entry.path) for entry in os.scandir(pod) if entry.is_dir(follow_symlinks=False)]
 
     def _read_folder(self, folder: Path, name: str, now: float) -> bool:
-        """False when the kubelet renames at this very moment: the order is not to be had then."""
+        """Scan a container's directory. Return False if it changed meanwhile, which makes the order unreliable."""
         before = folder.stat().st_mtime_ns
         new: list[tuple[str, Path, int]] = []
-        # Names of files that were set aside end with their time; the one without is the newest.
+        # Rotated files end with a timestamp. The file without one is the newest.
         files = [entry.name for entry in os.scandir(folder) if entry.is_file(follow_symlinks=False)]
         for file in sorted(files, key=lambda one: (one.endswith(".log"), one)):
             match = _LOG.fullmatch(file)
@@ -183,9 +183,9 @@ class PodLogs:
             os.link(path, link, follow_symlinks=False)
             if link.stat().st_ino == inode:
                 return link
-            link.unlink()  # the name went to another file meanwhile
+            link.unlink()  # the name now refers to another file
         except OSError as error:
-            log.warning("%s is not held, and lost if it is deleted while nobody reads it: %s", path, error)
+            log.warning("cannot link %s; it is lost if deleted while the shipper is not running: %s", path, error)
         return None
 
     def _release(self, known: ContainerLog, now: float) -> None:
@@ -196,23 +196,23 @@ class PodLogs:
             file.deleted = file.deleted or now
             if file.number < safe.file:
                 known.files.remove(file)
-                file.let_go()
-        if not known.files and not known.on_way and not (known.joiner and known.joiner.start()):
+                file.release()
+        if not known.files and not known.in_flight and not (known.joiner and known.joiner.start()):
             del self.logs[known.name]
-            with contextlib.suppress(OSError):  # others are in there
+            with contextlib.suppress(OSError):  # fails if the directory is not empty
                 folder = (self._root / HELD / known.name).parent
                 folder.rmdir()
                 folder.parent.rmdir()
 
-    def _keep_limit(self) -> list[Lost]:
-        """The oldest go first. What was read already is in memory, and still arrives."""
+    def _enforce_limit(self) -> list[Lost]:
+        """Drop the oldest retained files until within the limits. Lines already read are still delivered."""
         deleted = [(known, file) for known in self.logs.values() for file in known.files if file.deleted]
         if not deleted:
             return []
         deleted.sort(key=lambda one: (os.fstat(one[1].descriptor).st_mtime_ns, one[1].number))
         held = sum(file.size() for _, file in deleted)
         disk = os.statvfs(self._root)
-        lacking = self._least_free * disk.f_blocks * disk.f_frsize - disk.f_bavail * disk.f_frsize
+        lacking = self._min_free * disk.f_blocks * disk.f_frsize - disk.f_bavail * disk.f_frsize
         lost = []
         for known, file in deleted:
             if held <= self._limit and lacking <= 0:
@@ -223,15 +223,15 @@ class PodLogs:
                 lost.append(Lost(known.name, lines, size - begin))
             held, lacking = held - size, lacking - size
             known.files.remove(file)
-            file.let_go()
+            file.release()
             if file.number == known.at.file:
                 known.at = Point(file.number + 1, 0)
         return lost
 
-    # --- what is in them --------------------------------------------------------------------------------------
+    # --- reading ---
 
     def unread(self, now: float) -> list[ContainerLog]:
-        """Logs that `read` has something for."""
+        """Return the logs that have something to read."""
         return [known for known in self.logs.values() if self._has_more(known, now)]
 
     def unread_bytes(self) -> int:
@@ -247,51 +247,51 @@ class PodLogs:
         if known.joiner is not None and known.joiner.is_due(now):
             return True
         return file is not None and (
-            file.number > known.at.file or file.size() > known.at.offset or self._is_left(known, file, now)
+            file.number > known.at.file or file.size() > known.at.offset or self._is_finished(known, file, now)
         )
 
     def read(self, known: ContainerLog, now: float) -> list[Message]:
-        """One turn. Each message has to be reported by `arrived`."""
+        """Read one turn's messages. Remove each from `in_flight` once it is delivered."""
         file, joiner = known.current(), known.joiner
         if joiner is None:
-            raise ValueError(f"nobody has said how lines of {known.name} are joined")
+            raise ValueError(f"no line joiner is set for {known.name}")
         messages: list[Message] = []
         if file is not None:
             if file.number > known.at.file:
                 known.at = Point(file.number, 0)
-            was_left = self._is_left(known, file, now)  # asked first: whatever was written before is read below
-            data = _read_lines(file.descriptor, known.at.offset, whole=was_left)
+            was_finished = self._is_finished(known, file, now)  # check first, so that earlier writes are read below
+            data = _read_lines(file.descriptor, known.at.offset, final=was_finished)
             offset = known.at.offset
             for line in data.removesuffix(b"\n").split(b"\n") if data else ():
                 messages += joiner.feed(line, Point(file.number, offset), now)
                 offset += len(line) + 1
             known.at = Point(file.number, known.at.offset + len(data))
-            if was_left and not data:
+            if was_finished and not data:
                 known.at = Point(file.number + 1, 0)
-            if not data:  # what is still to be read may belong to what is held back
+            if not data:  # unread data may continue a pending message
                 messages += joiner.flush(now)
-        known.on_way += [message.start for message in messages]
+        known.in_flight += [message.start for message in messages]
         return messages
 
-    def _is_left(self, known: ContainerLog, file: LogFile, now: float) -> bool:
-        """Nobody writes there any more."""
+    def _is_finished(self, known: ContainerLog, file: LogFile, now: float) -> bool:
+        """Return whether the runtime has stopped writing to the file."""
         following = next((one for one in known.files if one.number > file.number), None)
         if following is not None:
             return now - following.found >= SETTLED
         return bool(file.deleted) and now - file.deleted >= SETTLED
 
 
-def _read_lines(descriptor: int, offset: int, *, whole: bool) -> bytes:
-    """Up to the last end of a line. `whole`: what comes after it is all there will be."""
-    size = TURN
+def _read_lines(descriptor: int, offset: int, *, final: bool) -> bytes:
+    """Read complete lines. If `final`, the file will not grow, so include a last line without a newline."""
+    size = READ_SIZE
     while True:
         data = os.pread(descriptor, size, offset)
         end = data.rfind(b"\n") + 1
         if end:
             return data[:end]
         if len(data) < size:
-            return data if whole else b""
-        if size >= LONGEST:
+            return data if final else b""
+        if size >= MAX_LINE_BYTES:
             return data
         size *= 4
 

@@ -1,4 +1,4 @@
-"""How much of each log has arrived, in a file that is replaced as a whole."""
+"""Store the delivered position of each log in an atomically replaced file."""
 
 import json
 from collections.abc import Mapping
@@ -14,11 +14,11 @@ from cluster.stored_formats import LOG_POSITIONS, marked, parsed
 class Positions:
     logs: Mapping[str, Point] = field(default_factory=dict)
     cursor: str = ""
-    """Of the journal."""
+    """The journal cursor."""
 
 
 def read_positions(path: Path) -> Positions:
-    """None known where there is no file. Raises ValueError, TypeError or KeyError for one that is damaged."""
+    """Read the positions, empty if the file is missing. Raises ValueError, TypeError or KeyError if it is corrupt."""
     if not path.exists():
         return Positions()
     return parsed(
@@ -30,6 +30,6 @@ def read_positions(path: Path) -> Positions:
 
 
 def write_positions(path: Path, positions: Positions) -> None:
-    """Raises OSError."""
+    """Write the positions. Raises OSError."""
     told = marked(LOG_POSITIONS, {"logs": positions.logs, "cursor": positions.cursor})
     write_atomically(path, json.dumps(told).encode(), durable=False)

@@ -1,4 +1,4 @@
-"""What is shipped: one message with where it came from; and its two forms in JSON."""
+"""A log record (one message and its source) and its plain JSON and GELF encodings."""
 
 import datetime as dt
 import functools
@@ -10,7 +10,7 @@ LABELS = frozenset(
     {"app", "k8s-app", "component", "release", "tier"}
     | {f"app.kubernetes.io/{name}" for name in ("name", "instance", "component", "part-of", "version")}
 )
-"""Those of a Pod that go with its lines. All would be a field each at the receiver, without an end."""
+"""The Pod labels that are attached to records. Sending all would create unbounded fields at the receiver."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,11 +26,11 @@ class Source:
     image: str = ""
     labels: tuple[tuple[str, str], ...] = ()
     unit: str = ""
-    """Of systemd."""
+    """The systemd unit."""
 
     @property
     def key(self) -> str:
-        """What has one order: a Pod, or a service."""
+        """The ordering key: one per Pod or service."""
         return self.uid or f"{self.node}/{self.unit}"
 
 
@@ -41,11 +41,11 @@ class Record(NamedTuple):
     stream: str
     text: str
     id: str
-    """The same each time that it is sent."""
+    """A stable ID that is the same on every resend."""
 
 
 def nanoseconds(time: str) -> int:
-    """Since 1970."""
+    """Convert an RFC 3339 time to nanoseconds since the epoch."""
     seconds, _, rest = time.partition(".")
     zone = rest.lstrip("0123456789")
     fraction = rest.removesuffix(zone)[:9]
@@ -54,7 +54,7 @@ def nanoseconds(time: str) -> int:
 
 @functools.lru_cache(16)
 def _seconds(time: str) -> int:
-    """Lines of one second come together."""
+    """Parse the seconds part of a time. Cached because consecutive lines often share it."""
     try:
         moment = dt.datetime.fromisoformat(time)
     except ValueError:
@@ -64,7 +64,7 @@ def _seconds(time: str) -> int:
 
 @functools.lru_cache(1024)
 def described(source: Source) -> Mapping[str, Any]:
-    """The fields that Fluent Bit gives a line of a Pod, so that its boards work here."""
+    """Return the fields that Fluent Bit adds to a line, so that its dashboards work unchanged."""
     if source.unit:
         return {"cluster": source.cluster, "systemd": {"unit": source.unit}, "host": source.node}
     labels = {key.replace(".", "_"): value for key, value in source.labels}
@@ -83,7 +83,7 @@ def described(source: Source) -> Mapping[str, Any]:
 
 
 def plain(record: Record) -> dict[str, Any]:
-    """For HTTP and OpenSearch."""
+    """Encode a record for the HTTP and OpenSearch outputs."""
     return {"@timestamp": record.time, "message": record.text, "stream": record.stream, **described(record.source)}
 
 
@@ -103,7 +103,7 @@ def _gelf_fields(source: Source) -> Mapping[str, str]:
 
 
 def gelf(record: Record) -> dict[str, Any]:
-    """GELF 1.1. Graylog refuses an empty short_message."""
+    """Encode a record as GELF 1.1. Graylog rejects an empty short_message."""
     text = record.text
     first = text.partition("\n")[0].strip()
     return {

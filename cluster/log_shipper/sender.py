@@ -1,6 +1,4 @@
-"""
-Sends batch after batch in a thread of its own, each until the receiver has it: so order is kept, and nothing skipped.
-"""
+"""Send batches from a separate thread, retrying each until it is delivered, so that none is reordered or skipped."""
 
 import logging
 import queue
@@ -11,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.log_shipper import series
-from cluster.log_shipper.outputs.base import NotTakenError, Output, RefusedError
+from cluster.log_shipper.outputs.base import Output, RefusedError, RetryableError
 from cluster.log_shipper.record import Record
 
 log = logging.getLogger(__name__)
@@ -24,19 +22,19 @@ FIRST_PAUSE, LONGEST_PAUSE = 1.0, 30.0
 class Batch:
     records: Sequence[Record]
     marks: Sequence[Any]
-    """Of each record, for whoever made the batch."""
+    """One opaque position per record, for the creator of the batch."""
 
 
 class Sender:
-    """One batch is under way at a time, and one waits."""
+    """Sends one batch at a time and queues at most one more."""
 
-    def __init__(self, output: Output, wake: threading.Event, tell: Callable[[str, str], None]) -> None:
-        self._output, self._wake, self._tell = output, wake, tell
+    def __init__(self, output: Output, wake: threading.Event, record_event: Callable[[str, str], None]) -> None:
+        self._output, self._wake, self._record_event = output, wake, record_event
         self._waiting: queue.Queue[Batch] = queue.Queue(1)
         self._arrived: queue.SimpleQueue[Batch] = queue.SimpleQueue()
         self._stopped = threading.Event()
         self.failing_since = 0.0
-        """When the receiver stopped taking anything; 0 while it does."""
+        """When sending started to fail; 0 while it succeeds."""
         self._thread = threading.Thread(target=self._run, name="sender", daemon=True)
         self._thread.start()
 
@@ -44,7 +42,7 @@ class Sender:
         return self._waiting.empty()
 
     def put(self, batch: Batch) -> None:
-        """Only when it `is_ready`."""
+        """Queue a batch. Call only if `is_ready` returns True."""
         self._waiting.put_nowait(batch)
 
     def failing_seconds(self) -> float:
@@ -57,7 +55,7 @@ class Sender:
         return found
 
     def close(self, wait: float) -> None:
-        """What has not arrived by then is sent again by the next process."""
+        """Stop sending. The next process resends whatever is undelivered after `wait` seconds."""
         self._stopped.set()
         self._thread.join(wait)
 
@@ -67,23 +65,23 @@ class Sender:
                 batch = self._waiting.get(timeout=0.5)
             except queue.Empty:
                 continue
-            self._wake.set()  # there is room for the next
+            self._wake.set()  # the queue can take the next batch
             if self._deliver(list(batch.records)):
                 self._arrived.put(batch)
                 self._wake.set()
         self._output.close()
 
     def _send(self, records: list[Record]) -> None:
-        """Raises NotTakenError, RefusedError, and nothing else: no log would arrive any more, and nobody would know."""
+        """Send records. Unexpected errors become RetryableError, so that they cannot silently stop the thread."""
         try:
             self._output.send(records)
-        except (NotTakenError, RefusedError):
+        except (RetryableError, RefusedError):
             raise
         except Exception as error:
-            raise NotTakenError(f"{type(error).__name__}: {error}") from error
+            raise RetryableError(f"{type(error).__name__}: {error}") from error
 
     def _deliver(self, records: list[Record]) -> bool:
-        """Whether all of them are done with: they have arrived, or never will."""
+        """Send until every record is delivered or permanently rejected. Return False if stopped first."""
         pause = FIRST_PAUSE
         while records:
             try:
@@ -96,9 +94,9 @@ class Sender:
                     records = records[middle:]
                     continue
                 series.LOST.inc(series.REFUSED)
-                log.warning("the receiver refuses a line of %s: %s", records[0].source.key, error)
-                self._tell("LogLineRefused", f"the log receiver refuses a line, which is left out: {error}")
-            except NotTakenError as error:
+                log.warning("the receiver rejected a line of %s: %s", records[0].source.key, error)
+                self._record_event("LogLineRefused", f"dropped a line that the log receiver rejected: {error}")
+            except RetryableError as error:
                 series.FAILURES.inc()
                 if error.left is not None:
                     if len(error.left) < len(records):
@@ -106,13 +104,13 @@ class Sender:
                     records = list(error.left)
                 if not self.failing_since:
                     self.failing_since = time.monotonic()
-                    log.warning("the log receiver takes nothing, trying again: %s", error)
+                    log.warning("cannot send to the log receiver, retrying: %s", error)
                 if self._stopped.wait(pause):
                     return False
                 pause = min(2 * pause, LONGEST_PAUSE)
                 continue
             if self.failing_since:
-                log.info("the log receiver takes lines again, after %d s", time.monotonic() - self.failing_since)
+                log.info("the log receiver recovered after %d s", time.monotonic() - self.failing_since)
                 self.failing_since = 0.0
             return True
         return True

@@ -1,4 +1,4 @@
-"""What the shipper tells Prometheus, and the small server that does."""
+"""The log shipper's Prometheus metrics and their HTTP server."""
 
 import contextlib
 import threading
@@ -8,19 +8,19 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from cluster import prometheus_text
 from cluster.client.metrics import Counter, Gauge, exposition
 
-SENT = Counter("hanse_log_records_sent_total", "Messages that the receiver has taken.")
+SENT = Counter("hanse_log_records_sent_total", "Messages that the receiver has accepted.")
 LOST = Counter(
     "hanse_log_lines_lost_total",
-    "Lines that never arrive: the receiver refused them, or took nothing until there was no room.",
+    "Lines lost because the receiver rejected them or the retention limit was reached.",
     ("reason",),
 )
 REFUSED, NO_ROOM = "refused", "no room"
 for reason in (REFUSED, NO_ROOM):
-    LOST.inc(reason, by=0)  # the first loss is an increase only where there was a zero
-FAILURES = Counter("hanse_log_send_failures_total", "Attempts that have to be repeated.")
+    LOST.inc(reason, by=0)  # start at zero, so that the first loss shows as an increase
+FAILURES = Counter("hanse_log_send_failures_total", "Send attempts that failed and are retried.")
 MALFORMED = Counter("hanse_log_lines_malformed_total", "Lines that are not in the runtime's format.")
 BEHIND = Gauge("hanse_log_unread_bytes", "Bytes of logs that are still to be read.")
-FAILING = Gauge("hanse_log_receiver_failing_seconds", "For how long the receiver has taken nothing.")
+FAILING = Gauge("hanse_log_receiver_failing_seconds", "How long sending to the receiver has been failing.")
 
 
 class _Pages(BaseHTTPRequestHandler):
@@ -34,13 +34,13 @@ class _Pages(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(text)
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - as it is called there
-        """Nobody reads who asked."""
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
+        """Disable the access log."""
 
 
 @contextlib.contextmanager
 def serving(address: tuple[str, int]) -> Iterator[int]:
-    """While the block runs; yields the port. Raises OSError when it is taken."""
+    """Serve the metrics while the context is active and yield the port. Raises OSError if it is in use."""
     server = ThreadingHTTPServer(address, _Pages)
     server.daemon_threads = True
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 5.0}, name="pages", daemon=True)

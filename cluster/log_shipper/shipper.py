@@ -1,8 +1,8 @@
 """
-The loop: what containers and services have written goes out in batches, and positions follow what has arrived.
+The main loop: send container and service logs in batches and record the delivered positions.
 
-At least once: a message's position is passed only when the receiver has it. While that takes nothing, two batches are
-in memory and all else stays where it is.
+Delivery is at least once, because a position advances only after the receiver has the message. While the receiver
+fails, two batches are in memory and everything else stays on disk.
 """
 
 import datetime as dt
@@ -24,23 +24,23 @@ from cluster.log_shipper.sender import Batch, Sender
 
 log = logging.getLogger(__name__)
 
-LOOK_EVERY = 1.0
-"""Seconds between looks for new files."""
+SCAN_INTERVAL = 1.0
+"""Seconds between scans for new files."""
 BATCH_BYTES, BATCH_RECORDS = 1024 * 1024, 1000
-"""Of one request. Who is killed sends one of them again."""
-TELL_EVERY = 60.0
+"""Limits of one batch. A process that is killed resends at most one."""
+REPORT_INTERVAL = 60.0
 """Seconds between Events about losses."""
 
 
 class Node(Protocol):
-    """What is known of the node's Pods."""
+    """Provides Pod metadata and records Events for the node."""
 
     def describe(self, name: str, now: float) -> tuple[Source, str] | None: ...
-    def tell(self, reason: str, message: str) -> None: ...
+    def record_event(self, reason: str, message: str) -> None: ...
 
 
 class Shipper:
-    """Its parts are made by the caller; `run` works until `stop` is set, and wakes up with `wake`."""
+    """Ships logs. `run` works until `stop` is set, and `wake` interrupts its sleep."""
 
     def __init__(
         self, logs: PodLogs, journal: Journal, sender: Sender, node: Node, positions: Path, service: Source
@@ -52,7 +52,7 @@ class Shipper:
         self._written: Mapping[str, Point] | None = None
         self._written_cursor = ""
         self._lost: dict[str, int] = {}
-        self._told = 0.0
+        self._reported_at = 0.0
 
     def run(self, stop: threading.Event, wake: threading.Event) -> None:
         due = 0.0
@@ -61,11 +61,11 @@ class Shipper:
             if self._take_arrived():
                 self._save()
             if now >= due:
-                self._count_lost(self._logs.look(now), now)
+                self._count_lost(self._logs.scan(now), now)
                 self._save()
                 self._ready = deque(self._logs.unread(now))
                 series.BEHIND.set(self._logs.unread_bytes())
-                due = now + LOOK_EVERY
+                due = now + SCAN_INTERVAL
             if self._sender.is_ready() and (batch := self._collect(now)):
                 self._sender.put(batch)
                 continue
@@ -97,18 +97,18 @@ class Shipper:
                 series.MALFORMED.inc(by=known.joiner.malformed)
                 known.joiner.malformed = 0
             if known.at != before:
-                self._ready.append(known)  # behind the others
+                self._ready.append(known)  # at the back of the queue
         return Batch(records, marks) if records else None
 
     def _prepare(self, known: ContainerLog, now: float) -> bool:
-        """Whether it is known where its lines come from, and which belong together."""
+        """Look up the log's source and multiline pattern. Return whether they are known."""
         if known.joiner is not None:
             return True
         described = self._node.describe(known.name, now)
         if described is None:
             return False
         self._sources[known.name], pattern = described
-        known.joiner = Joiner(_compiled(pattern, known.name, self._node.tell) if pattern else None)
+        known.joiner = Joiner(_compiled(pattern, known.name, self._node.record_event) if pattern else None)
         return True
 
     def _record(self, name: str, message: Message) -> Record:
@@ -127,7 +127,7 @@ class Shipper:
         return Record(source, time_, "stderr" if entry.priority <= 3 else "stdout", entry.text, entry.cursor)
 
     def _take_arrived(self) -> bool:
-        """Whether something has."""
+        """Advance the positions of delivered batches. Return whether there were any."""
         arrived = self._sender.arrived()
         for batch in arrived:
             series.SENT.inc(by=len(batch.records))
@@ -136,7 +136,7 @@ class Shipper:
                     self._journal.cursor = mark
                 else:
                     known, start = mark
-                    known.on_way.remove(start)
+                    known.in_flight.remove(start)
         return bool(arrived)
 
     def _save(self) -> None:
@@ -148,31 +148,33 @@ class Shipper:
         try:
             write_positions(self._positions, Positions(logs, self._journal.cursor))
         except OSError as error:
-            log.warning("positions are not written, so a restart sends some lines again: %s", error)
+            log.warning("cannot save positions, so a restart will resend some lines: %s", error)
             return
         self._written, self._written_cursor = logs, self._journal.cursor
 
     def _count_lost(self, lost: list[Lost], now: float) -> None:
         for one in lost:
             series.LOST.inc(series.NO_ROOM, by=one.lines)
-            log.warning("%s: %d lines are lost: the receiver took too little for too long", one.log, one.lines)
+            log.warning("%s: lost %d lines because the receiver fell too far behind", one.log, one.lines)
             pod = one.log.partition("/")[0].rpartition("_")[0].replace("_", "/")
             self._lost[pod] = self._lost.get(pod, 0) + one.lines
-        if self._lost and now - self._told >= TELL_EVERY:
-            total, self._told = sum(self._lost.values()), now
+        if self._lost and now - self._reported_at >= REPORT_INTERVAL:
+            total, self._reported_at = sum(self._lost.values()), now
             worst = sorted(self._lost, key=lambda pod: -self._lost[pod])[:3]
-            said = f"{total} log lines were never sent: the log receiver took too little for too long. Most of {worst}"
+            said = f"{total} log lines were never sent: the log receiver fell too far behind. Most affected: {worst}"
             self._lost = {}
-            threading.Thread(target=self._node.tell, args=("LogLinesLost", said), name="event", daemon=True).start()
+            threading.Thread(
+                target=self._node.record_event, args=("LogLinesLost", said), name="event", daemon=True
+            ).start()
 
 
-def _compiled(pattern: str, name: str, tell: Callable[[str, str], None]) -> Pattern | None:
-    """Users write it, so it has to be one that takes no time: RE2."""
-    import re2  # few Pods have one
+def _compiled(pattern: str, name: str, record_event: Callable[[str, str], None]) -> Pattern | None:
+    """Compile a user-supplied pattern with RE2, which guarantees linear matching time."""
+    import re2  # imported lazily: few Pods have a pattern
 
     try:
         compiled: Pattern = re2.compile(pattern)
     except re2.error as error:
-        tell("LogPatternInvalid", f"{name}: the pattern that begins a message is none, each line is one: {error}")
+        record_event("LogPatternInvalid", f"{name}: invalid multiline pattern, sending each line separately: {error}")
         return None
     return compiled

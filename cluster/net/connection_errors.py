@@ -1,7 +1,7 @@
 """
-Why a connection failed, in the words that Go's client has for it: clients and operators look for these. Pure.
+Describe connection errors with the messages of Go's HTTP client, which clients and operators search for.
 
-Never part of them: anything that the other side sent.
+The messages never include data that the peer sent.
 """
 
 import os
@@ -18,7 +18,7 @@ _OTHER_NAME = frozenset({62, 63, 64})
 
 
 def why(fault: BaseException, authority: str = "") -> str:
-    """For what aiohttp raises instead of an answer. `authority`: whom we asked, where the error does not say."""
+    """Describe an aiohttp client error. `authority` is the host and port, for errors that do not include them."""
     if isinstance(fault, aiohttp.ConnectionTimeoutError):
         return f"dial tcp {authority}: i/o timeout" if authority else "i/o timeout"
     if isinstance(fault, TimeoutError):
@@ -26,7 +26,7 @@ def why(fault: BaseException, authority: str = "") -> str:
     if isinstance(fault, aiohttp.ClientConnectorCertificateError):
         return _certificate(fault.certificate_error)
     if isinstance(fault, aiohttp.ClientConnectorDNSError):
-        silent = fault.os_error.errno == socket.EAI_AGAIN  # its name server, not the host
+        silent = fault.os_error.errno == socket.EAI_AGAIN  # the name server did not respond
         return f"dial tcp: lookup {fault.host}: {fault.os_error.strerror if silent else 'no such host'}"
     if isinstance(fault, aiohttp.ClientConnectorSSLError):
         return f"tls: {_reason(fault.os_error)}"
@@ -46,7 +46,7 @@ def why(fault: BaseException, authority: str = "") -> str:
 
 
 def dial(host: str, port: int | None, fault: OSError) -> str:
-    """A connection that was not made: `dial tcp 10.0.0.1:80: connect: connection refused`."""
+    """Describe a failed connection attempt: `dial tcp 10.0.0.1:80: connect: connection refused`."""
     shown = f"[{host}]" if ":" in host else host
     return f"dial tcp {shown}:{port}: connect: {_system(fault)}"
 
@@ -59,7 +59,7 @@ def _certificate(fault: BaseException) -> str:
     if code in _EXPIRED:
         return failed + "certificate has expired or is not yet valid"
     if code in _OTHER_NAME:
-        return failed + "certificate is not valid for the name that was asked for"
+        return failed + "certificate is not valid for the requested name"
     return failed + str(getattr(fault, "verify_message", "") or _reason(fault))
 
 

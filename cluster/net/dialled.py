@@ -1,6 +1,4 @@
-"""
-HTTP over connections that somebody else makes: for servers to which there is no address, but a way.
-"""
+"""HTTP over connections from a custom dial function, for servers that have no directly reachable address."""
 
 import socket
 from collections.abc import Awaitable, Callable
@@ -14,11 +12,11 @@ if TYPE_CHECKING:
     from aiohttp.tracing import Trace
 
 Dial = Callable[[], Awaitable[socket.socket]]
-"""A new connection: a non-blocking socket, whoever gets it closes it. Raises OSError."""
+"""Opens a connection and returns a non-blocking socket that the caller must close. Raises OSError."""
 
 
 class DialledConnector(aiohttp.BaseConnector):
-    """aiohttp's pool over `dial`; host and port of a URL say nothing. There is no TLS: the way has its own."""
+    """An aiohttp connection pool over `dial`. A URL's host and port are ignored, and the tunnel provides TLS."""
 
     allowed_protocol_schema_set = frozenset({"http"})
 
@@ -30,11 +28,11 @@ class DialledConnector(aiohttp.BaseConnector):
         self,
         req: "ClientRequest",
         traces: list["Trace"],
-        timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - aiohttp calls it so
+        timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - aiohttp's signature
     ) -> "ResponseHandler":
         try:
-            made = await self._dial()
-            _, protocol = await self._loop.create_connection(self._factory, sock=made)
+            sock = await self._dial()
+            _, protocol = await self._loop.create_connection(self._factory, sock=sock)
         except OSError as error:
             raise aiohttp.ClientConnectionError(str(error)) from error
         return protocol

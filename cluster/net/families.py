@@ -1,4 +1,4 @@
-"""The two families of IP addresses: what belongs to which, and how the world calls them. Pure."""
+"""The IPv4 and IPv6 address families, their names, and helpers to classify addresses."""
 
 import ipaddress
 from collections.abc import Iterable
@@ -12,15 +12,15 @@ class Family:
     """`IPV4` or `IPV6`; there are no others."""
 
     name: str
-    """As the API has it, in `ipFamilies` and `addressType`."""
+    """The API name, as in `ipFamilies` and `addressType`."""
     version: int
     word: str
-    """What nftables calls the tables and the packet's header."""
+    """The nftables keyword for the family's tables and packet headers."""
     bits: int
     """Prefix length of a single address."""
 
     def address(self, text: str) -> str:
-        """The address as it is usually written; empty when it is none of this family."""
+        """Return the address in canonical form, or an empty string if it is not valid in this family."""
         try:
             found = ipaddress.ip_address(text)
         except ValueError:
@@ -28,7 +28,7 @@ class Family:
         return str(found) if found.version == self.version else ""
 
     def first_of(self, addresses: Iterable[str]) -> str:
-        """Empty when there is none of this family."""
+        """Return the first address of this family, or an empty string."""
         return next((own for text in addresses if (own := self.address(text))), "")
 
 
@@ -38,18 +38,18 @@ FAMILIES = (IPV4, IPV6)
 
 
 def family_of(text: str) -> Family:
-    """Of an address or network."""
+    """Return the family of an address or CIDR."""
     return IPV6 if ":" in text else IPV4
 
 
 def networks_by_family(text: str) -> dict[Family, str]:
     """
-    `10.244.0.0/16,fd00:10:244::/56` -> the network of each family, the first one first.
+    Parse `10.244.0.0/16,fd00:10:244::/56` into one CIDR per family, in the given order.
 
-    Raises ValueError for what is no network, and for two of one family.
+    Raises ValueError for an invalid CIDR or for two of the same family.
     """
     networks = [ipaddress.ip_network(part.strip()) for part in text.split(",")]
     found = {family_of(str(network)): str(network) for network in networks}
     if len(found) < len(networks):
-        raise ValueError(f"{text} has two networks of one family; give one, or one of IPv4 and one of IPv6")
+        raise ValueError(f"{text} has two CIDRs of the same IP family; specify one, or one IPv4 and one IPv6")
     return found

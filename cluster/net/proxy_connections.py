@@ -1,7 +1,7 @@
 """
-Connections through a proxy: HTTP, HTTPS and SOCKS5, as the `proxy-url` of a kubeconfig and the environment name them.
+Connect through HTTP, HTTPS and SOCKS5 proxies, as set by a kubeconfig's `proxy-url` or the environment.
 
-Which proxy, if any, is decided elsewhere (proxy_environment.py). The host's name is looked up by the proxy.
+proxy_environment.py selects the proxy. Host names are resolved by the proxy.
 """
 
 import asyncio
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 
 
 def shown(proxy: str) -> str:
-    """Without the login that it may hold."""
+    """Return the proxy URL without its credentials."""
     return str(URL(proxy).with_user(None))
 
 
 def http_proxy(proxy: str) -> str | None:
-    """For aiohttp's `proxy`. None: there is none, or the connector goes through it."""
+    """Return the value for aiohttp's `proxy` argument: None without a proxy or if the connector handles it."""
     return proxy if proxy and not _is_socks(proxy) else None
 
 
@@ -36,31 +36,31 @@ def _is_socks(proxy: str) -> bool:
 
 
 def connector_through(proxy: str, **options: Any) -> aiohttp.TCPConnector:
-    """An aiohttp connector; requests name the proxy, too, by `http_proxy`. An empty one means none."""
-    # Older Pythons leave the sockets of TLS connections open that were given up: those of watches, above all.
+    """Return an aiohttp connector for the proxy, if any. Requests must also pass `http_proxy(proxy)`."""
+    # Older Python versions leak the sockets of abandoned TLS connections, mainly those of watches.
     options.setdefault("enable_cleanup_closed", NEEDS_CLEANUP_CLOSED)
     return _SocksConnector(proxy, **options) if _is_socks(proxy) else _Connector(**options)
 
 
 async def connect_through(proxy: str, host: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """A plain connection to a host, for whatever protocol. Raises OSError."""
-    from python_socks import ProxyError  # few need it
+    """Open a raw TCP connection to a host through the proxy. Raises OSError."""
+    from python_socks import ProxyError  # imported lazily: rarely needed
     from python_socks.async_.asyncio.v2 import Proxy
 
     url = URL(proxy)
-    # Python's URLs know no port of SOCKS.
+    # The URL library has no default port for SOCKS.
     complete = str(url if url.explicit_port else url.with_port(1080 if _is_socks(proxy) else url.port))
     tls = verifying_context() if url.scheme == "https" else None
     plain = complete.replace("https://", "http://", 1) if tls else complete.replace("socks5h://", "socks5://", 1)
     try:
         stream = await Proxy.from_url(plain, rdns=True, proxy_ssl=tls).connect(host, port)
     except ProxyError as error:
-        raise ConnectionError(f"the proxy {shown(proxy)} refuses: {error}") from error
+        raise ConnectionError(f"the proxy {shown(proxy)} refused the connection: {error}") from error
     return stream.reader, stream.writer
 
 
 class _Connector(aiohttp.TCPConnector):
-    """Also ends what older Pythons cannot end twice: there a TLS transport that was closed twice raises on abort."""
+    """Skips closed transports, because older Python versions raise when aborting a TLS transport closed twice."""
 
     def _cleanup_closed(self) -> None:
         self._forget_ended()
@@ -87,7 +87,7 @@ class _SocksConnector(_Connector):
         self,
         req: "ClientRequest",
         traces: list["Trace"],
-        timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - aiohttp calls it so
+        timeout: aiohttp.ClientTimeout,  # noqa: ASYNC109 - aiohttp's signature
     ) -> "ResponseHandler":
         try:
             async with asyncio.timeout(timeout.sock_connect):

@@ -1,8 +1,8 @@
 """
-Which proxy the environment wants for a URL: HTTPS_PROXY, HTTP_PROXY and NO_PROXY as Go's programs read them. Pure.
+Select the proxy for a URL from HTTPS_PROXY, HTTP_PROXY and NO_PROXY, following Go's rules. No I/O.
 
-Whoever uses kubectl has set them for it; Python's own reading differs (no networks, no ports, loopback is not spared).
-Source: golang.org/x/net/http/httpproxy.
+Users set these variables for kubectl. Python's rules differ: no CIDRs, no ports and no loopback exemption. Source:
+golang.org/x/net/http/httpproxy.
 """
 
 import ipaddress
@@ -13,10 +13,10 @@ _PORTS = {"http": 80, "https": 443}
 
 
 def proxy_for(url: str, environment: Mapping[str, str]) -> str:
-    """The proxy's URL; empty when the server is to be asked directly."""
-    asked = urlsplit(url)
-    chosen = _first(environment, f"{asked.scheme}_proxy")
-    if not chosen or _is_spared(asked.hostname or "", asked.port or _PORTS.get(asked.scheme, 0), environment):
+    """Return the proxy's URL, or an empty string for a direct connection."""
+    parts = urlsplit(url)
+    chosen = _first(environment, f"{parts.scheme}_proxy")
+    if not chosen or _bypasses_proxy(parts.hostname or "", parts.port or _PORTS.get(parts.scheme, 0), environment):
         return ""
     return chosen if "://" in chosen else f"http://{chosen}"
 
@@ -25,18 +25,20 @@ def _first(environment: Mapping[str, str], name: str) -> str:
     return environment.get(name.upper()) or environment.get(name) or ""
 
 
-def _is_spared(host: str, port: int, environment: Mapping[str, str]) -> bool:
+def _bypasses_proxy(host: str, port: int, environment: Mapping[str, str]) -> bool:
     address = _address(host)
     if host == "localhost" or (address is not None and address.is_loopback):
         return True
     entries = [entry.strip().lower() for entry in _first(environment, "no_proxy").split(",")]
     if "*" in entries:
         return True
-    return any(_spares(entry, _ascii(host.lower()), address, port) for entry in entries if entry)
+    return any(_matches_entry(entry, _ascii(host.lower()), address, port) for entry in entries if entry)
 
 
-def _spares(entry: str, host: str, address: "ipaddress.IPv4Address | ipaddress.IPv6Address | None", port: int) -> bool:
-    """`10.0.0.0/8`, `10.1.2.3:6443`, `example.com` (and what is below), `.example.com` (only that)."""
+def _matches_entry(
+    entry: str, host: str, address: "ipaddress.IPv4Address | ipaddress.IPv6Address | None", port: int
+) -> bool:
+    """Match a NO_PROXY entry: a CIDR, `IP:PORT`, `example.com` (with subdomains) or `.example.com` (only them)."""
     if "/" in entry:
         try:
             return address is not None and address in ipaddress.ip_network(entry, strict=False)
@@ -44,7 +46,7 @@ def _spares(entry: str, host: str, address: "ipaddress.IPv4Address | ipaddress.I
             return False
     name, colon, number = entry.rpartition(":")
     if _address(entry) is not None or not colon:
-        name, number = entry, ""  # an IPv6 address has colons of its own
+        name, number = entry, ""  # the colons belong to an IPv6 address
     if number and number != str(port):
         return False
     name = name.removeprefix("[").removesuffix("]")
@@ -65,7 +67,7 @@ def _address(text: str) -> "ipaddress.IPv4Address | ipaddress.IPv6Address | None
 
 
 def _ascii(name: str) -> str:
-    """As it is looked up."""
+    """Return the name in its IDNA form."""
     try:
         return name if name.isascii() else name.encode("idna").decode()
     except UnicodeError:

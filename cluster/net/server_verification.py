@@ -1,8 +1,8 @@
 """
-How our clients verify a server's certificate: as Go's do, so that whatever kubectl and kube-apiserver trust is trusted.
+Verify server certificates as Go does, so that Hanse trusts what kubectl and kube-apiserver trust.
 
-Whatever the Python (3.13 became stricter), two things hold: what RFC 5280 only recommends for a CA may be missing (EKS'
-CAs lack key identifiers), and a certificate that is trusted needs no other one above it.
+On every Python version (3.13 became stricter), a CA may lack what RFC 5280 only recommends, as EKS CAs lack key
+identifiers, and a trusted certificate need not be a root.
 """
 
 import ssl
@@ -19,10 +19,10 @@ def verifying_context(
     A context for connections to servers; without CAs it trusts the system's.
 
     Args:
-        cadata: PEM; whatever stands between the certificates is passed over.
+        cadata: PEM; any text between the certificates is ignored.
         purpose: CLIENT_AUTH for a server that verifies its clients.
 
-    Raises OSError (ssl.SSLError too) for a file that is missing, and for what holds no certificate.
+    Raises OSError (ssl.SSLError too) if a file is missing or contains no certificate.
     """
     given = cadata.encode(errors="replace") if isinstance(cadata, str) else cadata or b""
     context = ssl.create_default_context(purpose, cafile=cafile or None, cadata=given.decode("ascii", "ignore") or None)

@@ -1,4 +1,4 @@
-"""Whom the load balancer of a Service lets in. Pure."""
+"""The client CIDRs that a Service's load balancer allows."""
 
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping
@@ -8,14 +8,14 @@ from typing import Any
 from cluster.net.families import IPV4, Family, Network
 
 ANNOTATION = "service.beta.kubernetes.io/load-balancer-source-ranges"
-"""Where it was said before `loadBalancerSourceRanges`, which goes first."""
+"""The older annotation, which `loadBalancerSourceRanges` overrides."""
 
 
 def source_ranges(service: Mapping[str, Any], family: Family) -> tuple[str, ...] | None:
     """
-    Networks of one family, none within another; None: everybody.
+    Return the allowed non-overlapping CIDRs of one IP family, or None to allow all clients.
 
-    Who names networks of the other family alone lets nobody of this one in.
+    If only CIDRs of the other family are listed, no client of this family is allowed.
     """
     given = (service.get("spec") or {}).get("loadBalancerSourceRanges")
     if not given:
@@ -35,5 +35,5 @@ def source_ranges(service: Mapping[str, Any], family: Family) -> tuple[str, ...]
 
 def _networks(texts: Iterable[str]) -> Iterator[Network]:
     for text in texts:
-        with contextlib.suppress(ValueError):  # stored before anybody looked at it
+        with contextlib.suppress(ValueError):  # stored before validation existed
             yield ip_network(text.strip(), strict=False)

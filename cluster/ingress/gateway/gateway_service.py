@@ -134,7 +134,7 @@ def stale_services(services: Iterable[Object], gateways: Collection[Key]) -> lis
     found = []
     for service in services:
         owned = bindings([service])
-        if owned and next(iter(found_bindings)) not in gateways:
+        if owned and next(iter(owned)) not in gateways:
             found.append(service)
     return found
 

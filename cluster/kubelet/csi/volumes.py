@@ -36,7 +36,7 @@ from cluster.kubelet.pods.accessors import uid_of
 from cluster.kubelet.pods.api_objects import ApiObjects, Reference
 from cluster.kubelet.volumes.claims import BoundVolume
 from cluster.kubelet.volumes.mounts import is_mount_point
-from cluster.kubelet.volumes.slow_ownership import give_watched
+from cluster.kubelet.volumes.slow_ownership import apply_fs_group_with_events
 from cluster.kubelet.volumes.volume import MountFault, NodeFull, Volume, VolumeFault, Warn
 from cluster.machinery.objects import Object
 
@@ -292,7 +292,9 @@ class CsiVolumes:
             return
         where = f"{record.uid}/volumes/kubernetes.io~csi/{record.name}/mount"
         change = context.get("fsGroupChangePolicy") or ""
-        await give_watched(self._records.target(record), int(group), change, partial(self._warn, pod), where)
+        await apply_fs_group_with_events(
+            self._records.target(record), int(group), change, partial(self._warn, pod), where
+        )
         await asyncio.to_thread(self._records.write, dataclasses.replace(record, group=str(group)))
 
     # --- request fields ---

@@ -43,9 +43,9 @@ from cluster.process.serving_tls import RenewedContext
 log = logging.getLogger(__name__)
 
 SHUTDOWN_SECONDS = 0.2
-"""For each step of closing connections: followed logs and terminals end with the kubelet, containers do not."""
+"""Timeout per shutdown step. Log streams and terminals end with the kubelet; containers keep running."""
 
-Answer = Awaitable[web.StreamResponse]
+PendingResponse = Awaitable[web.StreamResponse]
 
 
 class KubeletServer:
@@ -55,7 +55,7 @@ class KubeletServer:
         self._volumes = VolumeStatistics(kubelet.node.volumes.of_pod)
         self._pages = MetricPages(kubelet, self._rates, self._volumes)
         self._started = datetime.now(UTC)
-        self._routes: dict[str, Callable[[web.BaseRequest, list[str]], Answer]] = {
+        self._routes: dict[str, Callable[[web.BaseRequest, list[str]], PendingResponse]] = {
             "healthz": self._healthz,
             "pods": self._pods,
             "runningpods": self._running_pods,
@@ -85,7 +85,7 @@ class KubeletServer:
             log.warning("%s %s: %s", request.method, request.path, error)
             return web.Response(status=500, text=f"{error}\n")
 
-    # --- which container -----------------------------------------------------------------------------------
+    # --- container lookup ---
 
     def _worker(self, namespace: str, name: str) -> PodWorker:
         for worker in self._kubelet.workers.values():
@@ -95,7 +95,7 @@ class KubeletServer:
         raise web.HTTPNotFound(text=f'pod "{name}_{namespace}" does not exist\n')
 
     def _container(self, parts: list[str], *, running: bool = False) -> tuple[PodWorker, Container]:
-        """[namespace, pod, (uid,) container]. Raises HTTPNotFound."""
+        """Resolve the path segments [namespace, pod, (uid,) container]. Raises HTTPNotFound."""
         if len(parts) not in (3, 4):
             raise web.HTTPNotFound(text="404 page not found\n")
         worker = self._worker(parts[0], parts[1])
@@ -138,9 +138,9 @@ class KubeletServer:
                 await response.write(block)
             await response.write_eof()
         except ConnectionError:
-            log.debug("the reader of %s went away", run.log_path)
-        except OSError as error:  # too late for a status: a broken connection says that it is not all
-            log.warning("log %s breaks off: %s", run.log_path, error)
+            log.debug("the reader of %s disconnected", run.log_path)
+        except OSError as error:  # too late for a status code: abort to signal truncation
+            log.warning("cannot continue reading log %s: %s", run.log_path, error)
             if request.transport is not None:
                 request.transport.abort()
         return response
@@ -200,14 +200,14 @@ class KubeletServer:
     async def _run(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         _, run = self._container(parts, running=True)
         command = request.query.getall("cmd", [])
-        words = command[0].split() if len(command) == 1 else command
-        if request.method != "POST" or not words:
-            raise web.HTTPBadRequest(text="POST with cmd=… runs a command\n")
-        result = await self._kubelet.runtime.exec_sync(run.id, words, 60)
+        arguments = command[0].split() if len(command) == 1 else command
+        if request.method != "POST" or not arguments:
+            raise web.HTTPBadRequest(text="expected a POST request with a cmd parameter\n")
+        result = await self._kubelet.runtime.exec_sync(run.id, arguments, 60)
         status = 200 if result.exit_code == 0 else 500
         return web.Response(status=status, body=result.stdout + result.stderr, content_type="text/plain")
 
-    # --- what is going on ----------------------------------------------------------------------------------
+    # --- status and metrics ---
 
     async def _healthz(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
         return web.Response(text="ok")
@@ -216,7 +216,7 @@ class KubeletServer:
         return _pod_list([{**w.pod, "status": w.last_status} for w in self._kubelet.workers.values()])
 
     async def _running_pods(self, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
-        """As the runtime knows them."""
+        """List the pods that have running containers in the runtime."""
         return _pod_list(
             [
                 {
@@ -277,7 +277,7 @@ def _flag(request: web.BaseRequest, *names: str) -> bool:
 
 
 def _stream_options(request: web.BaseRequest) -> StreamOptions:
-    """The kubelet's own names, and the API's, which some clients use directly."""
+    """Parse the stream options. Accept the kubelet's parameter names and the API's, which some clients use."""
     options = StreamOptions(
         stdin=_flag(request, "input", "stdin"),
         stdout=_flag(request, "output", "stdout"),
@@ -306,7 +306,7 @@ def _log_options(request: web.BaseRequest) -> LogOptions:
 
 
 def tls_context(kubelet: Kubelet) -> ssl.SSLContext:
-    """Of the files as they are when somebody connects: renewed ones need no restart."""
+    """Return a TLS context that reloads the certificate files, so that renewal needs no restart."""
     settings = kubelet.settings
     cert, key = serving_pair(settings, kubelet.node.host_ips)
     authority = settings.client_ca_file
@@ -327,7 +327,7 @@ def tls_context(kubelet: Kubelet) -> ssl.SSLContext:
 
 @contextlib.asynccontextmanager
 async def serving(kubelet: Kubelet) -> AsyncIterator[KubeletServer]:
-    """Serve both ports for the length of the block."""
+    """Serve both ports while the context is active."""
     settings = kubelet.settings
     auth = ServerAccess(
         kubelet.client, settings.node_name, anonymous=settings.anonymous_auth, mode=settings.authorization_mode
@@ -344,7 +344,9 @@ async def serving(kubelet: Kubelet) -> AsyncIterator[KubeletServer]:
         yield server
 
 
-async def _runner(stack: contextlib.AsyncExitStack, handler: Callable[[web.BaseRequest], Answer]) -> web.ServerRunner:
+async def _runner(
+    stack: contextlib.AsyncExitStack, handler: Callable[[web.BaseRequest], PendingResponse]
+) -> web.ServerRunner:
     runner = web.ServerRunner(web.Server(handler, access_log=None), shutdown_timeout=SHUTDOWN_SECONDS)
     await runner.setup()
     stack.push_async_callback(runner.cleanup)

@@ -1,5 +1,5 @@
 """
-Who may ask this kubelet for what: the rules of nodes/<subresource> over cluster.client.delegated_auth.
+Authenticate kubelet API requests and authorize them as nodes/<subresource> through the apiserver.
 
 Source: upstream pkg/kubelet/server/auth.go.
 """
@@ -13,11 +13,11 @@ ANONYMOUS = Caller("system:anonymous", ("system:unauthenticated",))
 
 _VERBS = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 _FINE_GRAINED = ("pods", "healthz", "configz")
-"""Whoever may use nodes/proxy may read these too, as it was before they had names of their own."""
+"""Fine-grained subresources. For compatibility, nodes/proxy also grants access to them."""
 
 
 def subresource_of(path: str) -> str:
-    """Which nodes/… a path stands for; what is not named apart is `proxy`."""
+    """Return the nodes subresource for a request path, `proxy` by default."""
     for prefix, name in (("/stats", "stats"), ("/metrics", "metrics"), ("/logs", "log"), ("/pods", "pods"),
                          ("/runningpods", "pods"), ("/healthz", "healthz"), ("/configz", "configz")):  # fmt: skip
         if path == prefix or path.startswith(f"{prefix}/"):
@@ -29,26 +29,28 @@ class ServerAccess:
     def __init__(self, client: ApiClient | None, node_name: str, *, anonymous: bool, mode: str) -> None:
         """
         Args:
-            client: None when there is no apiserver: then nobody is known, and only anonymous callers can be served.
-            anonymous: a caller without credentials is system:anonymous instead of refused.
-            mode: Webhook asks the apiserver, AlwaysAllow nobody.
+            client: None without an apiserver, in which case only anonymous callers can be served.
+            anonymous: treat a caller without credentials as system:anonymous instead of rejecting it.
+            mode: Webhook to authorize through the apiserver, or AlwaysAllow.
         """
         self._auth = DelegatedAuth(client) if client is not None else None
         self._node, self._anonymous, self._mode = node_name, anonymous, mode
 
     async def check(self, request: web.BaseRequest) -> None:
-        """Raises HTTPUnauthorized, HTTPForbidden."""
+        """Authenticate and authorize a request. Raises HTTPUnauthorized or HTTPForbidden."""
         caller = await self._caller(request)
         if caller is None:
             raise web.HTTPUnauthorized(text="Unauthorized")
         if self._mode == "AlwaysAllow":
             return
         verb, name = _VERBS.get(request.method, "get"), subresource_of(request.path)
-        asked = [name, "proxy"] if name in _FINE_GRAINED else [name]
-        for subresource in asked:
-            if await self._may(caller, verb, subresource):
+        subresources = [name, "proxy"] if name in _FINE_GRAINED else [name]
+        for subresource in subresources:
+            if await self._is_allowed(caller, verb, subresource):
                 return
-        text = f"Forbidden (user={caller.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(asked)}])\n"
+        text = (
+            f"Forbidden (user={caller.name}, verb={verb}, resource=nodes, subresource(s)=[{' '.join(subresources)}])\n"
+        )
         raise web.HTTPForbidden(text=text)
 
     async def _caller(self, request: web.BaseRequest) -> Caller | None:
@@ -56,6 +58,6 @@ class ServerAccess:
         has_token = "Authorization" in request.headers
         return ANONYMOUS if caller is None and self._anonymous and not has_token else caller
 
-    async def _may(self, caller: Caller, verb: str, subresource: str) -> bool:
+    async def _is_allowed(self, caller: Caller, verb: str, subresource: str) -> bool:
         access = Access(verb, resource="nodes", subresource=subresource, name=self._node)
         return self._auth is not None and await self._auth.authorize(caller, access)

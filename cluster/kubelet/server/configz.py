@@ -1,4 +1,4 @@
-"""/configz: the settings that are in force, in the words of a KubeletConfiguration. Pure."""
+"""/configz: the effective settings, rendered as a KubeletConfiguration."""
 
 from cluster.kubelet.configuration import CHOICES, FILE_FIELDS, KubeletSettings
 from cluster.kubelet.node.eviction_signals import Signal
@@ -6,13 +6,13 @@ from cluster.machinery.objects import Object
 
 
 def configz(settings: KubeletSettings) -> Object:
-    names = {**FILE_FIELDS, **{theirs: ours for theirs, (ours, _) in CHOICES.items()}}
+    names = {**FILE_FIELDS, **{file_field: setting for file_field, (setting, _) in CHOICES.items()}}
     own = {Signal.MEMORY.value: settings.eviction_memory, Signal.NODEFS.value: settings.eviction_disk}
     return {
         "kubeletconfig": {
             "apiVersion": "kubelet.config.k8s.io/v1beta1",
             "kind": "KubeletConfiguration",
-            **{theirs: getattr(settings, ours) for theirs, ours in names.items()},
+            **{file_field: getattr(settings, setting) for file_field, setting in names.items()},
             "readOnlyPort": 0,
             "authentication": {
                 "anonymous": {"enabled": settings.anonymous_auth},

@@ -1,11 +1,11 @@
 """
-/hanse/volumes: where the controller for the class `local` has directories made and deleted on this node.
+/hanse/volumes: the API that the `local` StorageClass controller uses to create and delete this node's volumes.
 
     GET    /hanse/volumes                    {"capacity": BYTES, "available": BYTES, "volumes": {NAME: BYTES}}
-    PUT    /hanse/volumes/pvc-UID?bytes=N    {"path": …, "limited": whether N is the most that it can have};
-                                             507 when there is no room; backing=image for a disk in a file
-                                             from=NAME copies another one first: {"path": null} until that is done,
-                                             409 while a pod uses it, unless live=yes
+    PUT    /hanse/volumes/pvc-UID?bytes=N    {"path": …, "limited": whether N is enforced};
+                                             507 if space is insufficient; backing=image for a disk image
+                                             from=NAME copies another volume: {"path": null} until that finishes,
+                                             409 while a pod uses the source, unless live=yes
     DELETE /hanse/volumes/pvc-UID
 """
 
@@ -16,18 +16,18 @@ import orjson
 from aiohttp import web
 
 from cluster.kubelet.volumes import project_quotas
-from cluster.kubelet.volumes.local_directories import NAME, InUse, LocalDirectories, NoRoom
+from cluster.kubelet.volumes.local_directories import NAME, InUse, LocalDirectories, NoSpace
 
-MOST_BYTES = 2**63 - 1
+MAX_BYTES = 2**63 - 1
 
 
 async def answer(directories: LocalDirectories, request: web.BaseRequest, parts: list[str]) -> web.StreamResponse:
-    """`parts`: what follows /hanse in the path. Raises HTTPException, VolumeFault, OSError."""
+    """Handle a request. `parts` is the path after /hanse. Raises HTTPException, VolumeFault or OSError."""
     if parts == ["volumes"]:
         if request.method != "GET":
             raise web.HTTPMethodNotAllowed(request.method, ["GET"])
-        room = await directories.room()
-        return _json(room._asdict())
+        capacity = await directories.disk_capacity()
+        return _json(capacity._asdict())
     if len(parts) != 2 or parts[0] != "volumes" or not NAME.fullmatch(parts[1]):
         raise web.HTTPNotFound(text="404 page not found\n")
     match request.method:
@@ -39,9 +39,9 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
                 if source := request.query.get("from", ""):
                     return await _copy(directories, request, parts[1], source, as_image=backing == "image")
                 path = await directories.make(parts[1], _bytes(request), as_image=backing == "image")
-            except NoRoom as refusal:
+            except NoSpace as refusal:
                 raise web.HTTPInsufficientStorage(text=f"{refusal}\n") from refusal
-            return _json(await _made(path, as_image=backing == "image"))
+            return _json(await _describe(path, as_image=backing == "image"))
         case "DELETE":
             await directories.delete(parts[1])
             return _json({})
@@ -52,7 +52,7 @@ async def answer(directories: LocalDirectories, request: web.BaseRequest, parts:
 async def _copy(
     directories: LocalDirectories, request: web.BaseRequest, name: str, source: str, *, as_image: bool
 ) -> web.Response:
-    """The source is told again: an older kubelet would pass over the parameter, and make an empty volume."""
+    """Copy a volume. The response echoes `from`, because an older kubelet would ignore it and create an empty one."""
     if not NAME.fullmatch(source):
         raise web.HTTPBadRequest(text='query parameter "from" must be the name of a volume or snapshot\n')
     live = request.query.get("live") == "yes"
@@ -62,11 +62,11 @@ async def _copy(
         raise web.HTTPConflict(text=f"{refusal}\n") from refusal
     except FileNotFoundError as refusal:
         raise web.HTTPNotFound(text=f"{refusal}\n") from refusal
-    made = {"path": None} if path is None else await _made(path, as_image=as_image)
+    made = {"path": None} if path is None else await _describe(path, as_image=as_image)
     return _json({**made, "from": source})
 
 
-async def _made(path: Path, *, as_image: bool) -> dict[str, object]:
+async def _describe(path: Path, *, as_image: bool) -> dict[str, object]:
     is_limited = as_image or await asyncio.to_thread(project_quotas.limit_of, path) > 0
     return {"path": str(path), "limited": is_limited}
 
@@ -74,7 +74,7 @@ async def _made(path: Path, *, as_image: bool) -> dict[str, object]:
 def _bytes(request: web.BaseRequest) -> int:
     text = request.query.get("bytes", "")
     size = int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
-    if not 0 < size <= MOST_BYTES:
+    if not 0 < size <= MAX_BYTES:
         raise web.HTTPBadRequest(text='query parameter "bytes" must be a positive number of bytes\n')
     return size
 

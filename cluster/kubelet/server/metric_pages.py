@@ -1,6 +1,4 @@
-"""
-/metrics and the pages below it: the kubelet's own work, volumes, what containers use, and other services of the host.
-"""
+"""/metrics and its subpaths: metrics of the kubelet, volumes, container usage and the host's other services."""
 
 import asyncio
 import logging
@@ -29,7 +27,7 @@ class MetricPages:
         series.CONFIG_ERROR.set(0)
 
     async def page(self, parts: Sequence[str]) -> str | None:
-        """None for a path that is none of these. Raises RuntimeFault, OSError."""
+        """Render a metrics page, or return None for an unknown path. Raises RuntimeFault or OSError."""
         match parts:
             case []:
                 return await self._own()
@@ -71,7 +69,7 @@ class MetricPages:
         try:
             usage = {u.container_id: u for u in await self._kubelet.runtime.usage()}
         except RuntimeFault as error:
-            log.warning("the runtime does not say what containers use: %s", error)
+            log.warning("cannot get container stats from the runtime: %s", error)
             usage = None
         return resource_metrics(read_node_usage(self._rates), self.running(), usage)
 

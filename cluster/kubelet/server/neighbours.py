@@ -1,6 +1,7 @@
 """
-Metrics of services that listen on their host's loopback alone: the kubelet hands them on to who may read its own, so
-that they need no TLS and no login themselves.
+Proxy the metrics of node services that listen only on loopback.
+
+They reuse the kubelet's TLS and authorization and so need none of their own.
 """
 
 from collections.abc import Mapping
@@ -16,21 +17,21 @@ PAGES: Mapping[str, str] = {
     "etcd": f"{settings.ETCD_METRICS_PORT}/metrics",
     "node-exporter": f"{settings.NODE_EXPORTER_PORT}/metrics",
     "log-shipper": f"{settings.LOG_SHIPPER_METRICS_PORT}/metrics",
-    # HAProxy's own, without a hundred series for every Pod.
+    # HAProxy's metrics, without the 100 or so series per Pod.
     "ingress": f"{settings.INGRESS_METRICS_PORT}/metrics?scope=global&scope=frontend&scope=backend",
 }
 """Name below /metrics/ -> port and path of its page."""
-_PATIENCE = aiohttp.ClientTimeout(total=15)
+_TIMEOUT = aiohttp.ClientTimeout(total=15)
 
 
 async def metrics_of(page: str) -> str:
-    """One of PAGES. Raises OSError for one that does not answer as it should."""
+    """Fetch one of PAGES. Raises OSError if the service fails or is unreachable."""
     url = f"http://127.0.0.1:{page}"
     try:
-        async with aiohttp.ClientSession(timeout=_PATIENCE) as session, session.get(url) as answer:
+        async with aiohttp.ClientSession(timeout=_TIMEOUT) as session, session.get(url) as answer:
             text = await answer.text()
             if answer.status != 200:
-                raise OSError(f"{url} answers {answer.status}: {text.strip()[:200]}")
+                raise OSError(f"{url} returned {answer.status}: {text.strip()[:200]}")
             return text
     except (aiohttp.ClientError, TimeoutError) as error:
-        raise OSError(f"{url} does not answer: {why(error)}") from error
+        raise OSError(f"{url} does not respond: {why(error)}") from error

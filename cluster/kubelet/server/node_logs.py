@@ -1,7 +1,7 @@
 """
-/logs/: the files of the node's /var/log, and with `?query=UNIT` what a service of its has said.
+/logs/: serve the node's /var/log, and a service's journal with `?query=UNIT`.
 
-Nothing outside of the folder is read, wherever a link in it leads. Source of the parameters: upstream
+Symlinks that lead out of the directory are not followed. Source of the parameters: upstream
 pkg/kubelet/kubelet_server_journal.go.
 """
 
@@ -18,7 +18,7 @@ from aiohttp import web
 from cluster.kubelet.containers.logs import parse_time
 
 FOLDER = Path("/var/log")
-MOST_UNITS, MOST_LINES = 4, 100_000
+MAX_UNITS, MAX_LINES = 4, 100_000
 JOURNAL_SECONDS = 30.0
 _UNIT = re.compile(r"[\w.:@-]{1,256}", re.ASCII)
 _OPTIONS = ("sinceTime", "untilTime", "tailLines", "boot", "pattern")
@@ -28,29 +28,29 @@ _PIECE = 1 << 16  # bytes
 async def answer(
     request: web.BaseRequest, parts: Sequence[str], *, may_query: bool, folder: Path = FOLDER
 ) -> web.StreamResponse:
-    """`parts`: what follows /logs in the path. Raises HTTPException, OSError."""
+    """Handle a request. `parts` is the path after /logs. Raises HTTPException or OSError."""
     if request.method not in ("GET", "HEAD"):
         raise web.HTTPMethodNotAllowed(request.method, ["GET", "HEAD"])
     if "query" not in request.query:
         return await asyncio.to_thread(_file, folder, "/".join(parts))
     if not may_query:
-        raise web.HTTPBadRequest(text="queries are off: set enableSystemLogQuery in the kubelet's configuration\n")
-    asked = request.query.getall("query")
-    if any("/" in one for one in asked):
-        if len(asked) > 1 or any(option in request.query for option in _OPTIONS):
-            raise web.HTTPNotAcceptable(text="query: a file is asked for alone, and without options\n")
-        return await asyncio.to_thread(_file, folder, asked[0].lstrip("/"))
+        raise web.HTTPBadRequest(text="queries are disabled: set enableSystemLogQuery in the kubelet's configuration\n")
+    queries = request.query.getall("query")
+    if any("/" in one for one in queries):
+        if len(queries) > 1 or any(option in request.query for option in _OPTIONS):
+            raise web.HTTPNotAcceptable(text="query: a file must be requested alone and without options\n")
+        return await asyncio.to_thread(_file, folder, queries[0].lstrip("/"))
     try:
-        arguments = journal_arguments(asked, request.query)
+        arguments = journal_arguments(queries, request.query)
     except ValueError as error:
         raise web.HTTPBadRequest(text=f"{error}\n") from error
     return await _journal(request, arguments)
 
 
 def journal_arguments(units: Sequence[str], options: Mapping[str, str]) -> list[str]:
-    """For journalctl. Raises ValueError."""
-    if len(units) > MOST_UNITS:
-        raise ValueError(f"query: at most {MOST_UNITS} services at once")
+    """Validate the query and build the journalctl arguments. Raises ValueError."""
+    if len(units) > MAX_UNITS:
+        raise ValueError(f"query: at most {MAX_UNITS} services per request")
     for unit in units:
         if not _UNIT.fullmatch(unit):
             raise ValueError(f"query: {unit!r} is not the name of a service")
@@ -60,26 +60,26 @@ def journal_arguments(units: Sequence[str], options: Mapping[str, str]) -> list[
             try:
                 arguments.append(f"{flag}=@{int(parse_time(text).timestamp())}")
             except ValueError as error:
-                raise ValueError(f"{option}: {text!r} is no time such as 2026-01-02T03:04:05Z") from error
+                raise ValueError(f"{option}: {text!r} is not a time such as 2026-01-02T03:04:05Z") from error
     if text := options.get("tailLines"):
-        arguments.append(f"--lines={_number('tailLines', text, 0, MOST_LINES)}")
+        arguments.append(f"--lines={_number('tailLines', text, 0, MAX_LINES)}")
     if text := options.get("boot"):
-        arguments.append(f"--boot={_number('boot', text, -MOST_LINES, 0)}")
+        arguments.append(f"--boot={_number('boot', text, -MAX_LINES, 0)}")
     if text := options.get("pattern"):
         if "\0" in text:
-            raise ValueError("pattern: a null character is in it")
+            raise ValueError("pattern: must not contain a null character")
         arguments.append(f"--grep={text}")
     return arguments
 
 
-def _number(option: str, text: str, least: int, most: int) -> int:
-    if not re.fullmatch(r"-?[0-9]{1,9}", text) or not least <= int(text) <= most:
-        raise ValueError(f"{option}: {text!r} is no number from {least} to {most}")
+def _number(option: str, text: str, least: int, maximum: int) -> int:
+    if not re.fullmatch(r"-?[0-9]{1,9}", text) or not least <= int(text) <= maximum:
+        raise ValueError(f"{option}: {text!r} is not a number from {least} to {maximum}")
     return int(text)
 
 
 async def _journal(request: web.BaseRequest, arguments: Sequence[str]) -> web.StreamResponse:
-    """What journalctl has against a question is the answer, as upstream's."""
+    """Stream journalctl's output. As upstream, its error messages are part of the response."""
     process = await asyncio.create_subprocess_exec(
         "journalctl", *arguments, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
     )
@@ -89,7 +89,7 @@ async def _journal(request: web.BaseRequest, arguments: Sequence[str]) -> web.St
         async with asyncio.timeout(JOURNAL_SECONDS):
             while process.stdout and (piece := await process.stdout.read(_PIECE)):
                 await response.write(piece)
-    except (TimeoutError, ConnectionError):  # too late for a status: a broken connection says that it is not all
+    except (TimeoutError, ConnectionError):  # too late for a status code: abort to signal truncation
         if request.transport is not None:
             request.transport.abort()
     finally:
@@ -100,17 +100,17 @@ async def _journal(request: web.BaseRequest, arguments: Sequence[str]) -> web.St
 
 
 def _file(folder: Path, name: str) -> web.StreamResponse:
-    """Or a folder's names, as links. Blocking."""
+    """Serve a file, or a directory listing with links. Blocking."""
     try:
         path = (folder / name).resolve(strict=True)
-    except (OSError, RuntimeError, ValueError) as error:  # not there, a circle of links, a null character
+    except (OSError, RuntimeError, ValueError) as error:  # missing, a symlink loop or a null character
         raise web.HTTPNotFound(text="404 page not found\n") from error
     if not path.is_relative_to(folder.resolve()):
         raise web.HTTPForbidden(text=f"{name!r} is not in {folder}\n")
     if path.is_file():
         return web.FileResponse(path, headers={"Content-Type": "text/plain", "X-Content-Type-Options": "nosniff"})
     if not path.is_dir():
-        raise web.HTTPForbidden(text=f"{name!r} is neither a file nor a folder\n")
+        raise web.HTTPForbidden(text=f"{name!r} is neither a file nor a directory\n")
     names = sorted(f"{one.name}/" if one.is_dir() else one.name for one in path.iterdir())
     links = (f'<a href="{urllib.parse.quote(one, errors="surrogateescape")}">{html.escape(one)}</a>\n' for one in names)
     return web.Response(body=f"<pre>\n{''.join(links)}</pre>\n".encode(errors="replace"), content_type="text/html")

@@ -1,7 +1,7 @@
 """
-port-forward over a plain websocket: two channels a port, 2n for its data and 2n+1 for its errors.
+Port forwarding over a plain websocket. Port n uses channel 2n for data and 2n+1 for errors.
 
-Each begins with the port's number. Source: upstream's websocket server of port-forward.
+Each channel starts with the port number. Source: upstream's port-forward websocket server.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ PROTOCOLS = ("v4.channel.k8s.io", "v4.base64.channel.k8s.io")
 
 
 async def bridge_ports(request: web.BaseRequest, url: str, ports: Sequence[int]) -> web.StreamResponse:
-    """Raises StreamingFault, OSError before the upgrade."""
+    """Bridge a websocket to the runtime's streams. Raises StreamingFault or OSError before the upgrade."""
     runtime = await SpdyClient.connect(url, PORT_FORWARD)
     try:
         streams: dict[int, int] = {}
@@ -58,7 +58,7 @@ async def _to_runtime(socket: web.WebSocketResponse, runtime: SpdyClient, stream
 
 
 async def _to_client(socket: web.WebSocketResponse, runtime: SpdyClient, streams: dict[int, int]) -> None:
-    """Ends when every port's data has ended."""
+    """Forward the runtime's frames until every port's data stream has ended."""
     channels = {stream: channel for channel, stream in streams.items()}
     open_ports = {channel for channel in streams if channel % 2 == 0}
     async for frame in runtime.receive():

@@ -1,10 +1,11 @@
 """
-exec and attach: websockets towards the client, SPDY streams towards the runtime.
+exec and attach: bridge the client's websocket to the runtime's SPDY streams.
 
-Channels: 0 stdin, 1 stdout, 2 stderr, 3 the Status at the end, 4 window sizes; [255, n] half-closes channel n (v5).
-Clients of before v4 get no Status but, after a failure, its message. The base64 protocols write text: a digit for the
-channel, then the data.
-Anything that speaks SPDY itself (older kubectl, port-forward) is not understood here but passed on byte for byte.
+Channels: 0 stdin, 1 stdout, 2 stderr, 3 the final Status, 4 terminal size. In v5, [255, n] half-closes channel n.
+Clients older than v4 get only a failure's message instead of a Status. The base64 protocols send text: a channel digit
+followed by the data.
+
+Clients that use SPDY themselves (older kubectl, port-forward) are proxied byte for byte.
 """
 
 import asyncio
@@ -77,7 +78,7 @@ async def bridge_websocket(request: web.BaseRequest, url: str, options: StreamOp
 
 
 async def _to_runtime(socket: web.WebSocketResponse, runtime: SpdyClient, streams: dict[int, int]) -> None:
-    """Ends when the client goes away; a client that only half-closes is still there."""
+    """Forward client messages until the client disconnects. A half-close does not end the session."""
     async for message in socket:
         if message.type not in (aiohttp.WSMsgType.BINARY, aiohttp.WSMsgType.TEXT) or not message.data:
             continue
@@ -90,7 +91,7 @@ async def _to_runtime(socket: web.WebSocketResponse, runtime: SpdyClient, stream
 
 
 async def _to_client(socket: web.WebSocketResponse, runtime: SpdyClient, streams: dict[int, int]) -> None:
-    """Ends with the Status on channel 3, which the runtime sends after the last output."""
+    """Forward output, then the Status on channel 3, which the runtime sends last."""
     channels = {stream: channel for channel, stream in streams.items()}
     verdict = b""
     async for frame in runtime.receive():
@@ -110,7 +111,7 @@ async def _to_client(socket: web.WebSocketResponse, runtime: SpdyClient, streams
 
 
 def failure_text(status: bytes) -> bytes:
-    """What a Status object says went wrong; empty after a success."""
+    """Return the error message of a Status object, or nothing for a success."""
     told = orjson.loads(status)
     return b"" if told.get("status") == "Success" else str(told.get("message") or "").encode()
 
@@ -121,7 +122,7 @@ def _is_base64(socket: web.WebSocketResponse) -> bool:
 
 def received(socket: web.WebSocketResponse, content: str | bytes) -> tuple[int, bytes]:
     """Channel and payload of a message."""
-    # The Python client sends what is text in a text frame; upstream reads both kinds alike.
+    # The Python client sends strings in text frames. Upstream treats both frame types alike.
     data = content.encode() if isinstance(content, str) else content
     if _is_base64(socket):
         return data[0] - ord("0"), base64.b64decode(data[1:])
@@ -161,7 +162,7 @@ async def tunnel_websocket(request: web.BaseRequest, url: str) -> web.StreamResp
 
 
 class _RawParser:
-    """Put in the place of aiohttp's HTTP parser: from now on bytes are only bytes."""
+    """Replaces aiohttp's HTTP parser after the upgrade and passes raw bytes to a queue."""
 
     def __init__(self, queue: asyncio.Queue[bytes]) -> None:
         self._queue = queue
@@ -175,9 +176,9 @@ class _RawParser:
 
 
 async def pass_through_spdy(request: web.BaseRequest, url: str) -> web.StreamResponse:
-    """A client that speaks SPDY/3.1 is joined to the runtime's server byte for byte."""
+    """Proxy a SPDY/3.1 client to the runtime's streaming server byte for byte."""
     offered = ",".join(p.strip() for p in request.headers.getall("X-Stream-Protocol-Version", [])).replace(" ", "")
-    # containerd knows up to v4; a client that offers more takes what is chosen.
+    # containerd supports up to v4. A client that offers newer versions accepts the one chosen.
     reader, writer, chosen = await upgrade(url, offered)
     transport: Any = request.transport
     arrived: asyncio.Queue[bytes] = asyncio.Queue()

@@ -1,9 +1,10 @@
 """
-A small SPDY/3.1 client: what it takes to talk to a runtime's streaming server.
+A minimal SPDY/3.1 client for a runtime's streaming server.
 
-containerd's websockets end at v4.channel.k8s.io, which cannot half-close stdin; SPDY streams can.
-Only what a client needs: open streams, send and receive data, answer pings. Header blocks of answers are skipped.
-Source: the SPDY/3.1 draft; moby/spdystream's habits (no flow control).
+containerd's websockets support only v4.channel.k8s.io, which cannot half-close stdin; SPDY streams can. This client
+opens streams, sends and receives data, and responds to pings. It ignores response header blocks.
+
+Source: the SPDY/3.1 draft and the behaviour of moby/spdystream (no flow control).
 """
 
 import asyncio
@@ -18,8 +19,8 @@ FLAG_FIN = 1
 MAX_FRAME = 1 << 24
 CHUNK = 32 * 1024
 
-# The dictionary that primes every header compressor: names that are common, each with its length, then values.
-# It is a constant of the protocol; zlib knows it by its Adler-32 0xe3c6a7c2.
+# The preset zlib dictionary for header compression: common names, each with its length, then values. It is a protocol
+# constant with the Adler-32 checksum 0xe3c6a7c2.
 _NAME_TEXT = """
 options head post put delete trace accept accept-charset accept-encoding accept-language accept-ranges age allow
 authorization cache-control connection content-base content-encoding content-language content-length
@@ -42,7 +43,7 @@ DICTIONARY = b"".join(struct.pack(">I", len(n)) + n.encode() for n in (*_NAMES, 
 
 
 class StreamingFault(Exception):
-    """The runtime's streaming server refused or broke off. Remedy: the caller's user tries again."""
+    """The runtime's streaming server rejected the upgrade or closed the connection."""
 
 
 class Data(NamedTuple):
@@ -68,10 +69,10 @@ async def upgrade(url: str, protocol: str) -> tuple[asyncio.StreamReader, asynci
         writer.write("\r\n".join([*lines, "", ""]).encode())
         head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
         if " 101 " not in f"{head[0]} ":
-            raise StreamingFault(f"the runtime's streaming server answered {head[0]!r} instead of an upgrade")
+            raise StreamingFault(f"the runtime's streaming server returned {head[0]!r} instead of an upgrade")
     except (OSError, asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
         writer.close()
-        raise StreamingFault(f"the runtime's streaming server at {parts.netloc} broke off: {error}") from error
+        raise StreamingFault(f"the runtime's streaming server at {parts.netloc} disconnected: {error}") from error
     except StreamingFault:
         writer.close()
         raise
@@ -89,7 +90,7 @@ class SpdyClient:
 
     @classmethod
     async def connect(cls, url: str, protocol: str) -> "SpdyClient":
-        """Raises StreamingFault, OSError."""
+        """Connect and upgrade to SPDY. Raises StreamingFault or OSError."""
         reader, writer, _ = await upgrade(url, protocol)
         return cls(reader, writer)
 
@@ -105,7 +106,7 @@ class SpdyClient:
         return stream
 
     async def send(self, stream: int, payload: bytes, *, last: bool = False) -> None:
-        """`last` half-closes the stream after this."""
+        """Send data on a stream. `last` half-closes it afterwards."""
         for start in range(0, len(payload) or 1, CHUNK):
             part = payload[start : start + CHUNK]
             flags = FLAG_FIN if last and start + CHUNK >= len(payload) else 0
@@ -117,7 +118,7 @@ class SpdyClient:
         await self._writer.drain()
 
     async def receive(self) -> AsyncIterator[Data]:
-        """Data frames until the peer ends the connection. A reset stream counts as its end."""
+        """Yield data frames until the peer closes the connection. A stream reset counts as its last frame."""
         while True:
             try:
                 first, second = struct.unpack(">II", await self._reader.readexactly(8))

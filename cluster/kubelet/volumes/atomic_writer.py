@@ -1,8 +1,8 @@
 """
-Write a set of files so that a reader sees all of the old or all of the new: ConfigMap, Secret and other volumes.
+Atomically replace the files of a ConfigMap, Secret or similar volume.
 
-Files live in a time-stamped directory; `..data` is a symlink to it, swapped by rename; what the user sees are
-symlinks through `..data`. Layout as upstream's pkg/volume/util/atomic_writer.go, on which programs rely.
+Files are stored in a temporary directory. `..data` is a symlink to it that is swapped by rename, and the visible files
+are symlinks through `..data`. Programs rely on this layout, which matches upstream's pkg/volume/util/atomic_writer.go.
 """
 
 import contextlib
@@ -21,25 +21,25 @@ class FileContent(NamedTuple):
     data: bytes
     mode: int
     uid: int = -1
-    """Owner to give the file; -1 leaves it root's."""
+    """The file's owner; -1 keeps root."""
 
 
 def write_files(target: Path, files: Mapping[str, FileContent], group: int | None = None) -> bool:
     """
-    Make `target` show exactly these files. Paths are relative and may have directories.
+    Make `target` contain exactly these files, given by relative path. Return False if it already did.
 
-    Returns False when it showed them already. Blocking. Raises OSError; what was there stays then.
+    Blocking. Raises OSError, in which case the old files remain.
     """
     for name in files:
         if Path(name).is_absolute() or ".." in Path(name).parts or not name:
-            raise ValueError(f"file name {name!r} leaves its volume")
+            raise ValueError(f"file name {name!r} is outside its volume")
     current = target / DATA
-    if current.exists() and _shows(current, files):
+    if current.exists() and _has_files(current, files):
         return False
     target.mkdir(parents=True, exist_ok=True)
     fresh = Path(tempfile.mkdtemp(prefix="..", dir=target))
     try:
-        # Other users' processes read this: mkdtemp gives 0700.
+        # mkdtemp uses mode 0700, but other users must be able to read the files.
         fresh.chmod(0o755)
         for name, content in files.items():
             _write_one(fresh, name, content, group)
@@ -68,7 +68,7 @@ def _write_one(root: Path, name: str, content: FileContent, group: int | None) -
         os.chown(root, -1, group)
 
 
-def _shows(current: Path, files: Mapping[str, FileContent]) -> bool:
+def _has_files(current: Path, files: Mapping[str, FileContent]) -> bool:
     present = {str(p.relative_to(current)) for p in current.rglob("*") if p.is_file()}
     wanted = {str(Path(name)) for name in files}
     return present == wanted and all((current / name).read_bytes() == c.data for name, c in files.items())

@@ -1,7 +1,7 @@
 """
-From a pod's volume to the PersistentVolume behind it: the claim is read, and that both mean each other.
+Resolve a pod's volume to its PersistentVolume, and check that claim and volume are bound to each other.
 
-Messages as upstream's pkg/kubelet/volumemanager/populator, by which people search.
+Messages match upstream's pkg/kubelet/volumemanager/populator, because users search for them.
 """
 
 from typing import NamedTuple
@@ -20,7 +20,7 @@ PROTECTION = "kubernetes.io/pvc-protection"
 
 
 class ClaimFault(VolumeFault):
-    """A claim leads to no volume yet. Remedy: what the message says; it is read again."""
+    """A claim cannot be resolved to a volume yet. It is read again later."""
 
 
 class BoundVolume(NamedTuple):
@@ -39,18 +39,18 @@ class BoundVolume(NamedTuple):
 
 
 def claim_name(pod: Object, volume: Object) -> str:
-    """Of the claim that a volume stands for; empty when it stands for none."""
+    """Return the name of the volume's PersistentVolumeClaim, or an empty string if it has none."""
     if source := volume.get("persistentVolumeClaim"):
         return str(source["claimName"])
     return f"{pod['metadata']['name']}-{volume['name']}" if volume.get("ephemeral") is not None else ""
 
 
 async def bound_volume(objects: ApiObjects | None, pod: Object, volume: Object) -> BoundVolume:
-    """Raises ClaimFault."""
+    """Return the PersistentVolume bound to a pod's volume. Raises ClaimFault."""
     namespace, name = pod["metadata"]["namespace"], claim_name(pod, volume)
     try:
         if objects is None:
-            raise ClaimFault("no apiserver tells this node of claims")
+            raise ClaimFault("claims cannot be read without an apiserver")
         claim = await _claim(objects, namespace, name)
         if volume.get("ephemeral") is not None:
             _check_owner(pod, claim)
@@ -73,7 +73,7 @@ async def _claim(objects: ApiObjects, namespace: str, name: str) -> Object:
     if metadata.get("deletionTimestamp") and PROTECTION not in (metadata.get("finalizers") or ()):
         raise ClaimFault("PVC is being deleted")
     phase = (claim.get("status") or {}).get("phase") or "Pending"
-    # The phase is the last that the binder writes; a pod that starts in between need not wait for it.
+    # The binder writes the phase last. A pod need not wait for it once the binding is complete.
     if phase != "Bound" and not (phase == "Pending" and is_fully_bound(claim)):
         raise ClaimFault("PVC is not bound")
     if not claim["spec"].get("volumeName"):
@@ -84,8 +84,8 @@ async def _claim(objects: ApiObjects, namespace: str, name: str) -> Object:
 def _check_owner(pod: Object, claim: Object) -> None:
     owners = claim["metadata"].get("ownerReferences") or ()
     if not any(o.get("controller") and o["uid"] == uid_of(pod) for o in owners):
-        own, theirs = pod["metadata"], claim["metadata"]
-        text = f"PVC {theirs['namespace']}/{theirs['name']} was not created for pod {own['namespace']}/{own['name']}"
+        own, claim_metadata = pod["metadata"], claim["metadata"]
+        text = f"PVC {claim_metadata['namespace']}/{claim_metadata['name']} was not created for pod {own['namespace']}/{own['name']}"
         raise ClaimFault(f"{text} (pod is not owner)")
 
 
@@ -108,7 +108,7 @@ async def _volume(objects: ApiObjects, claim: Object) -> Object:
 
 
 def _check_mode(pod: Object, name: str, bound: BoundVolume) -> None:
-    """Files are mounted, disks are devices."""
+    """Check that Filesystem volumes are used in volumeMounts and Block volumes in volumeDevices."""
     field, mode = ("volumeMounts", "Block") if bound.is_block else ("volumeDevices", "Filesystem")
     if any(used["name"] == name for c in all_containers(pod) for used in c.spec.get(field) or ()):
         raise ClaimFault(f"volume {name} has volumeMode {mode}, but is specified in {field}")

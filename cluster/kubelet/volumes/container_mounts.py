@@ -1,6 +1,4 @@
-"""
-What a container sees of its pod's volumes, and where: volumeMounts with subPath and read-only to the ground.
-"""
+"""Build a container's mounts and devices from its pod's volumes, including subPath and recursive read-only."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -13,7 +11,7 @@ from cluster.machinery.objects import Object
 
 
 def is_recursive(mount: Object, supported: bool) -> bool:
-    """Whether what is mounted below a read-only volume is read-only too. Raises VolumeFault."""
+    """Return whether a mount is recursively read-only. Raises VolumeFault."""
     mode, name = mount.get("recursiveReadOnly") or "Disabled", mount["name"]
     if mode == "Disabled":
         return False
@@ -49,10 +47,9 @@ def container_mounts(
     recursive: bool = False,
 ) -> tuple[Mount, ...]:
     """
-    The container's volumeMounts; binds each subPath below `pod_dir`. Blocking. Raises VolumeFault, OSError.
+    Return the container's mounts, binding each subPath below `pod_dir`. Blocking.
 
-    Args:
-        recursive: the runtime can make read-only what is mounted below a volume.
+    `recursive` is whether the runtime supports recursive read-only mounts. Raises VolumeFault or OSError.
     """
     mounts = []
     for index, wanted in enumerate(container.get("volumeMounts") or ()):
@@ -70,7 +67,7 @@ def container_mounts(
             except OutsideVolume as error:
                 raise VolumeFault(str(error)) from error
         elif not volume.is_remote and not host.exists():
-            # A plain hostPath that is not there becomes a directory, as upstream's runtimes make it.
+            # A missing hostPath without a type is created as a directory, as runtimes do upstream.
             host.mkdir(parents=True, exist_ok=True)
         mounts.append(
             Mount(

@@ -1,6 +1,4 @@
-"""
-What files take on a disk, as `du -x` counts it. Blocking, and slow where there are many.
-"""
+"""Measure disk usage as `du -x` does. Blocking, and slow for many files."""
 
 import logging
 import os
@@ -25,14 +23,14 @@ def bytes_below(directory: Path) -> int:
 
 
 def use_below(directory: Path) -> DiskUse:
-    """Other mounts are left out; a file with several names counts once."""
+    """Return the usage below a directory. Other mounts are skipped and hard links count once."""
     try:
         device = directory.stat().st_dev
     except OSError:
         return NOTHING
     top = directory.resolve()
     total, files, waiting, linked = 0, 0, [str(top)], set()
-    # Claims may be on the same disk, and are not the pod's own use. Not even looked at: a dead server would hold us.
+    # Claims may be on the same disk but are not the pod's usage. Do not even stat them: a dead server would block.
     mounted = set(mounts_below(top)) - {str(top)}
     while waiting:
         try:
@@ -49,6 +47,6 @@ def use_below(directory: Path) -> DiskUse:
                         linked.add(found.st_ino)
                     total += found.st_blocks * 512
                     files += 1
-        except OSError as error:  # pods delete their files while we count
-            log.debug("not counted: %s", error)
+        except OSError as error:  # pods may delete files during the scan
+            log.debug("skipped while measuring disk usage: %s", error)
     return DiskUse(total, files)

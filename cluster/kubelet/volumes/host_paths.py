@@ -1,6 +1,4 @@
-"""
-hostPath volumes: what has to be at the path, by its type. Blocking.
-"""
+"""Check hostPath volumes against their type. Blocking."""
 
 import contextlib
 import stat
@@ -10,7 +8,7 @@ from cluster.kubelet.volumes.volume import VolumeFault
 
 
 def check_host_path(path: str, kind: str) -> None:
-    """The hostPath types. Raises VolumeFault in upstream's words."""
+    """Check the path's type, creating the path for the OrCreate types. Raises VolumeFault with upstream's message."""
     target = Path(path)
     match kind:
         case "DirectoryOrCreate":

@@ -1,6 +1,4 @@
-"""
-Volumes that show the files of an image, read only. Older runtimes cannot mount them: the kubelet does.
-"""
+"""Read-only image volumes. The kubelet mounts them itself, because older runtimes cannot."""
 
 import asyncio
 import os
@@ -16,19 +14,19 @@ from cluster.machinery.objects import Object
 
 
 def image_references(pod: Object) -> set[str]:
-    """Images whose layers the pod's volumes show: they must stay."""
+    """Return the images that the pod's volumes use, which must not be garbage collected."""
     return {str(v["image"].get("reference")) for v in pod["spec"].get("volumes") or () if v.get("image")}
 
 
 async def mount_image(
     node: NodeContext, pod: Object, volume: Object, secrets: Iterable[Object | None], record: Recorder
 ) -> Volume:
-    """Pull it as its policy says, and mount it once for all containers. Raises ImageFault, RuntimeFault, OSError."""
+    """Pull the image per its policy and mount it once for all containers. Raises ImageFault, RuntimeFault, OSError."""
     source, uid = volume["image"], uid_of(pod)
-    asked = {"image": source.get("reference"), "imagePullPolicy": source.get("pullPolicy")}
+    container = {"image": source.get("reference"), "imagePullPolicy": source.get("pullPolicy")}
     target = node.volumes.pod_dir(uid) / "volumes" / "kubernetes.io~image" / volume["name"]
     if not await asyncio.to_thread(os.path.ismount, target):
-        image = await node.images.ensure(asked, uid, secrets, record, partial(node.credentials.logins, pod))
+        image = await node.images.ensure(container, uid, secrets, record, partial(node.credentials.logins, pod))
         files = await node.runtime.image_files(image.id)
         await asyncio.to_thread(target.mkdir, parents=True, exist_ok=True)
         await asyncio.to_thread(mount_host, files, target)

@@ -1,8 +1,8 @@
 """
-Copies of volumes of the class `local`, for snapshots, restores and clones: made by `cp` in the background.
+Copy `local` volumes in the background with `cp`, for snapshots, restores and clones.
 
-Who asks for one asks again until it is there. While files are copied no pod may mount them: a lock beside the volume
-sees to it, which goes with the process that holds it.
+The caller polls until the copy exists. A file lock, released when its process exits, keeps pods from mounting a volume
+while it is being copied.
 """
 
 import asyncio
@@ -15,40 +15,38 @@ from pathlib import Path
 from cluster.api.storage.classes import LOCAL_IMAGE
 from cluster.kubelet.volumes.volume import VolumeFault
 
-PROMISES = ".promised"
-"""Beside the volumes: what each of them was promised, and what is not complete yet."""
+RESERVATIONS = ".promised"
+"""The directory that stores each volume's reserved size, its lock and incomplete volumes."""
 
 
 @contextlib.contextmanager
-def locked(place: Path, *, alone: bool) -> Iterator[None]:
+def locked(place: Path, *, exclusive: bool) -> Iterator[None]:
     """
-    While a volume is mounted for a pod, or `alone`, while it is copied. A directory that is not ours has no lock.
+    Lock a volume: shared while mounting it for a pod, or `exclusive` while copying it.
 
-    `place`: the volume's directory, or the image in it. Raises VolumeFault when it is the other one's turn, OSError.
+    `place` is the volume's directory or the image in it. Directories that Hanse does not manage are not locked. Raises
+    VolumeFault if the lock is held in the other mode, or OSError.
     """
     volume = place.parent if place.name == LOCAL_IMAGE else place
-    if not (volume.parent / PROMISES).is_dir():
+    if not (volume.parent / RESERVATIONS).is_dir():
         yield
         return
-    with (volume.parent / PROMISES / f"{volume.name}.lock").open("a") as opened:
+    with (volume.parent / RESERVATIONS / f"{volume.name}.lock").open("a") as opened:
         try:
-            fcntl.flock(opened, (fcntl.LOCK_EX if alone else fcntl.LOCK_SH) | fcntl.LOCK_NB)
+            fcntl.flock(opened, (fcntl.LOCK_EX if exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
         except BlockingIOError:
-            what = "mounted" if alone else "copied"
-            raise VolumeFault(f"volume {volume.name} is being {what}: it is tried again after that") from None
+            what = "mounted" if exclusive else "copied"
+            raise VolumeFault(f"volume {volume.name} is being {what}; will retry afterwards") from None
         yield
 
 
 async def copy_files(source: Path, target: Path, begin: Callable[[Path], object] | None = None) -> None:
     """
-    All of them, as they are; nothing is left where that fails.
+    Copy all files with their attributes, removing the target on failure. Raises VolumeFault or OSError.
 
-    Args:
-        begin: what is to be done with the new directory while it is empty. Blocking.
-
-    Raises VolumeFault, OSError.
+    `begin` is a blocking function that initializes the empty target directory.
     """
-    await asyncio.to_thread(shutil.rmtree, target, ignore_errors=True)  # what a killed kubelet left
+    await asyncio.to_thread(shutil.rmtree, target, ignore_errors=True)  # left by a killed kubelet
     if begin is not None:
         await asyncio.to_thread(target.mkdir, 0o700)
         await asyncio.to_thread(begin, target)
@@ -60,7 +58,7 @@ async def copy_files(source: Path, target: Path, begin: Callable[[Path], object]
         _, told = await process.communicate()
         if process.returncode:
             lines = told.decode(errors="replace").strip().splitlines() or [f"exit status {process.returncode}"]
-            raise VolumeFault(f"{source} cannot be copied: {lines[0]}")
+            raise VolumeFault(f"cannot copy {source}: {lines[0]}")
     except BaseException:
         if process.returncode is None:
             process.kill()

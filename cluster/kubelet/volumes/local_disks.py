@@ -1,8 +1,8 @@
 """
-`local` volumes that are disks: a block device of this node, or a file that is one. Blocking.
+`local` volumes backed by a block device or a disk image file. Blocking.
 
-As files they are mounted once for the node and shown to its pods; as devices (volumeMode Block) they are given to them.
-Directories as upstream's:
+A Filesystem volume is mounted once per node and bind-mounted into pods. A Block volume is passed as a device.
+The directory layout matches upstream:
     plugins/kubernetes.io/local-volume/mounts/NAME
     pods/UID/volumeDevices/kubernetes.io~local-volume/NAME
 """
@@ -27,7 +27,7 @@ class LocalDisks:
         self._mounts = root_dir / "plugins" / "kubernetes.io" / "local-volume" / "mounts"
 
     def files_of(self, volume: Object) -> Path:
-        """The directory where the disk is mounted for this node. Safe to call again. Raises VolumeFault, OSError."""
+        """Mount the disk for this node and return the mount point. Idempotent. Raises VolumeFault or OSError."""
         spec, disk = volume["spec"], Path(volume["spec"]["local"]["path"])
         place = self._mounts / str(volume["metadata"]["name"])
         place.mkdir(mode=0o750, parents=True, exist_ok=True)
@@ -42,10 +42,10 @@ class LocalDisks:
         return place
 
     def device_of(self, volume: Object, uid: str) -> Path:
-        """What a container gets, noted as used by that pod. Raises VolumeFault, OSError."""
+        """Return the device for a container and record that the pod uses it. Raises VolumeFault or OSError."""
         disk = Path(volume["spec"]["local"]["path"])
         if not is_disk(disk):
-            raise VolumeFault(f"{disk} is no disk, and the volume is to be one: volumeMode Block")
+            raise VolumeFault(f"{disk} is not a block device or disk image, which volumeMode Block requires")
         note = self._pods / uid / DEVICES / str(volume["metadata"]["name"])
         note.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
         with contextlib.suppress(FileExistsError):
@@ -53,7 +53,7 @@ class LocalDisks:
         return disk if _is_device(disk) else attach(disk)
 
     def release(self, uid: str) -> None:
-        """Give back what nobody uses since that pod's mounts are gone. Raises OSError."""
+        """Release a pod's block devices, detaching loop devices that no other pod uses. Raises OSError."""
         for note in (self._pods / uid / DEVICES).glob("*"):
             disk = note.readlink()
             note.unlink()
@@ -61,7 +61,7 @@ class LocalDisks:
                 detach(disk)
 
     def unmount(self, name: str) -> None:
-        """No pod has the volume any more. Raises OSError."""
+        """Unmount a volume that no pod uses any more. Raises OSError."""
         place = self._mounts / name
         if is_mount_point(place):
             unmount(place)
@@ -74,7 +74,7 @@ class LocalDisks:
 
 
 def is_disk(path: Path) -> bool:
-    """A device, or a file that is to be one. Raises OSError."""
+    """Return whether the path is a block device or a disk image file. Raises OSError."""
     mode = path.stat().st_mode
     return stat.S_ISBLK(mode) or stat.S_ISREG(mode)
 

@@ -1,7 +1,4 @@
-"""
-Volumes of the class `local` that are disks: a file with all of its blocks, so that the volume is full when it is full
-and no other one suffers. Blocking.
-"""
+"""`local` volumes backed by a fully allocated disk image, so that a full volume cannot affect others. Blocking."""
 
 import os
 from pathlib import Path
@@ -12,12 +9,12 @@ from cluster.kubelet.volumes.mounts import is_mounted_disk
 
 
 def make_image(file: Path, size: int) -> None:
-    """A disk of that size, empty or a copy that is not larger. Raises OSError, ENOSPC among them."""
+    """Allocate an image of this size, either empty or extending a smaller copy. Raises OSError, including ENOSPC."""
     _allocate(file, file.stat().st_size if file.exists() else 0, size)
 
 
 def grow_image(file: Path, size: int) -> None:
-    """With its file system, also under a pod that uses it; never smaller. Raises VolumeFault, OSError as above."""
+    """Grow an image and its file system, even while in use. Never shrinks. Raises VolumeFault or OSError."""
     before = file.stat().st_size
     if size > before:
         _allocate(file, before, size)

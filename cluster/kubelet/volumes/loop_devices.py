@@ -1,7 +1,7 @@
 """
-Loop devices: a file as a disk. All blocking.
+Attach files as loop devices. All functions block.
 
-Source: linux/loop.h. Hosts that are containers have no udev that makes the files below /dev: they are made here.
+Hosts that are containers have no udev, so missing nodes in /dev are created here. Source: linux/loop.h.
 """
 
 import contextlib
@@ -15,29 +15,29 @@ from pathlib import Path
 
 _CONTROL, _CONTROL_NUMBER, _MAJOR = Path("/dev/loop-control"), os.makedev(10, 237), 7
 _FREE, _CONFIGURE, _CLEAR, _STATUS, _RESIZE = 0x4C82, 0x4C0A, 0x4C01, 0x4C05, 0x4C07
-_ENDS_WITH_LAST_USE = 4
+_AUTOCLEAR = 4
 _INFO = struct.Struct("=QQQQQIIII64s64s32sQQ")
 _CONFIGURATION = struct.Struct(f"=II{_INFO.size}s64x")
 _TRIES = 20
-"""Other programs of this host take free devices too."""
+"""Attempts to get a free device, because other programs may take it first."""
 
 
 def device_of(file: Path) -> Path | None:
-    """The device behind which a file is, whatever the file is called by now. Raises OSError."""
+    """Return the loop device backed by a file, even if the file has been renamed. Raises OSError."""
     wanted = file.stat()
     for told in Path("/sys/block").glob("loop*/loop/backing_file"):
-        with contextlib.suppress(OSError):  # its last user has gone
+        with contextlib.suppress(OSError):  # the device was detached meanwhile
             if Path(told.read_text().strip()).name == file.name:
                 device = _node(int(told.parts[-3].removeprefix("loop")))
-                if _is_behind(device, wanted):
+                if _is_backed_by(device, wanted):
                     return device
     return None
 
 
 @contextlib.contextmanager
 def attached(file: Path) -> Iterator[Path]:
-    """The file as a device that goes by itself with its last mount, and with this block if nobody mounts it."""
-    device, opened = _attach(file, _ENDS_WITH_LAST_USE)
+    """Attach a file as a device that detaches itself when it is neither mounted nor held by this context."""
+    device, opened = _attach(file, _AUTOCLEAR)
     try:
         yield device
     finally:
@@ -45,34 +45,34 @@ def attached(file: Path) -> Iterator[Path]:
 
 
 def attach(file: Path) -> Path:
-    """The file as a device, until `detach`. Safe to call again. Raises OSError."""
+    """Attach a file as a device until `detach` is called. Idempotent. Raises OSError."""
     device, opened = _attach(file, 0)
     os.close(opened)
     return device
 
 
 def detach(file: Path) -> None:
-    """Done when it is behind no device. Raises OSError."""
+    """Detach the file's loop device, if any. Raises OSError."""
     if file.exists() and (device := device_of(file)) is not None:
         with _opened(device) as opened:
             fcntl.ioctl(opened, _CLEAR)
 
 
 def fit(device: Path) -> None:
-    """Let the device be as large as its file has become. Raises OSError."""
+    """Update the device's size after its file has grown. Raises OSError."""
     with _opened(device) as opened:
         fcntl.ioctl(opened, _RESIZE)
 
 
 def _attach(file: Path, flags: int) -> tuple[Path, int]:
-    """The device, and a descriptor that keeps it."""
+    """Attach a file and return the device with an open descriptor that keeps it attached."""
     wanted = file.stat()
     for _ in range(_TRIES):
         if (device := device_of(file)) is not None:
             opened = os.open(device, os.O_RDWR | os.O_CLOEXEC)
             if _backing(opened) == (wanted.st_dev, wanted.st_ino):
                 return device, opened
-            os.close(opened)  # it went while it was opened
+            os.close(opened)  # it was detached while being opened
             continue
         if not _CONTROL.exists():
             os.mknod(_CONTROL, stat.S_IFCHR | 0o600, _CONTROL_NUMBER)
@@ -90,7 +90,7 @@ def _attach(file: Path, flags: int) -> tuple[Path, int]:
                 raise
             continue
         return device, opened
-    raise OSError(errno.EBUSY, f"no loop device stays free for {file}")
+    raise OSError(errno.EBUSY, f"cannot get a free loop device for {file}")
 
 
 def _node(number: int) -> Path:
@@ -101,13 +101,13 @@ def _node(number: int) -> Path:
     return device
 
 
-def _is_behind(device: Path, file: os.stat_result) -> bool:
+def _is_backed_by(device: Path, file: os.stat_result) -> bool:
     with _opened(device) as opened:
         return _backing(opened) == (file.st_dev, file.st_ino)
 
 
 def _backing(opened: int) -> tuple[int, int] | None:
-    """Device and inode of the file behind it; None for a free one."""
+    """Return the (device, inode) of the backing file, or None if the loop device is free."""
     buffer = bytearray(_INFO.size)
     try:
         fcntl.ioctl(opened, _STATUS, buffer)

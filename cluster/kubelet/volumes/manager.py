@@ -1,7 +1,7 @@
 """
-The volumes of a pod on this host: made before its containers, kept current, taken away after them.
+Set up, refresh and tear down the volumes of this node's pods.
 
-Directories as upstream's: <root>/pods/<uid>/volumes/kubernetes.io~<kind>/<name>.
+The layout matches upstream: <root>/pods/<uid>/volumes/kubernetes.io~<kind>/<name>.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ from cluster.kubelet.volumes.claims import ClaimFault, bound_volume, claim_name
 from cluster.kubelet.volumes.host_paths import check_host_path
 from cluster.kubelet.volumes.mounts import mount_tmpfs, mounts_below, remove_mount_points, unmount
 from cluster.kubelet.volumes.persistent import LOCAL, PersistentVolumes
-from cluster.kubelet.volumes.projections import FileSources, shows_files, volume_files
+from cluster.kubelet.volumes.projections import FileSources, has_projected_files, volume_files
 from cluster.kubelet.volumes.volume import MountFault, NodeFull, Volume, VolumeFault, Warn
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import finished
@@ -46,7 +46,7 @@ _OTHER_KINDS = {"hostPath": "host-path", "persistentVolumeClaim": "persistent-cl
 
 
 def plugin_of(volume: Object) -> str:
-    """Who upstream says looks after such a volume."""
+    """Return upstream's volume plugin name for a volume."""
     kind = next((key for key in volume if key != "name" and volume[key] is not None), "emptyDir")
     return f"kubernetes.io/{_KINDS.get(kind) or _OTHER_KINDS.get(kind, kind)}"
 
@@ -57,45 +57,45 @@ class Volumes:
     ) -> None:
         """
         Args:
-            objects: without them (no apiserver) only emptyDir, hostPath and downwardAPI work.
-            warn: makes an Event of what its reader should know though the pod runs.
-            csi: volumes that drivers look after.
+            objects: if None (no apiserver), only emptyDir, hostPath and downwardAPI work.
+            warn: records a Warning Event for a problem that does not stop the pod.
+            csi: handles the volumes of CSI drivers.
         """
         self._csi = csi
         self._pods_dir, self._objects = pods_dir, objects
         self._persistent = PersistentVolumes(pods_dir, warn)
-        self._made: dict[str, dict[str, Volume]] = {}
-        """By the pod's uid and the volume's name; of pods from before a restart after their first refresh."""
+        self._volumes: dict[str, dict[str, Volume]] = {}
+        """Pod UID -> volume name -> volume. After a kubelet restart, filled by each pod's first refresh."""
 
     def pod_dir(self, uid: str) -> Path:
         return self._pods_dir / uid
 
     def of_pod(self, uid: str) -> Mapping[str, Volume]:
-        """Its volumes by name, as far as they are made."""
-        return self._made.get(uid, {})
+        """Return the pod's volumes that have been set up, by name."""
+        return self._volumes.get(uid, {})
 
     def is_mounted(self, directory: Path) -> bool:
-        """Whether a pod has this directory of the node for a volume. Blocking. Raises OSError."""
+        """Return whether a pod uses this host directory as a volume. Blocking. Raises OSError."""
         return self._persistent.is_mounted(directory)
 
     async def set_up(
         self, pod: Object, facts: PodFacts, snapshot: Mapping[Reference, Object | None]
     ) -> dict[str, Volume]:
         """
-        Make or refresh all volumes of the pod; safe to call again.
+        Set up or refresh all volumes of the pod. Idempotent.
 
-        Raises VolumeFault with all that is wrong; NodeFull when the pod cannot stay; ApiError when a token or claim
-        cannot be read.
+        Raises VolumeFault with all errors, NodeFull if the pod must be rejected, or ApiError if a token or claim cannot
+        be read.
         """
         made: dict[str, Volume] = {}
         faults: list[str] = []
         unclaimed: dict[str, str] = {}
         for volume in pod["spec"].get("volumes") or ():
             if volume.get("image") is not None:
-                continue  # pulled and mounted for the containers that use it: see image_volumes.py
+                continue  # mounted when a container needs it: see image_volumes.py
             try:
                 with series.storage_operation(plugin_of(volume), "volume_mount"):
-                    made[volume["name"]] = await self._one(pod, volume, facts, snapshot)
+                    made[volume["name"]] = await self._set_up_volume(pod, volume, facts, snapshot)
             except NodeFull:
                 raise
             except ClaimFault as error:
@@ -110,24 +110,26 @@ class Volumes:
             faults.append(f"Unable to attach or mount volumes: {text}: {reasons}")
         if faults:
             raise VolumeFault("; ".join(faults))
-        self._made[uid_of(pod)] = made
+        self._volumes[uid_of(pod)] = made
         return made
 
     async def refresh(self, pod: Object, facts: PodFacts, snapshot: Mapping[Reference, Object | None]) -> None:
-        """Bring the files of a running pod up to date. A source that went away leaves the old files."""
-        if uid_of(pod) not in self._made:
+        """Update the volume contents of a running pod. If a source was deleted, the old files remain."""
+        if uid_of(pod) not in self._volumes:
             await self.set_up(pod, facts, snapshot)
             return
-        made = self._made[uid_of(pod)]
+        made = self._volumes[uid_of(pod)]
         for volume in pod["spec"].get("volumes") or ():
             known = made.get(volume["name"])
-            if shows_files(volume) or (known is not None and known.has_driver):
+            if has_projected_files(volume) or (known is not None and known.has_driver):
                 try:
-                    await self._one(pod, volume, facts, snapshot, again=True)
+                    await self._set_up_volume(pod, volume, facts, snapshot, again=True)
                 except MissingReference as error:
-                    log.info("volume %s of pod %s keeps its files: %s", volume["name"], uid_of(pod), error)
+                    log.info(
+                        "cannot refresh volume %s of pod %s, keeping its files: %s", volume["name"], uid_of(pod), error
+                    )
 
-    async def _one(
+    async def _set_up_volume(
         self,
         pod: Object,
         volume: Object,
@@ -143,7 +145,7 @@ class Volumes:
         disk = disk_of_pod(volume, pod["metadata"]["namespace"])
         if disk is not None or volume.get("csi") is not None:
             if self._csi is None:
-                raise VolumeFault("no apiserver tells this node of CSI drivers")
+                raise VolumeFault("CSI volumes require an apiserver")
             csi = of_volume(disk) if disk is not None else of_pod_volume(pod, volume)
             return await self._csi.set_up(pod, csi, again=again)
         if claim_name(pod, volume):
@@ -186,19 +188,19 @@ class Volumes:
         for part in (volume.get("projected") or {}).get("sources") or ():
             if projection := part.get("serviceAccountToken"):
                 if self._objects is None:
-                    raise VolumeFault("no apiserver gives this node tokens")
+                    raise VolumeFault("service account tokens require an apiserver")
                 tokens[projection["path"]] = await self._objects.token(pod, projection)
         return tokens
 
     async def tear_down(self, uid: str) -> None:
-        """Unmount and delete the pod's directory. Raises OSError or VolumeFault: try again later."""
+        """Unmount the pod's volumes and delete its directory. Raises OSError or VolumeFault, and can be retried."""
         if self._csi is not None:
             await self._csi.tear_down(uid)
         await nfs.unmount_nfs(self.pod_dir(uid))
         await finished(asyncio.to_thread(_unmount_all, self.pod_dir(uid)))
         await self._persistent.release(uid)
         await finished(asyncio.to_thread(_remove, self.pod_dir(uid)))
-        self._made.pop(uid, None)
+        self._volumes.pop(uid, None)
 
 
 def _unmount_all(root: Path) -> None:
@@ -208,7 +210,7 @@ def _unmount_all(root: Path) -> None:
 
 def _remove(root: Path) -> None:
     left = mounts_below(root)
-    if left:  # to delete through a mount would delete what is not ours
+    if left:  # deleting through a mount would destroy the volume's data
         raise VolumeFault(f"still mounted: {', '.join(left)}")
     for places in ("volume-subpaths/*/*/*", f"volumes/{LOCAL}/*", f"volumes/{nfs.FOLDER}/*"):
         remove_mount_points(places, root)

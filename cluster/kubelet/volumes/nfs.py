@@ -1,8 +1,8 @@
 """
-NFS volumes by the host's `mount`, which Debian has in nfs-common.
+Mount NFS volumes with the host's `mount`, which on Debian needs nfs-common.
 
-A server that does not answer holds whoever touches its files, and cannot be interrupted. So everything that does is a
-process of its own with a time limit, never a thread of the kubelet.
+An unresponsive server blocks any access to its files uninterruptibly. Every such access therefore runs in a subprocess
+with a timeout, never in a kubelet thread.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from cluster.machinery.objects import Object
 
 FOLDER = "kubernetes.io~nfs"
 MOUNT_SECONDS = 120.0
-ANSWER_SECONDS = 10.0
+STAT_SECONDS = 10.0
 UNMOUNT_SECONDS = 60.0
 END_SECONDS = 5.0
 
@@ -29,22 +29,22 @@ def mount_command(source: Object, target: Path, options: Sequence[str]) -> list[
 
 
 async def mount_nfs(source: Object, target: Path, options: Sequence[str], *, read_only: bool) -> Volume:
-    """Safe to call again. Raises VolumeFault, OSError."""
+    """Mount an NFS export. Idempotent. Raises VolumeFault or OSError."""
     if not await asyncio.to_thread(is_mount_point, target):
         await asyncio.to_thread(os.makedirs, target, 0o750, True)
         chosen = [*options, "ro"] if read_only and "ro" not in options else options
         try:
             await _run(mount_command(source, target, chosen), MOUNT_SECONDS)
         except VolumeFault:
-            if not await asyncio.to_thread(is_mount_point, target):  # else it goes with the pod
+            if not await asyncio.to_thread(is_mount_point, target):  # otherwise pod teardown removes it
                 await asyncio.to_thread(target.rmdir)
             raise
-    await _run(["stat", str(target)], ANSWER_SECONDS)
+    await _run(["stat", str(target)], STAT_SECONDS)
     return Volume(target, read_only, is_measured=False, is_remote=True)
 
 
 async def unmount_nfs(root: Path) -> None:
-    """All that is mounted from servers at or below `root`, also for servers that are gone. Raises VolumeFault."""
+    """Unmount all NFS mounts at or below `root`, even if their server is down. Raises VolumeFault."""
     for point in await asyncio.to_thread(mounts_below, root, "nfs"):
         try:
             await _run(["umount", point], UNMOUNT_SECONDS)
@@ -53,7 +53,7 @@ async def unmount_nfs(root: Path) -> None:
 
 
 async def _run(command: Sequence[str], seconds: float) -> None:
-    """Raises VolumeFault when it fails or takes longer."""
+    """Run a command. Raises VolumeFault if it fails or times out."""
     try:
         process = await asyncio.create_subprocess_exec(
             *command,
@@ -62,24 +62,24 @@ async def _run(command: Sequence[str], seconds: float) -> None:
             stderr=asyncio.subprocess.PIPE,
         )
     except FileNotFoundError:
-        raise VolumeFault(f"this host has no program `{command[0]}`") from None
+        raise VolumeFault(f"`{command[0]}` is not installed on this host") from None
     try:
         async with asyncio.timeout(seconds):
             _, told = await process.communicate()
     except TimeoutError:
-        text = f"`{' '.join(command)}` took longer than {seconds:g} s: does the NFS server answer?"
+        text = f"`{' '.join(command)}` took longer than {seconds:g} s: is the NFS server reachable?"
         raise VolumeFault(text) from None
     finally:
         if process.returncode is None:
-            await _end(process)
+            await _kill(process)
     if process.returncode:
         text = told.decode(errors="replace").strip()
         hint = ": install nfs-common on this host" if "helper program" in text else ""
         raise VolumeFault(f"`{' '.join(command)}` failed with exit status {process.returncode}: {text}{hint}")
 
 
-async def _end(process: asyncio.subprocess.Process) -> None:
-    """One that a dead server holds ends when the kernel lets it: it is not waited for."""
+async def _kill(process: asyncio.subprocess.Process) -> None:
+    """Kill a process, but wait only briefly: one blocked on a dead server exits when the kernel releases it."""
     with contextlib.suppress(ProcessLookupError, TimeoutError):
         process.kill()
         async with asyncio.timeout(END_SECONDS):

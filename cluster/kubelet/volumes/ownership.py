@@ -1,8 +1,8 @@
 """
-fsGroup: a volume's files are given to the group that the pod's processes share. Blocking.
+Apply a pod's fsGroup to the files of a volume. Blocking.
 
-Source: upstream pkg/volume/volume_linux.go. Somebody may write to the volume meanwhile, so what is changed is what
-was opened, never what a name leads to by then.
+The volume may be written concurrently, so changes go through open descriptors and never through names. Source: upstream
+pkg/volume/volume_linux.go.
 """
 
 import contextlib
@@ -16,35 +16,34 @@ _FILE, _FOLDER = 0o660, 0o2770
 _READ_ONLY = ~0o220
 
 
-def is_given(root: Path, group: int, *, read_only: bool = False) -> bool:
-    """Whether the volume's top says that all of it was given to the group. Raises OSError."""
+def has_fs_group(root: Path, group: int, *, read_only: bool = False) -> bool:
+    """Return whether the volume's root has the group and permissions of a completed run. Raises OSError."""
     found = root.stat()
     wanted = _wanted(found.st_mode, read_only)
     return stat.S_ISDIR(found.st_mode) and found.st_gid == group and found.st_mode & wanted == wanted
 
 
-def give_to_group(
+def apply_fs_group(
     root: Path, group: int, policy: str = "", *, read_only: bool = False, count: Callable[[], None] = lambda: None
 ) -> None:
     """
-    Everything below and at `root`; its top last, so that a cut off run shows. Raises OSError.
+    Apply the group to `root` and everything below it. Raises OSError.
 
-    Args:
-        policy: the pod's fsGroupChangePolicy; OnRootMismatch leaves a volume alone whose top is right.
-        count: called for each file.
+    The root is changed last, so that an interrupted run is detectable. With the fsGroupChangePolicy OnRootMismatch, a
+    volume whose root is correct is skipped. `count` is called for each file.
     """
-    if policy == ON_ROOT_MISMATCH and is_given(root, group, read_only=read_only):
+    if policy == ON_ROOT_MISMATCH and has_fs_group(root, group, read_only=read_only):
         return
     for _, folders, files, folder in os.fwalk(root, topdown=False, onerror=_raise, follow_symlinks=False):
         for name in (*files, *(f for f in folders if _is_link(f, folder))):
-            _give(name, folder, group, read_only)
+            _apply_to_entry(name, folder, group, read_only)
             count()
         _set(folder, os.fstat(folder), group, read_only)
         count()
 
 
 def _raise(error: OSError) -> None:
-    if not isinstance(error, FileNotFoundError):  # deleted by who uses the volume too
+    if not isinstance(error, FileNotFoundError):  # another user of the volume may delete files
         raise error
 
 
@@ -60,7 +59,7 @@ def _wanted(mode: int, read_only: bool) -> int:
     return wanted & _READ_ONLY if read_only else wanted
 
 
-def _give(name: str, folder: int, group: int, read_only: bool) -> None:
+def _apply_to_entry(name: str, folder: int, group: int, read_only: bool) -> None:
     try:
         opened = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=folder)
     except FileNotFoundError:
@@ -79,7 +78,7 @@ def _give(name: str, folder: int, group: int, read_only: bool) -> None:
 def _set(opened: int, found: os.stat_result, group: int, read_only: bool) -> None:
     path = f"/proc/self/fd/{opened}"
     if found.st_gid != group:
-        os.chown(path, -1, group)  # takes set-id bits away: the mode comes after
+        os.chown(path, -1, group)  # clears set-ID bits, so set the mode afterwards
     mode = stat.S_IMODE(found.st_mode) | _wanted(found.st_mode, read_only)
     if found.st_gid != group or mode != stat.S_IMODE(found.st_mode):
         os.chmod(path, mode)

@@ -1,8 +1,8 @@
 """
-PersistentVolumes for a pod: `local` ones are mounted below its directory, `hostPath` ones are used where they are.
-Those that are disks go through local_disks.py first.
+Set up PersistentVolumes for a pod: `local` ones are mounted below its directory, `hostPath` ones used in place.
 
-Source: upstream pkg/volume/local. Directories as there: pods/<uid>/volumes/kubernetes.io~local-volume/<name>.
+Disk-backed volumes are first mounted by local_disks.py. The layout matches upstream pkg/volume/local:
+pods/<uid>/volumes/kubernetes.io~local-volume/<name>.
 """
 
 import asyncio
@@ -21,7 +21,7 @@ from cluster.kubelet.volumes.local_copies import locked
 from cluster.kubelet.volumes.local_disks import LocalDisks, is_disk
 from cluster.kubelet.volumes.loop_devices import device_of
 from cluster.kubelet.volumes.mounts import bind, is_mount_point, mounts_below
-from cluster.kubelet.volumes.slow_ownership import give_watched
+from cluster.kubelet.volumes.slow_ownership import apply_fs_group_with_events
 from cluster.kubelet.volumes.volume import MountFault, Volume, VolumeFault, Warn
 from cluster.machinery.objects import Object
 from cluster.process.cancellation import finished
@@ -33,21 +33,21 @@ class PersistentVolumes:
     def __init__(self, pods_dir: Path, warn: Warn = lambda *_: None) -> None:
         self._pods_dir, self._warn = pods_dir, warn
         self._disks = LocalDisks(pods_dir.parent)
-        self._turns: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
-        """By volume: two pods do not give its files to their groups at once."""
+        self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
+        """One lock per volume, so that two pods do not apply their fsGroups concurrently."""
 
     async def set_up(self, pod: Object, bound: BoundVolume) -> Volume:
-        """Safe to call again. Raises VolumeFault, OSError."""
+        """Set up a bound volume. Idempotent. Raises VolumeFault or OSError."""
         spec = bound.volume["spec"]
         if bound.is_block and not spec.get("local"):
-            raise VolumeFault(f"PersistentVolume {bound.name} is a raw block device: this node gives none of its kind")
+            raise VolumeFault(f"PersistentVolume {bound.name} uses volumeMode Block, which its type does not support")
         if host := spec.get("hostPath"):
             await asyncio.to_thread(check_host_path, host["path"], host.get("type") or "")
             return Volume(Path(host["path"]), bound.read_only, is_measured=False)
         if spec.get("local"):
-            turn = self._turns.setdefault(bound.name, asyncio.Lock())
+            turn = self._locks.setdefault(bound.name, asyncio.Lock())
             async with turn:
-                with locked(Path(spec["local"]["path"]), alone=False):
+                with locked(Path(spec["local"]["path"]), exclusive=False):
                     return await self._local(pod, bound)
         if spec.get("nfs"):
             target = self._pods_dir / uid_of(pod) / "volumes" / nfs.FOLDER / bound.name
@@ -75,33 +75,33 @@ class PersistentVolumes:
             if not others:
                 policy = context.get("fsGroupChangePolicy") or ""
                 where = f"{uid}/volumes/{LOCAL}/{name}"
-                await give_watched(source, int(group), policy, partial(self._warn, pod), where)
-            elif (theirs := (await asyncio.to_thread(source.stat)).st_gid) != group:
-                text = f"The requested fsGroup is {group}, but the volume {name} has GID {theirs}."
+                await apply_fs_group_with_events(source, int(group), policy, partial(self._warn, pod), where)
+            elif (current_group := (await asyncio.to_thread(source.stat)).st_gid) != group:
+                text = f"The requested fsGroup is {group}, but the volume {name} has GID {current_group}."
                 self._warn(pod, "AlreadyMountedVolume", f"{text} The volume may not be shareable.")
         options = [*(spec.get("mountOptions") or ()), *(["ro"] if bound.read_only else [])]
-        await finished(asyncio.to_thread(_show, source, target, options))
+        await finished(asyncio.to_thread(_bind_mount, source, target, options))
         return Volume(target, bound.read_only, is_own_disk=True)
 
     def _source(self, volume: Object) -> Path:
-        """The directory with its files. Blocking. Raises VolumeFault, OSError."""
+        """Return the directory that contains the volume's files. Blocking. Raises VolumeFault or OSError."""
         place = local_place(volume["spec"]["local"]["path"])
         return self._disks.files_of(volume) if is_disk(place) else place
 
     async def release(self, uid: str) -> None:
-        """Give back the disks that nobody uses since that pod has unmounted them. Raises OSError."""
+        """Release the disks that are unused now that this pod has unmounted them. Raises OSError."""
         await finished(asyncio.to_thread(self._disks.release, uid))
         for name in await asyncio.to_thread(self._disks.mounted):
-            async with self._turns.setdefault(name, asyncio.Lock()):
+            async with self._locks.setdefault(name, asyncio.Lock()):
                 if not await asyncio.to_thread(self.users, name):
                     await finished(asyncio.to_thread(self._disks.unmount, name))
 
     def users(self, name: str) -> list[str]:
-        """Pods that have the volume mounted, by uid. Blocking."""
+        """Return the UIDs of the pods that have the volume mounted. Blocking."""
         return [point.parts[-4] for point in self._local_mounts() if point.name == name]
 
     def is_mounted(self, directory: Path) -> bool:
-        """Whether a pod has this directory for a volume, also when it was renamed since. Blocking."""
+        """Return whether a pod uses this directory as a volume, even if it has been renamed. Blocking."""
         image = directory / LOCAL_IMAGE
         if image.is_file() and device_of(image) is not None:
             return True
@@ -129,7 +129,7 @@ def local_place(path: str) -> Path:
     return found
 
 
-def _show(source: Path, target: Path, options: list[Any]) -> None:
+def _bind_mount(source: Path, target: Path, options: list[Any]) -> None:
     target.mkdir(mode=0o750, parents=True, exist_ok=True)
     try:
         bind(source, target, options)

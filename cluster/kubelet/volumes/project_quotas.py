@@ -1,9 +1,8 @@
 """
-Directories that their file system lets have so much and no more: project quotas of ext4 and xfs, where the disk is
-mounted with `prjquota`.
+Limit the size of directories with ext4 and xfs project quotas, on disks mounted with `prjquota`.
 
-A project is a number. A directory that has one gives it to all that is made in it, and the kernel counts and limits by
-it; `df` in the directory shows the limit as its size. All blocking. Source: linux/fs.h, linux/quota.h.
+A directory's project ID is inherited by everything created in it, and the kernel accounts usage by that ID. `df` in the
+directory shows the limit as its size. All functions block. Source: linux/fs.h, linux/quota.h.
 """
 
 import contextlib
@@ -21,23 +20,23 @@ log = logging.getLogger(__name__)
 
 _GET_ATTRIBUTES, _SET_ATTRIBUTES = 0x801C581F, 0x401C5820
 _ATTRIBUTES = struct.Struct("5I8x")
-"""Flags, two sizes of extents, the project, and another size."""
+"""struct fsxattr: flags, extent size, extent count, project ID and copy-on-write extent size."""
 _INHERIT = 0x200
 _QUOTACTL_FD = 443
-"""The system call: Linux 5.14, glibc has no function for it."""
+"""The quotactl_fd system call number. It exists since Linux 5.14 and has no glibc wrapper."""
 _GET_QUOTA, _SET_QUOTA = 0x80000702, 0x80000802
 _QUOTA = struct.Struct("8QI4x")
-"""Most blocks of 1 KiB, three more numbers, the files, and last which of them are meant."""
-_BLOCKS_MEANT = 1
-_OURS = 1 << 30
-"""Numbers from here on: administrators and other kubelets begin far below."""
+"""struct if_dqblk: the hard limit in KiB, seven further limits and counters, and the mask of valid fields."""
+_BLOCK_LIMITS_VALID = 1
+_FIRST_PROJECT_ID = 1 << 30
+"""The first project ID that Hanse uses. Administrators and other kubelets use much lower IDs."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def begin(directory: Path) -> bool:
-    """Give an empty directory a project of its own. False where its disk has no such thing."""
-    if not _is_counted(directory):
+    """Assign a new project ID to an empty directory. Return False if the disk has no project quotas."""
+    if not _has_project_quotas(directory):
         return False
     try:
         with _opened(directory) as opened:
@@ -46,29 +45,29 @@ def begin(directory: Path) -> bool:
                 project = _free_project(opened, directory.name)
                 fcntl.ioctl(opened, _SET_ATTRIBUTES, _ATTRIBUTES.pack(flags | _INHERIT, *sizes, project, last))
     except OSError as error:
-        log.warning("%s has no limit of its size: %s", directory, error)
+        log.warning("cannot set a size limit on %s: %s", directory, error)
         return False
     return True
 
 
 def limit(directory: Path, size: int) -> None:
-    """At most so many bytes, or any number with 0; nothing for a directory without a project. Raises OSError."""
+    """Limit a directory to `size` bytes, or unlimited if 0. Does nothing without a project ID. Raises OSError."""
     with _opened(directory) as opened:
-        if _is_counted(directory) and (project := _attributes(opened)[3]):
+        if _has_project_quotas(directory) and (project := _attributes(opened)[3]):
             blocks = -(-size // 1024)
-            _quota(opened, _SET_QUOTA, project, _QUOTA.pack(blocks, *(0,) * 7, _BLOCKS_MEANT))
+            _quota(opened, _SET_QUOTA, project, _QUOTA.pack(blocks, *(0,) * 7, _BLOCK_LIMITS_VALID))
 
 
 def limit_of(directory: Path) -> int:
-    """Bytes; 0 where there is none. Raises OSError."""
+    """Return the directory's limit in bytes, or 0 if it has none. Raises OSError."""
     with _opened(directory) as opened:
-        if not _is_counted(directory) or not (project := _attributes(opened)[3]):
+        if not _has_project_quotas(directory) or not (project := _attributes(opened)[3]):
             return 0
         return int(_quota(opened, _GET_QUOTA, project)[0]) * 1024
 
 
-def _is_counted(directory: Path) -> bool:
-    """Whether its disk was mounted so that projects are limited."""
+def _has_project_quotas(directory: Path) -> bool:
+    """Return whether the directory's file system is mounted with `prjquota`."""
     device = directory.stat().st_dev
     wanted = f"{os.major(device)}:{os.minor(device)}"
     for line in Path("/proc/self/mountinfo").read_text().splitlines():
@@ -91,8 +90,8 @@ def _attributes(opened: int) -> tuple[int, int, int, int, int]:
 
 
 def _free_project(opened: int, name: str) -> int:
-    """One that has no limit and no files."""
-    project = _OURS + zlib.crc32(name.encode()) % _OURS
+    """Return a project ID that has no limit and no files."""
+    project = _FIRST_PROJECT_ID + zlib.crc32(name.encode()) % _FIRST_PROJECT_ID
     while any(_quota(opened, _GET_QUOTA, project)[:6]):
         project += 1
     return project
@@ -102,9 +101,9 @@ def _quota(opened: int, command: int, project: int, value: bytes = b"") -> tuple
     buffer = ctypes.create_string_buffer(value, _QUOTA.size)
     if _libc.syscall(_QUOTACTL_FD, opened, command, project, buffer):
         number = ctypes.get_errno()
-        if number == errno.ENOENT and command == _GET_QUOTA:  # xfs has never heard of it
+        if number == errno.ENOENT and command == _GET_QUOTA:  # xfs has no record of the project
             return (0,) * 9
-        raise OSError(number, f"the quota of project {project}: {os.strerror(number)}")
+        raise OSError(number, f"cannot access the quota of project {project}: {os.strerror(number)}")
     return _QUOTA.unpack(buffer.raw)
 
 

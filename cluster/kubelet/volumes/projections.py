@@ -1,6 +1,4 @@
-"""
-Which files a ConfigMap, Secret, downward API or projected volume shows. Pure.
-"""
+"""Compute the files of ConfigMap, Secret, downward API and projected volumes. No I/O."""
 
 import base64
 from collections.abc import Callable, Mapping
@@ -16,7 +14,7 @@ DEFAULT_MODE = 0o644
 
 @dataclass(frozen=True, slots=True)
 class FileSources:
-    """Where contents come from, prefetched."""
+    """Lookups for the prefetched sources of volume contents."""
 
     config_maps: Lookup
     secrets: Lookup
@@ -40,7 +38,7 @@ def volume_files(pod: Object, volume: Object, sources: FileSources) -> dict[str,
     return files
 
 
-def shows_files(volume: Object) -> bool:
+def has_projected_files(volume: Object) -> bool:
     return any(volume.get(kind) is not None for kind in ("configMap", "secret", "downwardAPI", "projected"))
 
 
@@ -57,7 +55,7 @@ def _projection(pod: Object, part: Object, mode: int, sources: FileSources) -> d
 
 
 def _token_file(pod: Object, token: str, mode: int) -> FileContent:
-    """A token is the containers' own: their one user's, if they have one, and 0600 then or where a group shares it."""
+    """Return a token file, owned by the containers' common user if any. Its mode is 0600 then, or with an fsGroup."""
     users = {_user(pod, c.spec) for c in all_containers(pod)}
     user = users.pop() if len(users) == 1 else None
     shared = (pod["spec"].get("securityContext") or {}).get("fsGroup") is not None

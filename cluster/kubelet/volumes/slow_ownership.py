@@ -1,15 +1,13 @@
-"""
-A volume with many files takes long to give to a pod's fsGroup: Events say why the pod waits, and what helps.
-"""
+"""Apply an fsGroup in the background, with Events that explain the delay for volumes with many files."""
 
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster.kubelet.volumes.ownership import give_to_group
+from cluster.kubelet.volumes.ownership import apply_fs_group
 
 SLOW_SECONDS = 30.0
-"""After this long somebody is told why the pod still waits for its volume."""
+"""Seconds after which an Event reports that the change is still in progress."""
 
 IN_PROGRESS = "VolumePermissionChangeInProgress"
 _ADVICE = (
@@ -19,13 +17,13 @@ _ADVICE = (
 )
 
 
-async def give_watched(root: Path, group: int, policy: str, warn: Callable[[str, str], None], where: str) -> None:
+async def apply_fs_group_with_events(
+    root: Path, group: int, policy: str, warn: Callable[[str, str], None], where: str
+) -> None:
     """
-    `give_to_group` in a thread. Cut off when the pod ends. Raises OSError.
+    Run `apply_fs_group` in a thread, stopping it on cancellation. Raises OSError.
 
-    Args:
-        warn: makes an Event of the pod, from a reason and a message.
-        where: what the volume is called there.
+    `warn` records a pod Event from a reason and a message. `where` names the volume in those Events.
     """
     files, is_unwanted = 0, False
 
@@ -33,9 +31,9 @@ async def give_watched(root: Path, group: int, policy: str, warn: Callable[[str,
         nonlocal files
         files += 1
         if is_unwanted:
-            raise InterruptedError("the pod ends")
+            raise InterruptedError("the pod is terminating")
 
-    work = asyncio.ensure_future(asyncio.to_thread(give_to_group, root, group, policy, count=count))
+    work = asyncio.ensure_future(asyncio.to_thread(apply_fs_group, root, group, policy, count=count))
     try:
         if not (await asyncio.wait({work}, timeout=SLOW_SECONDS))[0]:
             warn(IN_PROGRESS, f"Setting volume ownership for {where} {_ADVICE}")

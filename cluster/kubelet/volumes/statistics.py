@@ -1,7 +1,7 @@
 """
-How full the volumes of pods are: for /stats/summary, and as kubelet_volume_stats_* for alerts on claims.
+Volume usage for /stats/summary and the kubelet_volume_stats_* metrics.
 
-Measured when somebody asks, and then not again for a while: to count many small files takes long.
+Volumes are measured on demand and the results cached, because counting many small files is slow.
 """
 
 import asyncio
@@ -22,10 +22,10 @@ from cluster.machinery.objects import Object
 FRESH_SECONDS = 60.0
 """Upstream's volumeStatsAggPeriod."""
 SHARE_OF_TIME = 20
-"""Measuring takes no more than a twentieth of the time."""
+"""Measuring may use at most 1/20 of the elapsed time."""
 
 
-class Fullness(NamedTuple):
+class VolumeUsage(NamedTuple):
     capacity: int
     available: int
     used: int
@@ -36,35 +36,35 @@ class Fullness(NamedTuple):
 
 class Measured(NamedTuple):
     at: datetime
-    fullness: Fullness
+    usage: VolumeUsage
 
 
-def measure(volume: Volume) -> Fullness:
-    """Of a volume that shares its disk with others, what it has there. Blocking. Raises OSError."""
+def measure(volume: Volume) -> VolumeUsage:
+    """Measure a volume. On a shared disk, usage counts only the volume's files. Blocking. Raises OSError."""
     disk = os.statvfs(volume.path)
     size = disk.f_frsize
-    whole = Fullness(
+    disk_usage = VolumeUsage(
         disk.f_blocks * size, disk.f_bavail * size, (disk.f_blocks - disk.f_bfree) * size,
         disk.f_files, disk.f_ffree, disk.f_files - disk.f_ffree,
     )  # fmt: skip
     if volume.is_own_disk:
-        return whole
+        return disk_usage
     own = use_below(Path(volume.path))
-    return whole._replace(used=own.bytes, inodes_used=own.inodes)
+    return disk_usage._replace(used=own.bytes, inodes_used=own.inodes)
 
 
 class VolumeStatistics:
     def __init__(self, volumes_of: Callable[[str], Mapping[str, Volume]]) -> None:
-        """`volumes_of`: by uid of a pod, what its volumes came to here."""
+        """`volumes_of` returns the volumes of a pod by its UID."""
         self._volumes_of = volumes_of
         self._measured: dict[Path, Measured] = {}
-        self._again_at: dict[Path, float] = {}
-        self._turn = asyncio.Lock()
+        self._expires_at: dict[Path, float] = {}
+        self._lock = asyncio.Lock()
 
     async def of_pods(self, pods: Iterable[Object]) -> dict[str, list[Object]]:
         """stats.k8s.io's VolumeStats by uid."""
         found: dict[str, list[Object]] = {}
-        async with self._turn:
+        async with self._lock:
             seen: set[Path] = set()
             for pod in pods:
                 entries = found[uid_of(pod)] = []
@@ -74,33 +74,33 @@ class VolumeStatistics:
                         if (measured := await self._fresh(volume)) is not None:
                             entries.append(_entry(pod, name, volume, measured))
             self._measured = {path: m for path, m in self._measured.items() if path in seen}
-            self._again_at = {path: at for path, at in self._again_at.items() if path in seen}
+            self._expires_at = {path: at for path, at in self._expires_at.items() if path in seen}
         return found
 
     async def _fresh(self, volume: Volume) -> Measured | None:
-        """None for one that went meanwhile."""
+        """Return a recent measurement, or None if the volume has been removed."""
         began = time.monotonic()
-        if began >= self._again_at.get(volume.path, 0.0):
+        if began >= self._expires_at.get(volume.path, 0.0):
             try:
-                fullness = await asyncio.to_thread(measure, volume)
+                usage = await asyncio.to_thread(measure, volume)
             except OSError:
                 return None
             ended = time.monotonic()
-            self._measured[volume.path] = Measured(datetime.now(UTC), fullness)
-            self._again_at[volume.path] = ended + max(FRESH_SECONDS, (ended - began) * SHARE_OF_TIME)
+            self._measured[volume.path] = Measured(datetime.now(UTC), usage)
+            self._expires_at[volume.path] = ended + max(FRESH_SECONDS, (ended - began) * SHARE_OF_TIME)
         return self._measured.get(volume.path)
 
 
 def _entry(pod: Object, name: str, volume: Volume, measured: Measured) -> Object:
-    fullness = measured.fullness
+    usage = measured.usage
     entry: Object = {
         "time": format_time(measured.at),
-        "availableBytes": fullness.available,
-        "capacityBytes": fullness.capacity,
-        "usedBytes": fullness.used,
-        "inodesFree": fullness.inodes_free,
-        "inodes": fullness.inodes,
-        "inodesUsed": fullness.inodes_used,
+        "availableBytes": usage.available,
+        "capacityBytes": usage.capacity,
+        "usedBytes": usage.used,
+        "inodesFree": usage.inodes_free,
+        "inodes": usage.inodes,
+        "inodesUsed": usage.inodes_used,
         "name": name,
     }
     if volume.claim:

@@ -1,7 +1,7 @@
 """
-emptyDir.sizeLimit and limits of ephemeral-storage: a pod that outgrows one of them is evicted.
+Evict pods that exceed an emptyDir sizeLimit or an ephemeral-storage limit.
 
-`exceeded_limit` is pure; `StorageLimits` measures and acts. Source: upstream eviction_manager.go, localStorageEviction.
+Source: upstream eviction_manager.go, localStorageEviction.
 """
 
 import asyncio
@@ -25,12 +25,12 @@ log = logging.getLogger(__name__)
 STORAGE = "ephemeral-storage"
 GRACE_SECONDS = 1
 SHARE_OF_TIME = 20
-"""A pod with many files is looked at less often: measuring takes no more than a twentieth of the time."""
+"""Pods with many files are measured less often: measuring may use at most 1/20 of the elapsed time."""
 
 
 @dataclass(frozen=True, slots=True)
 class PodDisk:
-    """What a pod takes of the disk, in bytes."""
+    """A pod's disk usage in bytes."""
 
     total: int = 0
     volumes: Mapping[str, int] = field(default_factory=dict)
@@ -45,14 +45,14 @@ def has_limits(pod: Object) -> bool:
 
 
 def exceeded_limit(pod: Object, used: PodDisk) -> str:
-    """The eviction's message for the first limit that the pod is over; empty while it keeps them."""
+    """Return the eviction message for the first exceeded limit, or an empty string."""
     for volume in pod["spec"].get("volumes") or ():
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")
         if limit and 0 < parse_amount(limit) < used.volumes.get(volume["name"], 0):
             return f'Usage of EmptyDir volume "{volume["name"]}" exceeds the limit "{canonical(limit)}". '
-    whole = stated_limits(pod).get(STORAGE)
-    if whole is not None and used.total > whole:
-        shown = format_quantity(parse_amount(whole), "BinarySI")
+    pod_limit = stated_limits(pod).get(STORAGE)
+    if pod_limit is not None and used.total > pod_limit:
+        shown = format_quantity(parse_amount(pod_limit), "BinarySI")
         return f"Pod ephemeral local storage usage exceeds the total limit of containers {shown}. "
     for container in app_containers(pod):
         own = limits_of(container.spec).get(STORAGE)
@@ -69,7 +69,7 @@ class StorageLimits:
         """Pod uid -> when it is measured again."""
 
     async def enforce(self) -> None:
-        """Raises RuntimeFault."""
+        """Measure the pods that have limits and evict those that exceed them. Raises RuntimeFault."""
         now = time.monotonic()
         self._next = {uid: at for uid, at in self._next.items() if uid in self._workers}
         limited = [
@@ -90,7 +90,7 @@ class StorageLimits:
             ended = time.monotonic()
             self._next[worker.uid] = ended + (ended - began) * SHARE_OF_TIME
             if message := exceeded_limit(worker.pod, used):
-                log.warning("pod %s is evicted: %s", worker.uid, message)
+                log.warning("evicting pod %s: %s", worker.uid, message)
                 worker.evict("Evicted", message, grace=GRACE_SECONDS)
 
     def _measure(self, worker: PodWorker, usage: Mapping[str, ContainerUsage]) -> PodDisk:

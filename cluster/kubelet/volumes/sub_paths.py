@@ -1,9 +1,9 @@
 """
-subPath mounts: a part of a volume, and never anything outside it, whatever containers do to the volume meanwhile.
+subPath mounts that cannot escape their volume, even if containers modify it concurrently. Blocking.
 
-A container may turn a directory into a link between our check and the runtime's mount (CVE-2017-1002101). So the
-part is opened step by step without following links, and what is open is bound to a path only the kubelet can
-change; that path is what the runtime gets. Blocking.
+A container could replace a directory with a symlink between the check and the runtime's mount (CVE-2017-1002101). Each
+path component is therefore opened without following symlinks, and the open file is bind-mounted on a path that only the
+kubelet can change. The runtime receives that path.
 """
 
 import os
@@ -16,15 +16,11 @@ FLAGS = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class OutsideVolume(Exception):
-    """The subPath leads out of its volume. Remedy: the workload's; the container does not start until then."""
+    """The subPath resolves outside its volume. The container does not start until that is fixed."""
 
 
 def bind_sub_path(volume: Path, sub_path: str, target: Path, group: int | None) -> Path:
-    """
-    Make `target` show that part of the volume; a directory is made when nothing is there. Returns `target`.
-
-    Raises OutsideVolume, OSError.
-    """
+    """Bind-mount a subPath at `target`, creating it as a directory if missing. Raises OutsideVolume or OSError."""
     base, parts = resolve_below(volume, sub_path)
     descriptor = open_below(base, parts, group)
     try:
@@ -35,7 +31,7 @@ def bind_sub_path(volume: Path, sub_path: str, target: Path, group: int | None) 
 
 
 def resolve_below(volume: Path, sub_path: str) -> tuple[Path, tuple[str, ...]]:
-    """The volume's real path, and the steps from there once links inside it are followed."""
+    """Return the volume's real path and the subPath's components after resolving symlinks inside it."""
     if Path(sub_path).is_absolute() or ".." in Path(sub_path).parts:
         raise OutsideVolume(f"subPath {sub_path!r} must be relative and without ..")
     base = volume.resolve()
@@ -46,7 +42,7 @@ def resolve_below(volume: Path, sub_path: str) -> tuple[Path, tuple[str, ...]]:
 
 
 def open_below(base: Path, parts: tuple[str, ...], group: int | None) -> int:
-    """A descriptor (O_PATH) of the last part. No part may be a link: then somebody has changed the volume since."""
+    """Open the path with O_PATH. A symlink in any component means that the volume changed, and is rejected."""
     here = os.open(base, FLAGS)
     for part in parts:
         try:
@@ -65,7 +61,7 @@ def _step(here: int, part: str, group: int | None) -> int:
         return os.open(part, FLAGS, dir_fd=here)
     except FileNotFoundError:
         os.mkdir(part, 0o750, dir_fd=here)
-    # Modes go to what was made, through a descriptor of it: the name may be another file's already.
+    # Set ownership and mode through a descriptor, because the name may already refer to another file.
     made = os.open(part, os.O_RDONLY | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC, dir_fd=here)
     try:
         if group is not None:
@@ -79,9 +75,9 @@ def _step(here: int, part: str, group: int | None) -> int:
 def _bind(descriptor: int, target: Path) -> None:
     wanted = os.fstat(descriptor)
     if _is_same(target, wanted):
-        return  # an earlier run of the container has it
+        return  # already mounted for an earlier instance of the container
     for mounted in mounts_below(target):
-        # What an earlier run had was replaced since, as a ConfigMap's files are; nothing can be mounted on its remains.
+        # The earlier source was replaced, as a ConfigMap's files are, and the stale mount cannot be mounted over.
         unmount(Path(mounted))
     if stat.S_ISDIR(wanted.st_mode):
         if target.is_file():

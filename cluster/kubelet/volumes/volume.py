@@ -1,6 +1,4 @@
-"""
-What a pod's volume comes to on this host, and the error of one that cannot be made.
-"""
+"""A pod's volume as set up on this host, and the errors of volume setup."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -9,11 +7,11 @@ from pathlib import Path
 from cluster.machinery.objects import Object
 
 Warn = Callable[[Object, str, str], None]
-"""Makes a warning Event of a pod, from a reason and a message."""
+"""Records a Warning Event for a pod, from a reason and a message."""
 
 
 class VolumeFault(Exception):
-    """A volume cannot be made: FailedMount. Remedy: what the message says; it is tried again."""
+    """A volume cannot be set up. It is reported as FailedMount and retried."""
 
 
 class MountFault(VolumeFault):
@@ -24,7 +22,7 @@ class MountFault(VolumeFault):
 
 
 class NodeFull(VolumeFault):
-    """The node takes no more volumes of a driver. Remedy: the pod fails, so that another one is made elsewhere."""
+    """The node has reached a driver's volume limit. The pod fails, so that it can be recreated elsewhere."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,12 +32,12 @@ class Volume:
     is_block: bool = False
     """`path` is a device."""
     claim: str = ""
-    """Name of the PersistentVolumeClaim that it is for."""
+    """Name of the volume's PersistentVolumeClaim."""
     is_own_disk: bool = False
-    """How full its file system is says how full the volume is."""
+    """Whether the volume's usage equals the usage of its file system."""
     is_measured: bool = True
-    """Whether anybody wants to know how full it is."""
+    """Whether usage statistics are collected for the volume."""
     has_driver: bool = False
-    """A CSI driver looks after it, and hears of it again from time to time."""
+    """Whether a CSI driver manages the volume, which may need periodic republishing."""
     is_remote: bool = False
-    """Its server may leave whoever touches it waiting for ever."""
+    """Whether the volume is on a remote server, so that accessing it may block indefinitely."""

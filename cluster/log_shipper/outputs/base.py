@@ -1,4 +1,4 @@
-"""What every receiver is to the shipper: something that takes records, not yet, or never."""
+"""The interface of log outputs, and their retryable and permanent errors."""
 
 from collections.abc import Sequence
 from typing import Protocol
@@ -6,23 +6,23 @@ from typing import Protocol
 from cluster.log_shipper.record import Record
 
 
-class NotTakenError(Exception):
-    """The receiver does not take them now. Remedy: the same again, later."""
+class RetryableError(Exception):
+    """The receiver cannot accept the records now. Send them again later."""
 
     def __init__(self, why: str, left: Sequence[Record] | None = None) -> None:
         super().__init__(why)
         self.left = left
-        """Those that it has not taken, in their order; None: all."""
+        """The records that were not accepted, in order; None means all."""
 
 
 class RefusedError(Exception):
-    """The receiver does not want something among them, and will not. Remedy: the others without it."""
+    """The receiver permanently rejects at least one record. Send the others without it."""
 
 
 class Output(Protocol):
-    """Blocking."""
+    """A blocking client for one log receiver."""
 
     def send(self, records: Sequence[Record]) -> None:
-        """Returns when the receiver has them. Raises NotTakenError, RefusedError."""
+        """Send records and wait until the receiver has them. Raises RetryableError or RefusedError."""
 
     def close(self) -> None: ...

@@ -1,6 +1,7 @@
 """
-Graylog's GELF over TCP and UDP. Neither says that a message has arrived: what the kernel took counts as sent, and what
-was on its way when Graylog died is lost. Over HTTP nothing is.
+Graylog GELF output over TCP and UDP.
+
+Neither acknowledges messages, so data in flight when Graylog fails is lost. GELF over HTTP has no such loss.
 """
 
 import itertools
@@ -11,15 +12,15 @@ from collections.abc import Iterator, Sequence
 
 import orjson
 
-from cluster.log_shipper.outputs.base import NotTakenError, RefusedError
+from cluster.log_shipper.outputs.base import RefusedError, RetryableError
 from cluster.log_shipper.outputs.http import tls
 from cluster.log_shipper.record import Record, gelf
 from cluster.machinery.log_receiver import Receiver
 
 TIMEOUT = 30.0
 DATAGRAM = 1420
-"""Bytes that a network carries in one piece."""
-MOST_CHUNKS = 128
+"""Maximum datagram size that avoids fragmentation."""
+MAX_CHUNKS = 128
 
 
 class GelfOutput:
@@ -37,23 +38,23 @@ class GelfOutput:
                     for datagram in chunks(text, next(self._numbers)):
                         self._socket.send(datagram)
             else:
-                self._refuse_closed(self._socket)
+                self._check_open(self._socket)
                 self._socket.sendall(b"".join(text + b"\0" for text in texts))
         except OSError as error:
             self.close()
-            raise NotTakenError(f"{type(error).__name__}: {error}") from error
+            raise RetryableError(f"{type(error).__name__}: {error}") from error
 
     def close(self) -> None:
         if self._socket is not None:
             self._socket.close()
             self._socket = None
 
-    def _refuse_closed(self, connection: socket.socket) -> None:
-        """A server that has gone said so at once; the kernel would still take what nobody reads. Raises OSError."""
+    def _check_open(self, connection: socket.socket) -> None:
+        """Raise OSError if the server has closed the connection, because the kernel would still accept a write."""
         connection.setblocking(False)
         try:
             if connection.recv(1) == b"":
-                raise ConnectionResetError("it has closed the connection")
+                raise ConnectionResetError("the receiver closed the connection")
         except (BlockingIOError, ssl.SSLWantReadError):
             return
         finally:
@@ -75,14 +76,14 @@ class GelfOutput:
 
 
 def chunks(text: bytes, number: int) -> Iterator[bytes]:
-    """Datagrams of one message. Raises RefusedError when it is too long for them."""
+    """Split a message into datagrams. Raises RefusedError if it needs too many chunks."""
     if len(text) <= DATAGRAM:
         yield text
         return
-    room = DATAGRAM - 12
-    count = -(-len(text) // room)
-    if count > MOST_CHUNKS:
+    chunk_size = DATAGRAM - 12
+    count = -(-len(text) // chunk_size)
+    if count > MAX_CHUNKS:
         raise RefusedError(f"a message of {len(text)} bytes is too long for UDP; use TCP or HTTP")
     identity = (number % 2**64).to_bytes(8, "big")
     for index in range(count):
-        yield b"\x1e\x0f" + identity + bytes([index, count]) + text[index * room : (index + 1) * room]
+        yield b"\x1e\x0f" + identity + bytes([index, count]) + text[index * chunk_size : (index + 1) * chunk_size]

@@ -1,4 +1,4 @@
-"""Receivers that are reached by HTTP: plain lines of JSON, Loki, OpenSearch, and Graylog's GELF over HTTP."""
+"""HTTP outputs: newline-delimited JSON, Loki, OpenSearch and Graylog GELF."""
 
 import base64
 import gzip
@@ -9,14 +9,14 @@ from typing import Any
 
 import orjson
 
-from cluster.log_shipper.outputs.base import NotTakenError, RefusedError
+from cluster.log_shipper.outputs.base import RefusedError, RetryableError
 from cluster.log_shipper.record import Record, Source, gelf, nanoseconds, plain
 from cluster.machinery.log_receiver import Receiver
 from cluster.net.server_verification import verifying_context
 
 TIMEOUT = 30.0
 REFUSALS = frozenset({400, 413, 422})
-"""Answers that speak of what was sent. Others (a wrong password, a path that is not there) may be mended."""
+"""Statuses that reject the content itself. Others, such as a wrong password or path, are retried."""
 
 
 class HttpOutput:
@@ -45,16 +45,16 @@ class HttpOutput:
         self._post(f"/{self._receiver.path}", "application/x-ndjson", body)
 
     def _gelf(self, records: Sequence[Record]) -> None:
-        """Graylog takes one message a request."""
+        """Send GELF, which allows only one message per request."""
         for number, record in enumerate(records):
             try:
                 self._post(f"/{self._receiver.path or 'gelf'}", "application/json", orjson.dumps(gelf(record)))
-            except NotTakenError as error:
-                raise NotTakenError(str(error), records[number:]) from error
+            except RetryableError as error:
+                raise RetryableError(str(error), records[number:]) from error
             except RefusedError as error:
                 if number == 0:
                     raise
-                raise NotTakenError(str(error), records[number:]) from error
+                raise RetryableError(str(error), records[number:]) from error
 
     def _loki(self, records: Sequence[Record]) -> None:
         streams: dict[tuple[Source, str], list[list[str]]] = {}
@@ -67,7 +67,7 @@ class HttpOutput:
         self._post(f"/{self._receiver.path or 'loki/api/v1/push'}", "application/json", orjson.dumps({"streams": told}))
 
     def _opensearch(self, records: Sequence[Record]) -> None:
-        """By its id a record is there once, however often it is sent."""
+        """Send a bulk request. Record IDs make repeated sends idempotent."""
         lines = []
         for record in records:
             lines += [orjson.dumps({"create": {"_id": record.id}}), orjson.dumps(plain(record))]
@@ -75,21 +75,21 @@ class HttpOutput:
         try:
             results = [next(iter(item.values())) for item in orjson.loads(answer)["items"]]
         except (ValueError, KeyError, TypeError, AttributeError, StopIteration) as error:
-            raise NotTakenError(f"its answer is no list of results: {error!r}") from error
+            raise RetryableError(f"the bulk response has no list of results: {error!r}") from error
         left = [
             (record, result)
             for record, result in zip(records, results, strict=False)
-            if result.get("status", 500) >= 300 and result.get("status") != 409  # 409: it is there
+            if result.get("status", 500) >= 300 and result.get("status") != 409  # 409: already stored
         ]
         if not left:
             return
         why = str(left[0][1].get("error") or left[0][1])[:300]
         if all(result.get("status") in REFUSALS for _, result in left):
             raise RefusedError(why)
-        raise NotTakenError(why, [record for record, _ in left])
+        raise RetryableError(why, [record for record, _ in left])
 
     def _post(self, path: str, content_type: str, body: bytes) -> bytes:
-        headers = {"Content-Type": content_type, "User-Agent": "hanse-log-shipper", **self._login()}
+        headers = {"Content-Type": content_type, "User-Agent": "hanse-log-shipper", **self._auth_headers()}
         if len(body) > 1024 and self._receiver.kind != "gelf":
             body, headers["Content-Encoding"] = gzip.compress(body, 1), "gzip"
         try:
@@ -100,11 +100,11 @@ class HttpOutput:
             content = answer.read()
         except (OSError, http.client.HTTPException) as error:
             self.close()
-            raise NotTakenError(f"{type(error).__name__}: {error}") from error
+            raise RetryableError(f"{type(error).__name__}: {error}") from error
         if answer.status < 300:
             return content
         why = f"{answer.status} {answer.reason}: {content[:300].decode(errors='replace').strip()}"
-        raise RefusedError(why) if answer.status in REFUSALS else NotTakenError(why)
+        raise RefusedError(why) if answer.status in REFUSALS else RetryableError(why)
 
     def _connect(self) -> http.client.HTTPConnection:
         host, port = self._receiver.servers[0]
@@ -112,11 +112,11 @@ class HttpOutput:
             return http.client.HTTPConnection(host, port, timeout=TIMEOUT)
         return http.client.HTTPSConnection(host, port, timeout=TIMEOUT, context=tls(self._receiver))
 
-    def _login(self) -> Mapping[str, str]:
+    def _auth_headers(self) -> Mapping[str, str]:
         try:
             given = self._receiver.credentials()
         except OSError as error:
-            raise NotTakenError(f"its credentials cannot be read: {error}") from error
+            raise RetryableError(f"cannot read the credentials: {error}") from error
         if not given:
             return {}
         if ":" in given:
@@ -125,12 +125,12 @@ class HttpOutput:
 
 
 def tls(receiver: Receiver) -> ssl.SSLContext:
-    """Raises OSError for a CA that cannot be read."""
+    """Return the TLS context for a receiver. Raises OSError if its CA file cannot be read."""
     return verifying_context(cafile=receiver.ca_file)
 
 
 def _loki_labels(source: Source, stream: str) -> dict[str, Any]:
-    """Few: each combination is a stream of its own there."""
+    """Return a small label set, because Loki creates one stream per combination."""
     known = {
         "cluster": source.cluster,
         "node": source.node,

@@ -1,6 +1,7 @@
 """
-Kafka, by Confluent's client: idempotent, acknowledged by all replicas in sync. The key is the Pod's uid, so that its
-lines stay in one partition and in their order; the value is GELF, which Graylog's Kafka input reads.
+Kafka output through Confluent's client: idempotent and acknowledged by all in-sync replicas.
+
+The key is the Pod's UID, which keeps its lines ordered in one partition. The value is GELF, for Graylog's Kafka input.
 """
 
 from collections.abc import Callable, Sequence
@@ -9,15 +10,15 @@ from typing import Any
 import orjson
 from confluent_kafka import KafkaError, KafkaException, Producer
 
-from cluster.log_shipper.outputs.base import NotTakenError, RefusedError
+from cluster.log_shipper.outputs.base import RefusedError, RetryableError
 from cluster.log_shipper.record import Record, gelf
 from cluster.machinery.log_receiver import Receiver
 
 TIMEOUT = 30.0
-"""Seconds that a batch gets before the next one is tried with those that have not arrived."""
+"""Seconds to wait for a batch before its undelivered records are retried."""
 TOO_LARGE = (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.INVALID_MSG_SIZE)
 OPTIONS = ("sasl.mechanism", "compression.type", "client.id")
-"""What the address may say after `?`."""
+"""Options allowed in the query string of the address."""
 
 
 class KafkaOutput:
@@ -29,14 +30,14 @@ class KafkaOutput:
         failures: dict[int, KafkaError] = {}
         arrived: set[int] = set()
 
-        def teller(number: int) -> Callable[[KafkaError | None, object], None]:
-            def told(error: KafkaError | None, _: object) -> None:
+        def delivery_callback(number: int) -> Callable[[KafkaError | None, object], None]:
+            def on_delivery_report(error: KafkaError | None, _: object) -> None:
                 if error is None:
                     arrived.add(number)
                 else:
                     failures[number] = error
 
-            return told
+            return on_delivery_report
 
         producer = self._producer = self._producer or self._connect()
         for number, record in enumerate(records):
@@ -45,22 +46,22 @@ class KafkaOutput:
                     self._receiver.path,
                     orjson.dumps(gelf(record)),
                     record.source.key,
-                    on_delivery=teller(number),
+                    on_delivery=delivery_callback(number),
                 )
             except KafkaException as error:
                 failures[number] = error.args[0]
                 break
             except BufferError:
-                break  # it has taken as much as it can hold
+                break  # the producer's queue is full
         producer.flush(TIMEOUT)
         if len(arrived) == len(records):
             return
-        self.close()  # what it still holds would arrive between those that are sent again
+        self.close()  # queued records would otherwise interleave with the retried ones
         why = next(iter(failures.values()), None)
         if why is not None and why.code() in TOO_LARGE:
             raise RefusedError(str(why))
         first = min(set(range(len(records))) - arrived)
-        raise NotTakenError(str(why or f"no answer within {TIMEOUT:g} s"), records[first:])
+        raise RetryableError(str(why or f"no acknowledgement within {TIMEOUT:g} s"), records[first:])
 
     def close(self) -> None:
         if self._producer is not None:
@@ -73,7 +74,7 @@ class KafkaOutput:
         try:
             user, _, password = receiver.credentials().partition(":")
         except OSError as error:
-            raise NotTakenError(f"its credentials cannot be read: {error}") from error
+            raise RetryableError(f"cannot read the credentials: {error}") from error
         secure = "SSL" if receiver.way == "tls" else "PLAINTEXT"
         settings: dict[str, Any] = {
             "bootstrap.servers": ",".join(f"{host}:{port}" for host, port in receiver.servers),
@@ -92,4 +93,4 @@ class KafkaOutput:
         try:
             return Producer(settings)
         except KafkaException as error:
-            raise NotTakenError(str(error)) from error
+            raise RetryableError(str(error)) from error

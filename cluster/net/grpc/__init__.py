@@ -1,6 +1,6 @@
 """
-gRPC over HTTP/2 as a client, for the store (etcd) and the container runtime (CRI).
+A gRPC client over HTTP/2, for etcd and the container runtime (CRI).
 
-Bytes in, bytes out: who calls knows the messages. `channel` is what others use; `connection` is one HTTP/2 connection,
-`frames` and `headers` are its wire format without I/O.
+Messages are opaque bytes that the caller encodes. `channel` is the public interface, `connection` is one HTTP/2
+connection, and `frames` and `headers` implement the wire format without I/O.
 """

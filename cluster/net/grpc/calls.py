@@ -1,7 +1,7 @@
 """
-One call on a connection: what has come of its answer, and who waits for it.
+The state of one gRPC call: the response received so far and its waiter. No I/O.
 
-The connection calls `received`, `arrived` and `ended`; nothing here touches the socket.
+The connection calls `received`, `arrived` and `ended`.
 """
 
 import asyncio
@@ -16,12 +16,12 @@ _PREFIX_SIZE = 5
 
 
 def framed(message: bytes) -> bytes:
-    """With gRPC's prefix: not compressed, and the length."""
+    """Add gRPC's message prefix: the uncompressed flag and the length."""
     return b"\0" + len(message).to_bytes(4, "big") + message
 
 
 class MessageReader:
-    """Cuts a stream's data into messages of at most `max_size` bytes."""
+    """Splits a stream's data into messages of at most `max_size` bytes."""
 
     __slots__ = ("_max_size", "_need", "_parts", "_size")
 
@@ -36,7 +36,7 @@ class MessageReader:
         return self._size > 0
 
     def feed(self, data: bytes) -> list[bytes]:
-        """Raises GrpcError for what is no message that may come."""
+        """Add data and return the completed messages. Raises GrpcError for a compressed or oversized one."""
         size = len(data)
         if not self._size and size >= _PREFIX_SIZE and self._length(data) == size:
             return [data[_PREFIX_SIZE:]]
@@ -61,12 +61,12 @@ class MessageReader:
         return messages
 
     def _length(self, data: bytes) -> int:
-        """Of the message with its prefix."""
+        """Return the message's length, including its prefix."""
         if data[0]:
-            raise GrpcError("INTERNAL", "a compressed message came, and none was asked for")
+            raise GrpcError("INTERNAL", "received a compressed message, but compression is not enabled")
         size = int.from_bytes(data[1:_PREFIX_SIZE], "big")
         if size > self._max_size:
-            raise GrpcError("RESOURCE_EXHAUSTED", f"a message of {size} bytes came; at most {self._max_size} may")
+            raise GrpcError("RESOURCE_EXHAUSTED", f"received a message of {size} bytes; the limit is {self._max_size}")
         return size + _PREFIX_SIZE
 
 
@@ -80,10 +80,10 @@ class Call:
         "deadline",
         "ends",
         "id",
-        "owed_room",
-        "room",
+        "receive_window",
         "sent",
         "started",
+        "unacknowledged",
         "unsent",
         "window",
     )
@@ -93,35 +93,35 @@ class Call:
         """The header block that opens it."""
         self.unsent: bytes | memoryview = framed(message)
         self.ends = ends
-        """Whether nothing will follow `unsent`."""
+        """Whether `unsent` is the end of the request."""
         self.deadline = deadline
         self.id = 0
-        """0 until it is on the wire."""
+        """The stream ID; 0 until the stream is opened."""
         self.sent = False
-        """The request is on the wire to its end: the other side may act on it."""
+        """Whether the complete request has been sent, so that the peer may have processed it."""
         self.started = False
-        """The answer's headers have come."""
+        """Whether the response headers have been received."""
         self.window = 0
-        """Bytes that we may still send."""
-        self.room = 0
-        """Bytes that the other side may still send."""
-        self.owed_room = 0
-        """Bytes that were taken and that it has not been told of."""
+        """The send window: bytes that this side may still send."""
+        self.receive_window = 0
+        """The receive window: bytes that the peer may still send."""
+        self.unacknowledged = 0
+        """Bytes consumed but not yet returned to the peer in a WINDOW_UPDATE."""
         self._max_size = max_size
         self._reader: MessageReader | None = None
 
     @property
     def unfinished(self) -> bool:
-        """The answer ends inside a message, if it ends here."""
+        """Whether the data received so far ends inside a message."""
         return self._reader is not None and self._reader.unfinished
 
     def received(self, data: bytes) -> int:
-        """Takes data of the answer; returns how many bytes more may come for it. Raises GrpcError."""
+        """Consume response data and return the bytes to add back to the receive window. Raises GrpcError."""
         size = len(data)
         if self._reader is None:
             below = size - _PREFIX_SIZE
             if 0 <= below <= self._max_size and data[:_PREFIX_SIZE] == b"\0" + below.to_bytes(4, "big"):
-                self.arrived(data[_PREFIX_SIZE:])  # one frame holds one whole message: nearly always so
+                self.arrived(data[_PREFIX_SIZE:])  # the common case: one complete message per frame
                 return size
             self._reader = MessageReader(self._max_size)
         for message in self._reader.feed(data):
@@ -132,12 +132,12 @@ class Call:
         raise NotImplementedError
 
     def ended(self, fault: GrpcError | None) -> None:
-        """The last thing that happens to it."""
+        """Complete the call, with an error or None."""
         raise NotImplementedError
 
 
 class UnaryCall(Call):
-    """One message there, one back: `answer`."""
+    """A call with one request message and one response message."""
 
     __slots__ = ("answer", "message")
 
@@ -150,14 +150,14 @@ class UnaryCall(Call):
 
     def arrived(self, message: bytes) -> None:
         if self.message is not None:
-            raise GrpcError("INTERNAL", "a second message came for a call that has one answer")
+            raise GrpcError("INTERNAL", "received a second response message for a unary call")
         self.message = message
 
     def ended(self, fault: GrpcError | None) -> None:
         if self.answer.done():
             return
         if fault is None and self.message is None:
-            fault = GrpcError("INTERNAL", "the call ended well and without a message")
+            fault = GrpcError("INTERNAL", "the call succeeded without a response message")
         if fault is not None:
             self.answer.set_exception(fault)
         elif self.message is not None:
@@ -165,13 +165,13 @@ class UnaryCall(Call):
 
 
 BACKLOG = 4 << 20
-"""Bytes of a stream that may wait for their reader before the other side has to."""
+"""Bytes of unread messages per stream at which flow control blocks the peer."""
 
 
 class StreamCall(Call):
-    """Messages in both directions; iterate over it for those that come."""
+    """A bidirectional stream. Iterate over it to receive messages."""
 
-    __slots__ = ("_backlog", "_fault", "_messages", "_over", "_waiter", "_withheld", "cancel", "give_room", "send")
+    __slots__ = ("_backlog", "_fault", "_messages", "_over", "_waiter", "_withheld", "cancel", "return_window", "send")
 
     def __init__(self, block: bytes, message: bytes, max_size: int, *, ends: bool) -> None:
         super().__init__(block, message, 0.0, max_size, ends=ends)
@@ -182,9 +182,9 @@ class StreamCall(Call):
         self._over = False
         self._waiter: asyncio.Future[None] | None = None
         self.send: Callable[[bytes], None] = _unopened
-        """One more message; after the end of the stream it goes nowhere."""
+        """Sends another message. After the stream has ended, the message is dropped."""
         self.cancel: Callable[[], None] = _unopened
-        self.give_room: Callable[[int], None] = _unopened
+        self.return_window: Callable[[int], None] = _unopened
 
     def received(self, data: bytes) -> int:
         super().received(data)
@@ -210,7 +210,7 @@ class StreamCall(Call):
         return self
 
     async def __anext__(self) -> bytes:
-        """Raises GrpcError when the stream broke."""
+        """Return the next message. Raises GrpcError if the stream failed."""
         while not self._messages:
             if self._over:
                 if self._fault is not None:
@@ -223,7 +223,7 @@ class StreamCall(Call):
         if self._withheld and self._backlog < BACKLOG:
             withheld, self._withheld = self._withheld, 0
             if not self._over:
-                self.give_room(withheld)
+                self.return_window(withheld)
         return message
 
 
@@ -231,19 +231,19 @@ def _unopened(*_: object) -> None:
     raise RuntimeError("the stream was not opened by a connection")
 
 
-def judged(headers: Headers) -> GrpcError | None:
-    """What trailers say. Source: grpc, doc/PROTOCOL-HTTP2.md."""
+def trailer_error(headers: Headers) -> GrpcError | None:
+    """Return the error that the trailers report, or None. Source: grpc, doc/PROTOCOL-HTTP2.md."""
     status = headers.get("grpc-status", "")
     if status == "0":
         return None
     if not status:
-        # What a server that stops leaves behind.
-        return GrpcError("UNAVAILABLE", "the answer ended without a grpc-status")
+        # A server that is shutting down omits the status.
+        return GrpcError("UNAVAILABLE", "the response ended without a grpc-status")
     known = status.isascii() and status.isdigit() and len(status) <= 2 and int(status) < len(CODES)
     return GrpcError(CODES[int(status)] if known else "UNKNOWN", unquote(headers.get("grpc-message", "")))
 
 
-# What proxies and overloaded servers say instead. Source: grpc, doc/http-grpc-status-mapping.md.
+# Status codes for HTTP errors from proxies and overloaded servers. Source: grpc, doc/http-grpc-status-mapping.md.
 _HTTP_STATUS = {
     "400": "INTERNAL", "401": "UNAUTHENTICATED", "403": "PERMISSION_DENIED", "404": "UNIMPLEMENTED",
     "429": "UNAVAILABLE", "502": "UNAVAILABLE", "503": "UNAVAILABLE", "504": "UNAVAILABLE",
@@ -251,9 +251,9 @@ _HTTP_STATUS = {
 
 
 def not_grpc(headers: Headers) -> GrpcError | None:
-    """A complaint about first headers that no gRPC server sends."""
+    """Return an error if the response headers are not those of a gRPC server."""
     status, kind = headers.get(":status", ""), headers.get("content-type", "")
     if status == "200" and kind.startswith("application/grpc"):
         return None
     code = "UNKNOWN" if status == "200" else _HTTP_STATUS.get(status, "UNKNOWN")
-    return GrpcError(code, f"this is no gRPC server: it answered with HTTP status {status!r}, content type {kind!r}")
+    return GrpcError(code, f"not a gRPC server: it responded with HTTP status {status!r}, content type {kind!r}")

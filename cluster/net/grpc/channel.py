@@ -1,7 +1,7 @@
 """
-A channel to one server: a connection that is made when first needed and made anew when it is gone.
+A gRPC channel to one server. It connects on first use and reconnects when the connection is lost.
 
-While connecting fails, calls fail at once with the last reason until the pause is over.
+After a failed attempt, calls fail immediately with the same error until the backoff expires.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ CONNECT_TIMEOUT = 5.0
 """Seconds for the TCP and TLS handshakes and the first frame."""
 FIRST_PAUSE, LONGEST_PAUSE = 0.1, 2.0
 CLOSE_TIMEOUT = 0.2
-"""Seconds that the other side has for its part of the goodbye."""
+"""Seconds that the peer has to complete a graceful close."""
 DEFAULT_MAX_MESSAGE = 16 << 20
 
 
@@ -35,7 +35,7 @@ class TlsFiles:
     key: str = ""
 
     def context(self) -> ssl.SSLContext:
-        """Raises OSError (ssl.SSLError too) for files that are missing or no PEM."""
+        """Build the TLS context. Raises OSError, including ssl.SSLError, for missing or invalid files."""
         context = verifying_context(cafile=self.ca)
         if self.cert:
             context.load_cert_chain(self.cert, self.key or None)
@@ -55,12 +55,11 @@ class Channel:
         keepalive: float = 0.0,
     ) -> None:
         """
-        Args:
-            tls: None means plain text.
-            max_message: Bytes of one message that comes.
-            keepalive: Seconds of silence, while calls are open, after which a ping asks whether the other side is
-                there; 0 never asks. Servers end connections that ask more often than they allow: etcd every 5 s, most
-                others every 5 min.
+        Create a channel without connecting. With `tls` None, it uses plaintext.
+
+        `max_message` limits the size of a received message in bytes. `keepalive` is the idle time in seconds after
+        which a ping is sent while calls are open; 0 disables pings. Servers close connections that ping too often: etcd
+        allows one ping every 5 s, most others one every 5 min.
         """
         self._keepalive = keepalive
         self.target = target
@@ -72,16 +71,16 @@ class Channel:
         self._connection: Connection | None = None
         self._connecting: asyncio.Task[None] | None = None
         self._open: set[Connection] = set()
-        """All that are not closed, with those that only end what they have begun."""
+        """All open connections, including retired ones that are finishing their calls."""
         self._pause = 0.0
         self._retry_at = 0.0
-        self._last_fault = ""
+        self._last_error = ""
         self._closed = False
 
     async def unary(
         self, path: str, request: bytes, seconds: float | None, *, metadata: Sequence[tuple[str, str]] = ()
     ) -> bytes:
-        """One call, like /package.Service/Method. Raises GrpcError; `seconds` None waits for ever."""
+        """Call a method such as /package.Service/Method. Raises GrpcError. `seconds` None means no deadline."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + seconds if seconds is not None else 0.0
         while True:
@@ -92,7 +91,7 @@ class Channel:
             try:
                 return await call.answer
             except GrpcError as error:
-                # An idle connection may be closing as we speak; a new one gets a try.
+                # An idle connection may have been closing. Retry on a new one.
                 if error.processed or error.code != "UNAVAILABLE" or known is None or known.usable:
                     raise
             except asyncio.CancelledError:
@@ -103,11 +102,9 @@ class Channel:
         self, path: str, request: bytes, seconds: float, *, ends: bool = False, metadata: Sequence[tuple[str, str]] = ()
     ) -> StreamCall:
         """
-        Open a stream with its first message. Cancel it when done.
+        Open a stream with its first message. The caller must cancel it when done.
 
-        Args:
-            seconds: To connect; the stream itself has no deadline.
-            ends: Whether `request` is all that we say.
+        `seconds` limits only connecting; the stream has no deadline. With `ends`, `request` is the only message.
         """
         connection = self._connection or await self._connected(asyncio.get_running_loop().time() + seconds)
         call = StreamCall(self._block(path, metadata), request, self._max_message, ends=ends)
@@ -123,7 +120,7 @@ class Channel:
         return block
 
     async def _connected(self, deadline: float) -> Connection:
-        """Raises GrpcError."""
+        """Return a connection, connecting if necessary. Raises GrpcError."""
         while self._connection is None:
             if self._closed:
                 raise GrpcError("UNAVAILABLE", f"the channel to {self.target} is closed", processed=False)
@@ -136,17 +133,17 @@ class Channel:
                 async with asyncio.timeout_at(deadline or None):
                     await asyncio.wait([self._connecting])
             except TimeoutError:
-                why = f"no connection to {self.target} came in time"
+                why = f"timed out connecting to {self.target}"
                 raise GrpcError("DEADLINE_EXCEEDED", why, processed=False) from None
-            if self._last_fault:
+            if self._last_error:
                 raise self._unreachable()
         return self._connection
 
     def _unreachable(self) -> GrpcError:
-        return GrpcError("UNAVAILABLE", f"failed to connect to {self.target}: {self._last_fault}", processed=False)
+        return GrpcError("UNAVAILABLE", f"failed to connect to {self.target}: {self._last_error}", processed=False)
 
     async def _connect(self) -> None:
-        """Sets `_connection`, or `_last_fault` and the time before which nobody tries again."""
+        """Connect and set `_connection`, or record the error and the time of the next attempt."""
         loop = asyncio.get_running_loop()
         connection = Connection(loop, self.target, self._on_unusable, self._keepalive)
         try:
@@ -161,15 +158,15 @@ class Channel:
             raise
         else:
             if connection.usable:
-                self._last_fault, self._pause, self._retry_at = "", 0.0, 0.0
+                self._last_error, self._pause, self._retry_at = "", 0.0, 0.0
                 self._connection = connection
             else:
-                self._failed("it takes no calls")
+                self._failed("the server accepts no new calls")
         finally:
             self._connecting = None
 
     def _failed(self, why: str) -> None:
-        self._last_fault = why
+        self._last_error = why
         self._pause = min(max(self._pause * 2, FIRST_PAUSE), LONGEST_PAUSE)
         self._retry_at = asyncio.get_running_loop().time() + self._pause * random.uniform(0.8, 1.2)  # noqa: S311
 
@@ -192,7 +189,7 @@ class Channel:
                     ssl_shutdown_timeout=CLOSE_TIMEOUT,
                 )
                 if transport.get_extra_info("ssl_object").selected_alpn_protocol() != "h2":
-                    raise GrpcError("UNAVAILABLE", "it does not speak HTTP/2", processed=False)
+                    raise GrpcError("UNAVAILABLE", "the server does not support HTTP/2", processed=False)
         self._open.add(connection)
         connection.closed.add_done_callback(lambda _: self._open.discard(connection))
 
@@ -201,8 +198,8 @@ class Channel:
             self._connection = None
 
     def renew(self, grace: float) -> None:
-        """The next call connects anew; those that run have `grace` seconds."""
-        if self._connecting is not None:  # perhaps with what the files held before
+        """Use a new connection for further calls. Running calls have `grace` seconds to finish."""
+        if self._connecting is not None:  # it may have read the old certificate files
             self._connecting.add_done_callback(lambda _: self._retire_all(grace))
         self._retire_all(grace)
 
@@ -210,11 +207,11 @@ class Channel:
         loop = asyncio.get_running_loop()
         for connection in tuple(self._open):
             connection.retire()
-            ending = loop.call_later(grace, connection.close, "its time was over")
+            ending = loop.call_later(grace, connection.close, "the grace period of the old connection expired")
             connection.closed.add_done_callback(partial(_cancel, ending))
 
     async def close(self) -> None:
-        """Ends all calls."""
+        """Close the channel and fail all open calls."""
         self._closed = True
         if self._connecting is not None:
             self._connecting.cancel()
@@ -241,5 +238,5 @@ def _reason(fault: Exception) -> str:
     if isinstance(fault, GrpcError):
         return fault.details
     if isinstance(fault, TimeoutError):
-        return f"no answer within {CONNECT_TIMEOUT:g} s"
+        return f"no response within {CONNECT_TIMEOUT:g} s"
     return str(fault) or type(fault).__name__

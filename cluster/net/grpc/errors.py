@@ -1,4 +1,4 @@
-"""How a call fails: gRPC's status codes, and whether the other side may have acted on it."""
+"""gRPC status codes and the errors of calls and connections."""
 
 # Source: grpc, doc/statuscodes.md; the position is the number on the wire.
 CODES = (
@@ -9,18 +9,18 @@ CODES = (
 
 
 class GrpcError(Exception):
-    """A call without an answer. `code` is gRPC's name, `details` the text that came with it or ours."""
+    """A call failed. `code` is the gRPC status name, and `details` the server's or the client's message."""
 
     def __init__(self, code: str, details: str, *, processed: bool = True) -> None:
         super().__init__(f"{code}: {details}")
         self.code = code
         self.details = details
         self.processed = processed
-        """False when the other side surely did not act on the call: it was never sent whole, or was refused unread."""
+        """False if the peer certainly did not process the call: it was not completely sent, or was refused."""
 
 
 class ProtocolError(Exception):
-    """The other side broke HTTP/2; the connection ends with `error_code` (RFC 9113 section 7)."""
+    """The peer violated HTTP/2. The connection is closed with `error_code` (RFC 9113 section 7)."""
 
     def __init__(self, error_code: int, why: str) -> None:
         super().__init__(why)

@@ -39,14 +39,14 @@ Frame = tuple[int, int, int, bytes]
 
 
 class FrameReader:
-    """Cuts what a socket gives into frames. Holds at most one unfinished frame."""
+    """Splits received bytes into frames, buffering at most one incomplete frame."""
 
     def __init__(self, max_size: int = DEFAULT_FRAME_SIZE) -> None:
         self._max_size = max_size
         self._rest = b""
 
     def feed(self, data: bytes) -> list[Frame]:
-        """The frames that are whole with `data`. Raises ProtocolError for a frame above the announced size."""
+        """Add data and return the completed frames. Raises ProtocolError for a frame above the advertised size."""
         if self._rest:
             data = self._rest + data
         frames: list[Frame] = []
@@ -56,7 +56,7 @@ class FrameReader:
             size = high << 8 | low
             if size > self._max_size:
                 raise ProtocolError(
-                    FRAME_SIZE_ERROR, f"a frame of {size} bytes came; {self._max_size} is the most that was announced"
+                    FRAME_SIZE_ERROR, f"received a frame of {size} bytes; the advertised limit is {self._max_size}"
                 )
             start = at + _HEADER_SIZE
             stop = start + size
@@ -90,7 +90,7 @@ def settings(values: dict[int, int]) -> bytes:
 
 
 def number(payload: bytes) -> int:
-    """What WINDOW_UPDATE and RST_STREAM carry. Raises ProtocolError when it is not four bytes."""
+    """Parse the payload of WINDOW_UPDATE or RST_STREAM. Raises ProtocolError unless it is four bytes."""
     if len(payload) != 4:
         raise ProtocolError(FRAME_SIZE_ERROR, f"a frame that holds a number has {len(payload)} bytes instead of 4")
     found: int = _read_number(payload)[0]
@@ -98,9 +98,9 @@ def number(payload: bytes) -> int:
 
 
 def read_settings(payload: bytes) -> list[tuple[int, int]]:
-    """Name and value of each. Raises ProtocolError for values that nobody may send."""
+    """Parse SETTINGS into (identifier, value) pairs. Raises ProtocolError for invalid values."""
     if len(payload) % 6:
-        raise ProtocolError(FRAME_SIZE_ERROR, f"a SETTINGS frame has {len(payload)} bytes, no multiple of 6")
+        raise ProtocolError(FRAME_SIZE_ERROR, f"a SETTINGS frame has {len(payload)} bytes, not a multiple of 6")
     found: list[tuple[int, int]] = list(_read_setting(payload))
     for name, value in found:
         if name == INITIAL_WINDOW_SIZE and value > MAX_WINDOW:

@@ -1,8 +1,8 @@
 """
-Header blocks (HPACK) with a dynamic table of size zero. Pure.
+HPACK header blocks with a dynamic table of size zero. No I/O.
 
-Both directions are then free of state: a request's block is a constant per method, and an answer's block that was
-decoded once is found again by its bytes. Source: RFC 7541.
+Both directions are therefore stateless: a request's block is constant per method, and decoded response blocks can be
+cached by their bytes. Source: RFC 7541.
 """
 
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ from cluster.net.grpc.errors import ProtocolError
 Headers = dict[str, str]
 
 MAX_BLOCK = 65_536
-"""Bytes of one header list, as announced to the other side."""
+"""Maximum size of a header list, as advertised to the peer."""
 
 _COMPRESSION_ERROR = 0x9
 _KNOWN_BLOCKS = 256
@@ -77,11 +77,11 @@ def _from_huffman(data: bytes) -> bytes:
             found = _HUFFMAN.get((length, code))
             if found is not None:
                 if found == _END_OF_STRING:
-                    raise _broken("it holds the end-of-string code")
+                    raise _broken("it contains the end-of-string code")
                 text.append(found)
                 length = code = 0
             elif length > 30:
-                raise _broken("it holds an unknown code")
+                raise _broken("it contains an unknown code")
     # What is left over is padding: the first bits of the end-of-string code, which are ones.
     if length > 7 or code != (1 << length) - 1:
         raise _broken("its padding is wrong")
@@ -89,7 +89,7 @@ def _from_huffman(data: bytes) -> bytes:
 
 
 def _integer(block: bytes, at: int, bits: int) -> tuple[int, int]:
-    """The number whose first bits are the low `bits` of the octet at `at`, and where what follows begins."""
+    """Decode an integer with a `bits`-bit prefix at `at`. Return it and the offset after it."""
     if at >= len(block):
         raise _broken("it ends too early")
     most = (1 << bits) - 1
@@ -125,9 +125,7 @@ def _static(index: int) -> tuple[str, str]:
 
 
 def decode(block: bytes) -> Headers:
-    """
-    Names and values; of a name that comes twice the last one. Raises ProtocolError.
-    """
+    """Decode a header block. For a repeated name, the last value wins. Raises ProtocolError."""
     if len(block) > MAX_BLOCK:
         raise _broken(f"its {len(block)} bytes are more than {MAX_BLOCK}")
     headers: Headers = {}
@@ -142,10 +140,10 @@ def decode(block: bytes) -> Headers:
                 raise _broken("it changes the table's size in its middle")
             table, at = _integer(block, at, 5)
             if table:
-                raise _broken(f"it wants a table of {table} bytes, and none is allowed")
+                raise _broken(f"it requests a table of {table} bytes, and none is allowed")
             continue
         else:
-            # With or without the wish to be indexed, which a table of size zero never grants.
+            # A literal, with or without indexing. A table of size zero never stores it.
             index, at = _integer(block, at, 6 if first & 0x40 else 4)
             if index:
                 name = _static(index)[0]
@@ -154,19 +152,19 @@ def decode(block: bytes) -> Headers:
             value, at = _string(block, at)
         size += len(name) + len(value) + 32
         if size > MAX_BLOCK:
-            raise _broken(f"it unfolds to more than {MAX_BLOCK} bytes")
+            raise _broken(f"it expands to more than {MAX_BLOCK} bytes")
         headers[name] = value
     return headers
 
 
 class HeaderDecoder:
-    """`decode` that remembers: a server answers with very few different blocks."""
+    """Caches `decode` results, because a server sends very few distinct blocks."""
 
     def __init__(self) -> None:
         self._known: dict[bytes, Headers] = {}
 
     def decode(self, block: bytes) -> Headers:
-        """The result is shared; nobody may change it. Raises ProtocolError."""
+        """Decode a block. The result is shared and must not be modified. Raises ProtocolError."""
         found = self._known.get(block)
         if found is None:
             found = decode(block)
@@ -194,7 +192,7 @@ def _literal(text: str) -> bytes:
 
 
 def request_block(path: str, authority: str, *, secure: bool, metadata: Sequence[tuple[str, str]] = ()) -> bytes:
-    """The block of a gRPC call. It begins by giving up the dynamic table, whatever the other side would allow."""
+    """Encode the headers of a call. The block starts by setting the dynamic table size to zero."""
     block = bytearray(b"\x20\x83")  # table size 0; :method POST
     block += b"\x87" if secure else b"\x86"  # :scheme
     block += b"\x04" + _literal(path)
@@ -205,7 +203,7 @@ def request_block(path: str, authority: str, *, secure: bool, metadata: Sequence
 
 
 def response_block(headers: Sequence[tuple[str, str]], *, begins: bool = False) -> bytes:
-    """The block that begins an answer, with HTTP status 200, or its trailers."""
+    """Encode response headers with HTTP status 200 if `begins`, otherwise trailers."""
     block = bytearray(b"\x88" if begins else b"")
     for name, value in headers:
         block += b"\x00" + _literal(name) + _literal(value)

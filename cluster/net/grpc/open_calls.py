@@ -1,7 +1,7 @@
 """
-The calls that are open on one connection, and the sending of what they have to say.
+The open calls of one connection, and flow control for their data.
 
-Pure of time and sockets: what goes out is given to an outbox, what comes in is told by the connection.
+No timers or sockets: output goes to an Outbox, and the connection reports the input.
 """
 
 import struct
@@ -15,12 +15,12 @@ from cluster.net.grpc.outbox import Outbox
 
 STREAM_WINDOW = 4 << 20
 _LARGEST_FRAME = 1 << 20
-"""Larger ones would keep small messages waiting, whatever the other side takes."""
+"""Larger frames would delay small messages, even if the peer accepts them."""
 _frame_header = struct.Struct(">HBBBL").pack
 
 
 class OpenCalls:
-    """`on_end` is called after each end of a call."""
+    """The open and queued calls of a connection. `on_end` is called after each call ends."""
 
     def __init__(self, name: str, outbox: Outbox, on_end: Callable[[], None]) -> None:
         self._name = name
@@ -29,9 +29,9 @@ class OpenCalls:
         self.accepting = True
         self._calls: dict[int, Call] = {}
         self._waiting: deque[Call] = deque()
-        """For one of the streams that the other side allows."""
+        """Calls waiting for a stream under the peer's concurrency limit."""
         self._blocked: deque[Call] = deque()
-        """For the other side to make room for their data."""
+        """Calls waiting for send window."""
         self._next_id = 1
         self._max_calls = 2**31
         self._frame_size = frames.DEFAULT_FRAME_SIZE
@@ -42,7 +42,7 @@ class OpenCalls:
         return len(self._calls)
 
     def __iter__(self) -> Iterator[Call]:
-        """Those on the wire and those in line; a copy."""
+        """Iterate over a snapshot of the open and queued calls."""
         return iter([*self._calls.values(), *self._waiting])
 
     @property
@@ -51,10 +51,10 @@ class OpenCalls:
         return self._next_id > frames.MAX_STREAM_ID
 
     def get(self, stream: int) -> Call | None:
-        """None when it has ended. Raises ProtocolError for a stream that we have never opened."""
+        """Return a stream's call, or None if it has ended. Raises ProtocolError if it was never opened."""
         call = self._calls.get(stream)
         if call is None and (stream % 2 == 0 or stream >= self._next_id):
-            raise ProtocolError(frames.PROTOCOL_ERROR, f"a frame came on stream {stream}, which nobody opened")
+            raise ProtocolError(frames.PROTOCOL_ERROR, f"received a frame on unopened stream {stream}")
         return call
 
     def start(self, call: Call) -> None:
@@ -66,7 +66,7 @@ class OpenCalls:
     def _open(self, call: Call) -> None:
         stream = call.id = self._next_id
         self._next_id += 2
-        call.window, call.room = self._call_window, STREAM_WINDOW
+        call.window, call.receive_window = self._call_window, STREAM_WINDOW
         self._calls[stream] = call
         if isinstance(call, StreamCall):
             self._bind(call)
@@ -94,17 +94,17 @@ class OpenCalls:
                     self._blocked.append(call)
                 self._pump()
 
-        def give_room(size: int) -> None:
+        def return_window(size: int) -> None:
             if call.id in self._calls:
-                self.give_room(call, size)
+                self.return_window(call, size)
 
         def cancel() -> None:
             self.cancel(call)
 
-        call.send, call.give_room, call.cancel = send, give_room, cancel
+        call.send, call.return_window, call.cancel = send, return_window, cancel
 
     def _pump(self) -> None:
-        """Send what waits for room, as far as there is some."""
+        """Send blocked data as far as the flow control windows allow."""
         stuck: list[Call] = []
         while self._blocked and self._window > 0:
             call = self._blocked.popleft()
@@ -125,11 +125,11 @@ class OpenCalls:
         self._blocked.extendleft(reversed(stuck))
 
     def cancel(self, call: Call) -> None:
-        """Its caller no longer wants it."""
-        self.finish(call, GrpcError("CANCELLED", "the caller gave up", processed=call.sent), frames.CANCEL)
+        """Cancel a call on behalf of its caller."""
+        self.finish(call, GrpcError("CANCELLED", "the caller cancelled the call", processed=call.sent), frames.CANCEL)
 
     def finish(self, call: Call, fault: GrpcError | None, error_code: int | None = None) -> None:
-        """The end of one call; `error_code` is told to the other side when it still believes in the stream."""
+        """End a call. If `error_code` is set, also reset the stream."""
         if call.id == 0:
             if call not in self._waiting:
                 return
@@ -144,12 +144,12 @@ class OpenCalls:
             self._open_waiting()
         self._on_end()
 
-    def finish_from_there(self, call: Call, fault: GrpcError | None) -> None:
-        """The other side has ended the stream; ours is still open when we had more to say."""
+    def finish_by_peer(self, call: Call, fault: GrpcError | None) -> None:
+        """End a call that the peer has closed, resetting the stream if the request was not finished."""
         self.finish(call, fault, None if call.ends and call.sent else frames.CANCEL)
 
     def accept_no_more(self) -> None:
-        """Those in line will not get their turn."""
+        """Stop opening streams and fail the queued calls."""
         self.accepting = False
         waiting, self._waiting = self._waiting, deque()
         for call in waiting:
@@ -160,8 +160,8 @@ class OpenCalls:
         for call in list(self._calls.values()):
             self.finish(call, GrpcError(fault.code, fault.details, processed=call.sent))
 
-    def refuse_behind(self, last: int, why: str) -> None:
-        """The other side has said that it did not look at streams after `last`."""
+    def refuse_after(self, last: int, why: str) -> None:
+        """Fail the calls after stream `last`, which the peer's GOAWAY reports as unprocessed."""
         for call in [call for call in self._calls.values() if call.id > last]:
             self.finish(call, GrpcError("UNAVAILABLE", why, processed=False))
 
@@ -169,12 +169,12 @@ class OpenCalls:
         while self._waiting and self.accepting and len(self._calls) < self._max_calls:
             self._open(self._waiting.popleft())
 
-    # What the other side allows.
+    # The peer's limits.
 
     def grow_window(self, stream: int, increment: int) -> None:
-        """Raises ProtocolError."""
+        """Apply a WINDOW_UPDATE. Raises ProtocolError."""
         if increment == 0:
-            raise ProtocolError(frames.PROTOCOL_ERROR, "a window grows by nothing")
+            raise ProtocolError(frames.PROTOCOL_ERROR, "a WINDOW_UPDATE has an increment of 0")
         if stream == 0:
             self._window += increment
             widest = self._window
@@ -188,7 +188,7 @@ class OpenCalls:
         self._pump()
 
     def apply(self, settings: list[tuple[int, int]]) -> None:
-        """Raises ProtocolError."""
+        """Apply the peer's SETTINGS. Raises ProtocolError."""
         for name, value in settings:
             if name == frames.MAX_CONCURRENT_STREAMS:
                 self._max_calls = value
@@ -202,15 +202,15 @@ class OpenCalls:
         self._pump()
         self._open_waiting()
 
-    # What we allow.
+    # The receive window.
 
-    def give_room(self, call: Call, size: int) -> None:
-        """`size` bytes of it were taken. Told when it is worth a frame."""
-        call.owed_room += size
-        if call.owed_room >= STREAM_WINDOW // 4:
-            self._send(frames.window_update(call.id, call.owed_room))
-            call.room += call.owed_room
-            call.owed_room = 0
+    def return_window(self, call: Call, size: int) -> None:
+        """Record `size` consumed bytes, and send a WINDOW_UPDATE once enough have accumulated."""
+        call.unacknowledged += size
+        if call.unacknowledged >= STREAM_WINDOW // 4:
+            self._send(frames.window_update(call.id, call.unacknowledged))
+            call.receive_window += call.unacknowledged
+            call.unacknowledged = 0
 
 
 def _check_window(size: int) -> None:

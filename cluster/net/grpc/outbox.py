@@ -1,4 +1,4 @@
-"""What is to be written: collected for one turn of the event loop, held while the other side does not read."""
+"""A write buffer that is flushed once per event loop iteration and held while the peer is not reading."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ from cluster.net.grpc.errors import ProtocolError
 from cluster.net.grpc.frames import ENHANCE_YOUR_CALM
 
 _MAX_OWED = 1000
-"""Answers to pings and settings that may pile up while the other side does not read."""
+"""Maximum number of PING and SETTINGS acknowledgements queued while the peer is not reading."""
 
 
 class Outbox:
@@ -26,10 +26,10 @@ class Outbox:
         self._parts.append(data)
 
     def answer(self, data: bytes) -> None:
-        """Send what the other side has asked for. Raises ProtocolError when it asks and does not read."""
+        """Queue an acknowledgement. Raises ProtocolError if the peer requests too many without reading."""
         self._owed += 1
         if self._owed > _MAX_OWED:
-            raise ProtocolError(ENHANCE_YOUR_CALM, f"it asked for {_MAX_OWED} answers and reads none")
+            raise ProtocolError(ENHANCE_YOUR_CALM, f"the peer requested {_MAX_OWED} acknowledgements without reading")
         self.send(data)
 
     def flush(self) -> None:

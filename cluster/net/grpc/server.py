@@ -1,5 +1,5 @@
 """
-A server for single calls with small messages, on a unix socket: enough for what registers with us.
+A minimal gRPC server for unary calls with small messages on a Unix socket, for plugin registration.
 
 Source: RFC 9113; grpc, doc/PROTOCOL-HTTP2.md.
 """
@@ -21,16 +21,16 @@ from cluster.net.grpc.headers import decode, response_block
 log = logging.getLogger(__name__)
 
 Handler = Callable[[bytes], Awaitable[bytes]]
-"""One message there, one back. Raises GrpcError to say no."""
+"""Handles one unary call. Raises GrpcError to return an error status."""
 
 MAX_MESSAGE = 32_768
-"""Below the window that every stream begins with: so no stream needs a larger one."""
+"""Smaller than the initial stream window, so that no stream needs a window update."""
 
-_TURNS = 0.01
-"""Seconds for the loop to do what it has begun."""
+_SETTLE_SECONDS = 0.01
+"""Seconds to let the event loop finish pending callbacks."""
 
 _OPENING = frames.settings({frames.HEADER_TABLE_SIZE: 0})
-_ANSWER = response_block((("content-type", "application/grpc"),), begins=True)
+_RESPONSE_HEADERS = response_block((("content-type", "application/grpc"),), begins=True)
 
 
 @dataclass(slots=True)
@@ -43,13 +43,13 @@ class _Stream:
 
 class ServerConnection(asyncio.Protocol):
     def __init__(self, handlers: Mapping[str, Handler], connections: "set[ServerConnection]") -> None:
-        """Is in `connections` while it is open."""
+        """The connection adds itself to `connections` while it is open."""
         self._handlers, self._connections = handlers, connections
         self._transport: asyncio.Transport | None = None
         self._greeting = b""
         self._reader = frames.FrameReader()
         self._streams: dict[int, _Stream] = {}
-        self._answering: set[asyncio.Task[None]] = set()
+        self._responding: set[asyncio.Task[None]] = set()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -59,7 +59,7 @@ class ServerConnection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
         self._connections.discard(self)
-        for task in self._answering:
+        for task in self._responding:
             task.cancel()
 
     def data_received(self, data: bytes) -> None:
@@ -71,9 +71,9 @@ class ServerConnection(asyncio.Protocol):
             if not frames.PREFACE.startswith(self._greeting):
                 raise ProtocolError(frames.PROTOCOL_ERROR, "this is not HTTP/2")
             for kind, flags, stream, payload in self._reader.feed(data):
-                self._take(kind, flags, stream, payload)
+                self._on_frame(kind, flags, stream, payload)
         except ProtocolError as error:
-            log.warning("a caller broke the protocol: %s", error)
+            log.warning("a client violated the protocol: %s", error)
             self._write(frames.go_away(error.error_code, str(error)))
             if self._transport is not None:
                 self._transport.close()
@@ -86,18 +86,18 @@ class ServerConnection(asyncio.Protocol):
         if self._transport is not None:
             self._transport.write(data)
 
-    def _take(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+    def _on_frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
         match kind:
             case frames.HEADERS:
                 self._streams[stream] = _Stream(frames.content(kind, flags, payload))
-                self._take_headers(flags, stream)
+                self._on_headers(flags, stream)
             case frames.CONTINUATION if stream in self._streams:
                 self._streams[stream].block += payload
-                self._take_headers(flags, stream)
+                self._on_headers(flags, stream)
             case frames.DATA:
                 if payload:
                     self._write(frames.window_update(0, len(payload)))
-                self._take_data(flags, stream, frames.content(kind, flags, payload))
+                self._on_data(flags, stream, frames.content(kind, flags, payload))
             case frames.SETTINGS if not flags & frames.ACK:
                 frames.read_settings(payload)
                 self._write(frames.frame(frames.SETTINGS, frames.ACK, 0))
@@ -106,13 +106,13 @@ class ServerConnection(asyncio.Protocol):
             case frames.RST_STREAM:
                 self._streams.pop(stream, None)
             case _:
-                pass  # windows, and what a later HTTP/2 may add
+                pass  # window updates and unknown frame types
 
-    def _take_headers(self, flags: int, stream: int) -> None:
+    def _on_headers(self, flags: int, stream: int) -> None:
         if flags & frames.END_HEADERS:
             self._streams[stream].path = decode(self._streams[stream].block).get(":path", "")
 
-    def _take_data(self, flags: int, stream: int, data: bytes) -> None:
+    def _on_data(self, flags: int, stream: int, data: bytes) -> None:
         call = self._streams.get(stream)
         if call is None:
             return
@@ -123,11 +123,11 @@ class ServerConnection(asyncio.Protocol):
             self._refuse(stream, error)
             return
         if flags & frames.END_STREAM:
-            task = asyncio.create_task(self._answer(stream, call), name=f"answer {call.path}")
-            self._answering.add(task)
-            task.add_done_callback(self._answering.discard)
+            task = asyncio.create_task(self._respond(stream, call), name=f"answer {call.path}")
+            self._responding.add(task)
+            task.add_done_callback(self._responding.discard)
 
-    async def _answer(self, stream: int, call: _Stream) -> None:
+    async def _respond(self, stream: int, call: _Stream) -> None:
         handler = self._handlers.get(call.path)
         try:
             if handler is None:
@@ -138,7 +138,7 @@ class ServerConnection(asyncio.Protocol):
             return
         if self._streams.pop(stream, None) is not None:
             self._write(
-                frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _ANSWER)
+                frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _RESPONSE_HEADERS)
                 + frames.frame(frames.DATA, 0, stream, framed(answer))
                 + self._end(stream, response_block((("grpc-status", "0"),)))
             )
@@ -146,7 +146,7 @@ class ServerConnection(asyncio.Protocol):
     def _refuse(self, stream: int, fault: GrpcError) -> None:
         if self._streams.pop(stream, None) is not None:
             rows = (("grpc-status", str(CODES.index(fault.code))), ("grpc-message", quote(fault.details, safe=" :/")))
-            self._write(frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _ANSWER))
+            self._write(frames.frame(frames.HEADERS, frames.END_HEADERS, stream, _RESPONSE_HEADERS))
             self._write(self._end(stream, response_block(rows)))
 
     def _end(self, stream: int, block: bytes) -> bytes:
@@ -155,10 +155,10 @@ class ServerConnection(asyncio.Protocol):
 
 @contextlib.asynccontextmanager
 async def serving_unix(path: Path, handlers: Mapping[str, Handler]) -> AsyncIterator[None]:
-    """`handlers`: by /package.Service/Method. A socket that was left at `path` goes. Raises OSError."""
+    """Serve `handlers`, keyed by /package.Service/Method, replacing any stale socket. Raises OSError."""
     connections: set[ServerConnection] = set()
     loop = asyncio.get_running_loop()
-    # Not serving yet: who is cancelled while a server begins to serve would leave its socket open.
+    # Start serving separately: a cancellation during startup would otherwise leave the socket open.
     server = await loop.create_unix_server(
         lambda: ServerConnection(handlers, connections), str(path), start_serving=False
     )
@@ -167,7 +167,7 @@ async def serving_unix(path: Path, handlers: Mapping[str, Handler]) -> AsyncIter
         yield
     finally:
         server.close()
-        await asyncio.sleep(_TURNS)  # who was just accepted is among the connections then
+        await asyncio.sleep(_SETTLE_SECONDS)  # let newly accepted connections register
         for connection in tuple(connections):
             connection.abort()
-        await asyncio.sleep(_TURNS)
+        await asyncio.sleep(_SETTLE_SECONDS)

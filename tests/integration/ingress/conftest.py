@@ -1,4 +1,4 @@
-"""A real HAProxy on loopback, before Pods that are small servers of the test."""
+"""A real HAProxy on loopback, in front of small test servers that act as Pods."""
 
 import asyncio
 import contextlib
@@ -30,7 +30,7 @@ def has_ipv6() -> bool:
 
 
 def haproxy_program() -> str:
-    """Of the release, else the machine's own. Skips the test when there is none."""
+    """Return the release's HAProxy binary, else the host's. Skip the test if there is none."""
     release = os.environ.get("HANSE_ETCD_BIN", "")
     found = (shutil.which("haproxy", path=release) if release else None) or shutil.which("haproxy")
     if found is None:
@@ -40,23 +40,23 @@ def haproxy_program() -> str:
 
 @dataclass
 class Pod:
-    """Answers with its name and what it was asked for."""
+    """A backend that responds with its name and the request's host and path."""
 
     name: str
     port: int
     address: str = IPV4
-    asked: list[web.BaseRequest] = field(default_factory=list)
-    judge: Callable[[web.BaseRequest], web.Response] | None = None
-    """Answers in its place."""
+    requests: list[web.BaseRequest] = field(default_factory=list)
+    handler: Callable[[web.BaseRequest], web.Response] | None = None
+    """If set, produces the response instead."""
 
     @property
     def endpoint(self) -> Endpoint:
         return Endpoint(self.address, self.port)
 
     async def answer(self, request: web.BaseRequest) -> web.Response:
-        self.asked.append(request)
-        if self.judge is not None:
-            return self.judge(request)
+        self.requests.append(request)
+        if self.handler is not None:
+            return self.handler(request)
         return web.Response(text=f"{self.name} {request.host} {request.path}")
 
 
@@ -88,7 +88,7 @@ class Front:
         return Listener("http", self.port, Protocol.HTTP, "ingress")
 
     async def get(self, host: str, path: str = "/", login: tuple[str, str] | None = None, **more: str) -> str:
-        """Its words, or its status where it refuses."""
+        """Return the response body, or the status code if it is not 200."""
         url = f"http://127.0.0.1:{self.port}{path}"
         headers = {"Host": host, **more, **({"Authorization": aiohttp.encode_basic_auth(*login)} if login else {})}
         async with self.session.get(url, headers=headers, allow_redirects=False) as response:
@@ -99,7 +99,7 @@ class Front:
 async def front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Front]:
     program, (port, metrics_port) = haproxy_program(), free_ports(2)
     if program.startswith(os.environ.get("HANSE_ETCD_BIN") or "/nowhere"):
-        monkeypatch.setenv("LD_LIBRARY_PATH", str(Path(program).parents[1] / "lib"))  # what it links came with it
+        monkeypatch.setenv("LD_LIBRARY_PATH", str(Path(program).parents[1] / "lib"))  # the release ships its libraries
     addresses = (IPV4, IPV6) if has_ipv6() else (IPV4,)
     haproxy_settings = HaproxySettings(socket=tmp_path / "socket", bind_addresses=addresses, metrics_port=metrics_port)
     manager = HaproxyManager(haproxy_settings, tmp_path / "files", tmp_path / "pid", program)

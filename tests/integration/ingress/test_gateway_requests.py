@@ -1,4 +1,4 @@
-"""Cases of Gateway API that depend on what HAProxy does with a request, through a real one."""
+"""Gateway API cases that depend on HAProxy's request handling, tested with a real HAProxy."""
 
 import dataclasses
 
@@ -57,7 +57,7 @@ spec:
 
 
 @pytest.mark.parametrize("address", [IPV4, pytest.param(IPV6, marks=NEEDS_IPV6)])
-async def test_requests_go_where_the_routes_of_a_gateway_say(front: Front, address: str) -> None:
+async def test_requests_follow_gateway_routes(front: Front, address: str) -> None:
     wanted = Cluster(OBJECTS).translated().traffic
     async with pods("v1", "v2", "v3", address=address) as (one, two, three):
         endpoints: dict[ServicePort, tuple[Endpoint, ...]] = {
@@ -68,7 +68,7 @@ async def test_requests_go_where_the_routes_of_a_gateway_say(front: Front, addre
         assert applied.refusals == ()
 
         async def answer(host: str, path: str, **headers: str) -> tuple[str, str]:
-            """The Pod or the status, and where a redirect leads."""
+            """Return the Pod or the status code, and the redirect location."""
             url = f"http://{f'[{address}]' if ':' in address else address}:{front.port}{path}"
             async with front.session.get(url, headers={"Host": host, **headers}, allow_redirects=False) as response:
                 said = (await response.text()).partition(" ")[0] if response.status == 200 else str(response.status)
@@ -81,15 +81,15 @@ async def test_requests_go_where_the_routes_of_a_gateway_say(front: Front, addre
         assert await answer("other.example.com", "/") == ("404", "")
         assert await answer("a.b.example.org", "/moved/x?y=1") == ("301", "http://example.net/moved/x?y=1")
 
-        one.asked.clear()
+        one.requests.clear()
         await answer("a.example.org", "/", **{"X-Set": "old", "X-Add": "some", "x-gone": "x"})
-        (seen,) = one.asked
+        (seen,) = one.requests
         assert seen.headers.getall("X-Set") == ["new"]
         assert seen.headers.getall("X-Add") == ["some", "more"]
         assert "X-Gone" not in seen.headers
         assert seen.headers["X-Forwarded-Port"] == "80"
 
         answers = [(await answer("weights.example.com", "/"))[0] for _ in range(400)]
-        # Of 400 draws of 0.7 fewer than 200 or more than 360 come once in ages.
+        # With 400 samples at 0.7, fewer than 200 or more than 360 is practically impossible.
         assert 200 < answers.count("v1") < 360
         assert "v3" not in answers

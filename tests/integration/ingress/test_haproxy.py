@@ -165,15 +165,15 @@ async def test_it_tells_what_the_board_of_ingresses_shows(front: Front) -> None:
         assert (await front.get("shop.example.com")).startswith("one")
         page = neighbours.PAGES["ingress"].replace(str(INGRESS_METRICS_PORT), str(front.metrics_port))
         told = await neighbours.metrics_of(page)
-    asked = json.dumps(board("ingress"))
-    assert set(re.findall(r"haproxy_\w+", asked)) <= set(re.findall(r"^haproxy_\w+", told, re.MULTILINE))
+    requests = json.dumps(board("ingress"))
+    assert set(re.findall(r"haproxy_\w+", requests)) <= set(re.findall(r"^haproxy_\w+", told, re.MULTILINE))
     assert "haproxy_server_" not in told
 
 
 async def test_all_that_annotations_ask_for(front: Front) -> None:
     """HAProxy takes every line that they become; one that it would refuse keeps nobody else out."""
     async with pods("one", "two") as (one, two):
-        asked = {
+        requests = {
             "api": {"rewrite-target": "/$2", "proxy-body-size": "1k", "enable-cors": "true", "limit-rps": "100"},
             "private": {"auth-type": "basic", "auth-secret": "users", "affinity": "cookie"},
             "office": {
@@ -187,7 +187,7 @@ async def test_all_that_annotations_ask_for(front: Front) -> None:
         }
         paths = {"api": "/v1(/|$)(.*)", "spoils": "/(unclosed"}
         read = []
-        for name, annotations in asked.items():
+        for name, annotations in requests.items():
             backend = {"service": {"name": "web", "port": {"number": 80}}}
             rule = {"path": paths.get(name, "/"), "pathType": "ImplementationSpecific", "backend": backend}
             ingress = {
@@ -224,26 +224,26 @@ async def test_all_that_annotations_ask_for(front: Front) -> None:
 
 
 async def test_another_server_is_asked_who_may_come(front: Front) -> None:
-    def judge(request: web.BaseRequest) -> web.Response:
+    def handler(request: web.BaseRequest) -> web.Response:
         if request.headers.get("Cookie") != "known":
             return web.Response(status=401)
         return web.Response(status=202, headers={"X-Auth-User": "ada"})
 
-    async with pods("shop", "judge") as (shop, asked):
-        asked.judge = judge
+    async with pods("shop", "judge") as (shop, requests):
+        requests.handler = handler
         external_auth = ExternalAuth(
-            f"http://127.0.0.1:{asked.port}/auth?at=$host", "https://login.example.com", ("X-Auth-User",)
+            f"http://127.0.0.1:{requests.port}/auth?at=$host", "https://login.example.com", ("X-Auth-User",)
         )
         guarded = replace(route(PAGE, Host("shop.example.com"), "/"), options=Options(external_auth=external_auth))
         traffic = Traffic((front.listener,), (guarded,), endpoints={PAGE: (shop.endpoint,)})
         assert (await front.manager.apply(traffic)).refusals == ()
         assert await front.get("shop.example.com", "/a", **{"X-Auth-User": "root"}) == "302"
-        assert shop.asked == []
+        assert shop.requests == []
         assert (await front.get("shop.example.com", "/a", Cookie="known")).startswith("shop")
-        assert shop.asked[0].headers.getall("X-Auth-User") == ["ada"]
-        assert asked.asked[1].path_qs == "/auth?at=shop.example.com"
-        assert asked.asked[1].headers["X-Original-URL"] == "http://shop.example.com/a"
-        asked.judge = lambda _: web.Response(status=500)
+        assert shop.requests[0].headers.getall("X-Auth-User") == ["ada"]
+        assert requests.requests[1].path_qs == "/auth?at=shop.example.com"
+        assert requests.requests[1].headers["X-Original-URL"] == "http://shop.example.com/a"
+        requests.handler = lambda _: web.Response(status=500)
         assert await front.get("shop.example.com", "/a", Cookie="known") == "403"
 
 
@@ -269,7 +269,7 @@ async def test_copies_of_requests_go_to_another_service(front: Front) -> None:
             await copied.wait()
         over.set()
         assert bodies == ["POST shop.example.com /a?b=c 42 teapots"]
-        assert "x-hanse-mirror" not in page.asked[0].headers
+        assert "x-hanse-mirror" not in page.requests[0].headers
 
 
 async def test_scripts_of_other_sites(front: Front) -> None:
@@ -286,8 +286,8 @@ async def test_scripts_of_other_sites(front: Front) -> None:
                 prefix = "Access-Control-"
                 return {k.removeprefix(prefix): v for k, v in response.headers.items() if k.startswith(prefix)}
 
-        asked = {"Access_Control_Request_Method": "PATCH", "Access_Control_Request_Headers": "x-a, x-b"}
-        assert await answer("OPTIONS", Origin="https://a.b.example.com", **asked) == {
+        requests = {"Access_Control_Request_Method": "PATCH", "Access_Control_Request_Headers": "x-a, x-b"}
+        assert await answer("OPTIONS", Origin="https://a.b.example.com", **requests) == {
             "Allow-Origin": "https://a.b.example.com",
             "Allow-Credentials": "true",
             "Allow-Methods": "PATCH",
@@ -295,8 +295,8 @@ async def test_scripts_of_other_sites(front: Front) -> None:
             "Max-Age": "5",
         }
         for stranger in ("http://a.example.com", "https://example.com", "https://a.example.com:8443", "https://x.test"):
-            assert await answer("OPTIONS", Origin=stranger, **asked) == {}
-        assert page.asked == []
+            assert await answer("OPTIONS", Origin=stranger, **requests) == {}
+        assert page.requests == []
         assert (await answer("GET", Origin="https://shop.test"))["Allow-Origin"] == "https://shop.test"
 
 
@@ -309,10 +309,10 @@ async def test_clients_show_a_certificate(front: Front, tmp_path: Path) -> None:
     backend = {"service": {"name": "web", "port": {"number": 80}}}
     read = []
     for host in names:
-        asked = {"nginx.ingress.kubernetes.io/auth-tls-secret": "shop/ca"} if host.startswith("staff") else {}
+        requests = {"nginx.ingress.kubernetes.io/auth-tls-secret": "shop/ca"} if host.startswith("staff") else {}
         rule = {"host": host, "http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}
         spec = {"tls": [{"hosts": [host], "secretName": "tls"}], "rules": [rule]}
-        metadata = {"namespace": "shop", "name": host, "annotations": asked}
+        metadata = {"namespace": "shop", "name": host, "annotations": requests}
         read.append(read_ingress({"metadata": metadata, "spec": spec}, lambda _: {"ca.crt": shop.certificate_pem}))
     own, port = Certificate("own", fallback_certificate(NOW)), free_port()
     made, notes = merge_ingresses(read, lambda _: pem, own, (front.port, port))
@@ -345,5 +345,5 @@ async def test_clients_show_a_certificate(front: Front, tmp_path: Path) -> None:
         assert await ask(staff, stranger) == "refused"
         assert await ask(staff, shop, name=others) == "421"
         assert await ask(staff, shop) == "200"
-        assert web.asked[-1].headers["SSL-Client-Subject-DN"] == "CN=ada"
-        assert "SSL-Client-Verify" not in web.asked[0].headers
+        assert web.requests[-1].headers["SSL-Client-Subject-DN"] == "CN=ada"
+        assert "SSL-Client-Verify" not in web.requests[0].headers

@@ -6,7 +6,7 @@ from cluster.ingress.endpoints import endpoints_of
 from cluster.ingress.routes import Endpoint, ServicePort
 from cluster.kube_proxy.services import NodeContext, read_service
 from cluster.machinery.objects import Object
-from cluster.net.neighbours import MISSES, Neighbours, answers_at_all
+from cluster.net.node_prober import FAILURE_THRESHOLD, NodeProber, is_reachable
 from tests.ports import free_port
 
 WEB = ServicePort("shop", "web", "80")
@@ -23,14 +23,14 @@ def on_nodes(**nodes: dict[str, bool]) -> list[Object]:
 
 def test_a_node_is_missed_when_it_has_answered_before() -> None:
     told: list[Collection[str]] = []
-    neighbours = Neighbours(dict, told.append)
-    neighbours.judge({"well": True, "dies": True, "behind-a-firewall": False})
-    for _ in range(MISSES - 1):
-        neighbours.judge({"well": True, "dies": False, "behind-a-firewall": False})
+    neighbours = NodeProber(dict, told.append)
+    neighbours.record_results({"well": True, "dies": True, "behind-a-firewall": False})
+    for _ in range(FAILURE_THRESHOLD - 1):
+        neighbours.record_results({"well": True, "dies": False, "behind-a-firewall": False})
     assert not neighbours.silent
-    neighbours.judge({"well": True, "dies": False, "behind-a-firewall": False})
+    neighbours.record_results({"well": True, "dies": False, "behind-a-firewall": False})
     assert neighbours.silent == {"dies"}
-    neighbours.judge({"well": True, "dies": True, "behind-a-firewall": False})
+    neighbours.record_results({"well": True, "dies": True, "behind-a-firewall": False})
     assert not neighbours.silent
     assert told == [{"dies"}, {"dies"}]
 
@@ -57,4 +57,4 @@ def test_services_leave_silent_nodes_out_as_well() -> None:
 
 
 async def test_a_refusal_is_an_answer() -> None:
-    assert await answers_at_all("127.0.0.1", free_port())
+    assert await is_reachable("127.0.0.1", free_port())

@@ -15,7 +15,7 @@ import pytest
 
 from cluster.log_shipper import sender as sending
 from cluster.log_shipper.outputs import kafka
-from cluster.log_shipper.outputs.base import NotTakenError, RefusedError
+from cluster.log_shipper.outputs.base import RefusedError, RetryableError
 from cluster.log_shipper.outputs.gelf import GelfOutput, chunks
 from cluster.log_shipper.outputs.http import HttpOutput
 from cluster.log_shipper.outputs.kafka import KafkaOutput
@@ -100,7 +100,7 @@ def test_opensearch_has_each_record_once_and_judges_them_one_by_one(server: Serv
     records = [record("a", 1), record("b", 2), record("c", 3)]
     results = [{"create": {"status": status}} for status in (201, 409, 429)]
     server.answers = [(200, orjson.dumps({"items": results}))]
-    with pytest.raises(NotTakenError) as caught:
+    with pytest.raises(RetryableError) as caught:
         to.send(records)
     to.close()
     assert caught.value.left == records[2:]
@@ -116,13 +116,13 @@ def test_credentials_are_read_from_their_file_each_time(server: Server, tmp_path
         file.write_text(f"{given}\n")
         to.send([record("a")])
     file.unlink()
-    with pytest.raises(NotTakenError, match="credentials cannot be read"):
+    with pytest.raises(RetryableError, match="credentials cannot be read"):
         to.send([record("a")])
     to.close()
     assert [headers["Authorization"] for _, headers, _ in server.got] == ["Basic dXNlcjpzZWNyZXQ=", "Bearer token"]
 
 
-@pytest.mark.parametrize(("status", "error"), [(400, RefusedError), (401, NotTakenError), (503, NotTakenError)])
+@pytest.mark.parametrize(("status", "error"), [(400, RefusedError), (401, RetryableError), (503, RetryableError)])
 def test_what_an_answer_means(server: Server, status: int, error: type[Exception]) -> None:
     server.answers = [(status, b"no")]
     to = output(server, "http://SERVER/x")
@@ -183,7 +183,7 @@ def test_nothing_ends_the_sender(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_login_of_two_lines_is_told_without_its_text(server: Server, tmp_path: Path) -> None:
     (tmp_path / "login").write_text("secret\nsecret\n")
     receiver = read_receiver(f"http://127.0.0.1:{server.server_port}", credentials_file=tmp_path / "login")
-    with pytest.raises(NotTakenError, match="is not one line of text") as told:
+    with pytest.raises(RetryableError, match="is not one line of text") as told:
         HttpOutput(receiver).send([record("a")])
     assert "secret" not in str(told.value)
 
@@ -214,7 +214,7 @@ def test_gelf_by_tcp_notices_a_server_that_has_gone() -> None:
         with connection, connection.makefile("rb") as file:
             assert orjson.loads(file.read(len(orjson.dumps(gelf(record("one")))))) == gelf(record("one"))
             assert file.read(1) == b"\0"
-        with pytest.raises(NotTakenError):  # the news may take a moment
+        with pytest.raises(RetryableError):  # the news may take a moment
             collections.deque(map(to.send, itertools.repeat([record("two")])), maxlen=0)
 
 

@@ -20,7 +20,7 @@ class Reader:
 
     def __init__(self, root: Path, saved: dict[str, Point] | None = None, **limits: float) -> None:
         self.logs = PodLogs(root, saved=saved, **limits)  # type: ignore[arg-type]
-        self.on_way: list[tuple[ContainerLog, Message]] = []
+        self.in_flight: list[tuple[ContainerLog, Message]] = []
         self.got: list[str] = []
         self.lost = 0
         self.running.append(self)
@@ -32,26 +32,26 @@ class Reader:
             for file in known.files:
                 os.close(file.descriptor)
 
-    def look(self, now: float) -> None:
-        self.lost += sum(one.lines for one in self.logs.look(now))
+    def scan(self, now: float) -> None:
+        self.lost += sum(one.lines for one in self.logs.scan(now))
 
     def read(self, now: float) -> None:
         for known in self.logs.unread(now):
             known.joiner = known.joiner or Joiner()
-            self.on_way += [(known, message) for message in self.logs.read(known, now)]
+            self.in_flight += [(known, message) for message in self.logs.read(known, now)]
 
     def arrive(self) -> None:
-        for known, message in self.on_way:
+        for known, message in self.in_flight:
             self.got.append(message.text.decode())
-            known.on_way.remove(message.start)
-        self.on_way = []
+            known.in_flight.remove(message.start)
+        self.in_flight = []
 
     def all(self, now: float) -> float:
         """Until nothing comes any more; returns the time."""
         quiet = 0
         while quiet < 4:
             before = len(self.got), {name: known.at for name, known in self.logs.logs.items()}
-            self.look(now)
+            self.scan(now)
             self.read(now)
             self.arrive()
             now += SETTLED
@@ -93,9 +93,9 @@ def test_what_the_writer_deletes_unread_is_still_sent_and_then_let_go(tmp_path: 
     writer, reader = LogWriter(tmp_path, kept=1), Reader(tmp_path)
     for number in range(6):
         writer.write(10)
-        reader.logs.look(1.0 + number)
+        reader.logs.scan(1.0 + number)
         writer.rotate()
-    reader.logs.look(10.0)
+    reader.logs.scan(10.0)
     writer.remove()
     reader.all(10.0)
     assert reader.got == lines(0, 60)
@@ -116,10 +116,10 @@ def test_half_a_line_waits_for_its_end(tmp_path: Path) -> None:
 
 
 def test_beyond_the_limit_the_oldest_lines_go_and_are_counted(tmp_path: Path) -> None:
-    writer, reader = LogWriter(tmp_path, kept=1), Reader(tmp_path, limit=2000, least_free=0.0)
+    writer, reader = LogWriter(tmp_path, kept=1), Reader(tmp_path, limit=2000, min_free=0.0)
     for number in range(20):
         writer.write(10)
-        reader.look(1.0 + number)
+        reader.scan(1.0 + number)
         writer.rotate()
     reader.all(100.0)
     assert reader.lost == 150
@@ -127,10 +127,10 @@ def test_beyond_the_limit_the_oldest_lines_go_and_are_counted(tmp_path: Path) ->
 
 
 def test_a_disk_that_fills_up_is_not_filled_by_what_is_held(tmp_path: Path) -> None:
-    writer, reader = LogWriter(tmp_path, kept=1), Reader(tmp_path, least_free=1.1)
+    writer, reader = LogWriter(tmp_path, kept=1), Reader(tmp_path, min_free=1.1)
     for number in range(5):
         writer.write(10)
-        reader.look(1.0 + number)
+        reader.scan(1.0 + number)
         writer.rotate()
     reader.all(10.0)
     assert reader.lost == 40
@@ -144,7 +144,7 @@ def test_killed_at_any_point_it_loses_nothing(tmp_path: Path, seed: int) -> None
     writer, reader = LogWriter(tmp_path, kept=2), Reader(tmp_path)
     saved: dict[str, Point] = {}
     got: set[str] = set()
-    reader.logs.look(now)
+    reader.logs.scan(now)
     for _ in range(300):
         now += chance.choice([0.1, 1.0, SETTLED])
         match chance.randrange(9):
@@ -152,9 +152,9 @@ def test_killed_at_any_point_it_loses_nothing(tmp_path: Path, seed: int) -> None
                 writer.write(chance.randrange(20), chance.choice(["stdout", "stderr"]))
             case 2:
                 writer.rotate()
-                reader.logs.look(now)  # it looks ten times as often as the writer does
+                reader.logs.scan(now)  # it looks ten times as often as the writer does
             case 3:
-                reader.logs.look(now)
+                reader.logs.scan(now)
             case 4 | 5:
                 reader.read(now)
             case 6:
@@ -165,7 +165,7 @@ def test_killed_at_any_point_it_loses_nothing(tmp_path: Path, seed: int) -> None
                 got |= set(reader.got)
                 reader.kill()
                 reader = Reader(tmp_path, saved)
-                reader.logs.look(now)
+                reader.logs.scan(now)
     reader.all(now)
     assert not set(lines(0, writer.lines)) - got - set(reader.got)
     writer.remove()
@@ -179,7 +179,7 @@ def test_a_restart_repeats_only_what_had_not_arrived(tmp_path: Path) -> None:
     now = reader.all(1.0)
     writer.rotate()
     writer.write(5)
-    reader.logs.look(now)
+    reader.logs.scan(now)
     again = Reader(tmp_path, reader.saved())
     again.all(now)
     assert again.got == lines(10, 15)

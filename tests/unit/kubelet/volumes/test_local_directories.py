@@ -12,7 +12,7 @@ import pytest
 
 from cluster.kubelet.volumes import local_directories
 from cluster.kubelet.volumes.local_copies import locked
-from cluster.kubelet.volumes.local_directories import InUse, LocalDirectories, NoRoom
+from cluster.kubelet.volumes.local_directories import InUse, LocalDirectories, NoSpace
 from cluster.kubelet.volumes.volume import VolumeFault
 
 MIB, GIB = 2**20, 2**30
@@ -32,18 +32,18 @@ async def test_a_volume_is_promised_and_made_once(tmp_path: Path, disk: SimpleNa
     (path / "file").write_text("kept")
     assert await directories.make("pvc-1", 10 * GIB) == path == tmp_path / "volumes" / "pvc-1"
     assert (path / "file").read_text() == "kept"
-    room = await directories.room()
-    assert (room.capacity, room.volumes) == (100 * GIB, {"pvc-1": 10 * GIB})
-    assert 30 * GIB <= room.available < 31 * GIB  # free, less the promise, less a tenth of the disk
+    disk_capacity = await directories.disk_capacity()
+    assert (disk_capacity.capacity, disk_capacity.volumes) == (100 * GIB, {"pvc-1": 10 * GIB})
+    assert 30 * GIB <= disk_capacity.available < 31 * GIB  # free, less the promise, less a tenth of the disk
     assert stat.S_IMODE(path.parent.stat().st_mode) == 0o700
 
 
 async def test_what_does_not_fit_is_refused_and_leaves_nothing(tmp_path: Path, disk: SimpleNamespace) -> None:
     directories = LocalDirectories(tmp_path)
     await directories.make("pvc-1", 30 * GIB)
-    with pytest.raises(NoRoom, match="not enough free storage"):
+    with pytest.raises(NoSpace, match="not enough free storage"):
         await directories.make("pvc-2", 11 * GIB)
-    assert (await directories.room()).volumes == {"pvc-1": 30 * GIB}
+    assert (await directories.disk_capacity()).volumes == {"pvc-1": 30 * GIB}
     assert not (tmp_path / "pvc-2").exists()
 
 
@@ -51,15 +51,15 @@ async def test_a_volume_grows_by_the_difference(tmp_path: Path, disk: SimpleName
     directories = LocalDirectories(tmp_path)
     await directories.make("pvc-1", 30 * GIB)
     await directories.make("pvc-1", 39 * GIB)
-    with pytest.raises(NoRoom):
+    with pytest.raises(NoSpace):
         await directories.make("pvc-1", 50 * GIB)
     await directories.make("pvc-1", 20 * GIB)
-    assert (await directories.room()).volumes == {"pvc-1": 39 * GIB}
+    assert (await directories.disk_capacity()).volumes == {"pvc-1": 39 * GIB}
 
 
 async def test_promises_outlive_the_kubelet(tmp_path: Path, disk: SimpleNamespace) -> None:
     await LocalDirectories(tmp_path).make("pvc-1", 30 * GIB)
-    with pytest.raises(NoRoom):
+    with pytest.raises(NoSpace):
         await LocalDirectories(tmp_path).make("pvc-2", 30 * GIB)
 
 
@@ -81,7 +81,7 @@ async def test_a_deleted_volume_goes_when_no_pod_has_it(
     (await directories.make("pvc-1", GIB) / "file").write_text("x")
     await directories.delete("pvc-1")
     await directories.delete("pvc-1")
-    assert (await directories.room()).volumes == {}
+    assert (await directories.disk_capacity()).volumes == {}
     assert not (tmp_path / "pvc-1").exists()
     real = local_directories.shutil.rmtree
     monkeypatch.setattr(local_directories.shutil, "rmtree", lambda path: (real(path), turn.set()))
@@ -113,11 +113,11 @@ async def test_a_snapshot_takes_no_more_than_its_files(tmp_path: Path, disk: Sim
 
     assert (restored / "file").read_text() == "kept"
     assert stat.S_IMODE(restored.stat().st_mode) == 0o777
-    promised = (await directories.room()).volumes
+    promised = (await directories.disk_capacity()).volumes
     assert promised["pvc-2"] == GIB
     assert promised["snap-1"] < GIB
     await directories.delete("snap-1")
-    assert sorted((await directories.room()).volumes) == ["pvc-1", "pvc-2"]
+    assert sorted((await directories.disk_capacity()).volumes) == ["pvc-1", "pvc-2"]
 
 
 async def test_a_copy_that_was_given_up_half_way_goes_too(
@@ -151,10 +151,14 @@ async def test_what_a_pod_writes_to_is_copied_only_for_who_wants_it_so(tmp_path:
 async def test_a_copy_that_fails_leaves_nothing_and_is_tried_again(tmp_path: Path, disk: SimpleNamespace) -> None:
     directories = LocalDirectories(tmp_path)
     path = await directories.make("pvc-1", GIB)
-    with locked(path, alone=False), pytest.raises(VolumeFault, match="is being mounted"):
+    with locked(path, exclusive=False), pytest.raises(VolumeFault, match="is being mounted"):
         await _copied(directories, "snap-1", "pvc-1")
-    assert (await directories.room()).volumes == {"pvc-1": GIB}
-    with locked(path, alone=True), pytest.raises(VolumeFault, match="is being copied"), locked(path, alone=False):
+    assert (await directories.disk_capacity()).volumes == {"pvc-1": GIB}
+    with (
+        locked(path, exclusive=True),
+        pytest.raises(VolumeFault, match="is being copied"),
+        locked(path, exclusive=False),
+    ):
         pytest.fail("a pod had it mounted")
     await _copied(directories, "snap-1", "pvc-1")
     with pytest.raises(FileNotFoundError, match="there is no volume pvc-9"):

@@ -48,7 +48,7 @@ async def test_a_refusal_is_told_and_leaves_nothing(tmp_path, programs):
 
 
 async def test_a_server_that_does_not_answer_holds_nobody(tmp_path, programs, monkeypatch):
-    monkeypatch.setattr(nfs, "ANSWER_SECONDS", 0.05)
+    monkeypatch.setattr(nfs, "STAT_SECONDS", 0.05)
     _program(programs, "stat", "exec sleep 1000")
     with pytest.raises(VolumeFault, match="does the NFS server answer"):
         await nfs.mount_nfs({"server": "s", "path": "/"}, tmp_path / "volume", (), read_only=False)

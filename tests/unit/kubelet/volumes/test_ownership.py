@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.kubelet.volumes.ownership import ON_ROOT_MISMATCH, give_to_group, is_given
+from cluster.kubelet.volumes.ownership import ON_ROOT_MISMATCH, apply_fs_group, has_fs_group
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files to any group")
 
@@ -33,32 +33,32 @@ def _seen(path: Path) -> tuple[int, int]:
 
 def test_files_folders_and_links_are_the_groups(volume):
     counted = []
-    assert not is_given(volume, GROUP)
-    give_to_group(volume, GROUP, count=lambda: counted.append(1))
+    assert not has_fs_group(volume, GROUP)
+    apply_fs_group(volume, GROUP, count=lambda: counted.append(1))
     assert _seen(volume / "data" / "file") == (GROUP, 0o660)
     assert _seen(volume / "data") == (GROUP, 0o2775)
-    assert is_given(volume, GROUP)
+    assert has_fs_group(volume, GROUP)
     assert (volume / "folder-link").lstat().st_gid == (volume / "link").lstat().st_gid == GROUP
     assert len(counted) == 5
 
 
 def test_what_a_link_leads_to_stays_as_it_is(volume):
     before = _seen(volume.parent / "outside")
-    give_to_group(volume, GROUP)
+    apply_fs_group(volume, GROUP)
     assert _seen(volume.parent / "outside") == before
 
 
 def test_a_reader_gets_no_more_than_reading(volume):
-    give_to_group(volume, GROUP, read_only=True)
+    apply_fs_group(volume, GROUP, read_only=True)
     assert _seen(volume / "data" / "file") == (GROUP, 0o640)
-    assert is_given(volume, GROUP, read_only=True)
+    assert has_fs_group(volume, GROUP, read_only=True)
 
 
 @pytest.mark.parametrize(("policy", "expected"), [(ON_ROOT_MISMATCH, 0o600), ("Always", 0o660), ("", 0o660)])
 def test_a_volume_whose_top_is_right(volume, policy, expected):
-    give_to_group(volume, GROUP)
+    apply_fs_group(volume, GROUP)
     (volume / "data" / "file").chmod(0o600)
-    give_to_group(volume, GROUP, policy)
+    apply_fs_group(volume, GROUP, policy)
     assert _seen(volume / "data" / "file") == (GROUP, expected)
 
 
@@ -67,7 +67,7 @@ def test_a_run_that_was_cut_off_is_done_anew(volume):
         raise InterruptedError
 
     with pytest.raises(InterruptedError):
-        give_to_group(volume, GROUP, ON_ROOT_MISMATCH, count=stop)
-    assert not is_given(volume, GROUP)
-    give_to_group(volume, GROUP, ON_ROOT_MISMATCH)
+        apply_fs_group(volume, GROUP, ON_ROOT_MISMATCH, count=stop)
+    assert not has_fs_group(volume, GROUP)
+    apply_fs_group(volume, GROUP, ON_ROOT_MISMATCH)
     assert _seen(volume / "data" / "file") == (GROUP, 0o660)

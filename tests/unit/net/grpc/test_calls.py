@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import given, strategies as st
 
-from cluster.net.grpc.calls import MessageReader, framed, judged, not_grpc
+from cluster.net.grpc.calls import MessageReader, framed, not_grpc, trailer_error
 from cluster.net.grpc.errors import GrpcError
 
 
@@ -41,7 +41,7 @@ def test_a_compressed_message_is_refused() -> None:
     ],
 )
 def test_trailers_are_translated(trailers: dict[str, str], code: str, details: str) -> None:
-    fault = judged(trailers)
+    fault = trailer_error(trailers)
 
     assert fault is not None
     assert (fault.code, fault.details) == (code, details)

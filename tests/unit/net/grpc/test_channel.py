@@ -204,7 +204,7 @@ async def test_a_server_that_says_nothing_is_given_up_at_the_deadline(tmp_path: 
 
 
 async def test_a_silent_peer_is_pinged_and_then_given_up(server: PeerServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connections, "KEEPALIVE_PATIENCE", 0.1)
+    monkeypatch.setattr(connections, "KEEPALIVE_TIMEOUT", 0.1)
     channel = Channel(server.target, keepalive=0.1)
     call, peer = await begin(channel, server)
     for number in (1, 2):

@@ -1,10 +1,8 @@
 """
-Which nodes have fallen silent, long before the API says so: their Pods get no new connection meanwhile.
+Detect unreachable nodes long before the API does, so that their Pods get no new connections.
 
-Nodes are knocked at where their kubelet listens. A refusal is an answer too; who never answered, since a firewall is in
-between, is never missed.
-
-Called by   cluster.kube_proxy for Services, cluster.ingress for HAProxy.
+Nodes are probed on the kubelet port, and a refused connection counts as reachable. A node that has never responded, for
+example behind a firewall, is never marked unreachable. Used by kube-proxy and the ingress controller.
 """
 
 import asyncio
@@ -14,20 +12,20 @@ from typing import Any
 
 log = logging.getLogger(__name__)
 
-EVERY = 1.0  # seconds
-PATIENCE = 1.0  # seconds that a node may take to answer
-MISSES = 3
-"""One after the other, and a node counts as silent."""
-MOST = 20.0  # knocks a second, however many nodes there are
-KUBELET = 10250
+PROBE_INTERVAL = 1.0  # seconds
+PROBE_TIMEOUT = 1.0  # seconds for a node to respond
+FAILURE_THRESHOLD = 3
+"""Consecutive failed probes after which a node is unreachable."""
+MAX_PROBE_RATE = 20.0  # probes per second for all nodes together
+KUBELET_PORT = 10250
 
 
-class Neighbours:
+class NodeProber:
     """
     Args:
-        addresses: Of all other nodes, by name.
-        changed: Told who has fallen silent, or answers again.
-        answers: Whether a node does.
+        addresses: Returns the addresses of all other nodes, by name.
+        changed: Called with the nodes that became unreachable or reachable again.
+        answers: Probes one address and returns whether it responded.
     """
 
     def __init__(
@@ -37,38 +35,38 @@ class Neighbours:
         answers: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
         self._addresses, self._changed = addresses, changed
-        self._answers = answers or answers_at_all
+        self._answers = answers or is_reachable
         self._missed: dict[str, int] = {}
-        """Knocks since the last answer, of those that have answered."""
+        """Consecutive failed probes of each node that has ever responded."""
         self.silent: frozenset[str] = frozenset()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run until cancelled."""
         while True:
             known = self._addresses()
             _, answers = await asyncio.gather(
-                asyncio.sleep(max(EVERY, len(known) / MOST)),
+                asyncio.sleep(max(PROBE_INTERVAL, len(known) / MAX_PROBE_RATE)),
                 asyncio.gather(*(self._answers(address) for address in known.values())),
             )
-            self.judge(dict(zip(known, answers, strict=True)))
+            self.record_results(dict(zip(known, answers, strict=True)))
 
-    def judge(self, answers: Mapping[str, bool]) -> None:
-        """After one round of knocks."""
+    def record_results(self, answers: Mapping[str, bool]) -> None:
+        """Record the results of one round of probes."""
         self._missed = {
             node: 0 if answered else self._missed[node] + 1
             for node, answered in answers.items()
             if answered or node in self._missed
         }
-        silent = frozenset(node for node, missed in self._missed.items() if missed >= MISSES)
+        silent = frozenset(node for node, missed in self._missed.items() if missed >= FAILURE_THRESHOLD)
         if changed := silent ^ self.silent:
-            log.warning("nodes that do not answer: %s", ", ".join(sorted(silent)) or "none any more")
+            log.warning("unreachable nodes: %s", ", ".join(sorted(silent)) or "none")
             self.silent = silent
             self._changed(changed)
 
 
-async def answers_at_all(address: str, port: int = KUBELET) -> bool:
+async def is_reachable(address: str, port: int = KUBELET_PORT) -> bool:
     try:
-        async with asyncio.timeout(PATIENCE):
+        async with asyncio.timeout(PROBE_TIMEOUT):
             _, writer = await asyncio.open_connection(address, port)
     except ConnectionRefusedError:
         return True
@@ -79,7 +77,7 @@ async def answers_at_all(address: str, port: int = KUBELET) -> bool:
 
 
 def addresses_of_others(nodes: Iterable[Any], own_name: str) -> dict[str, str]:
-    """Nodes but one's own, by name."""
+    """Return the InternalIP of every other node, by name."""
     return {
         node["metadata"]["name"]: address["address"]
         for node in nodes
