@@ -1,8 +1,8 @@
 """
-A federation to try on one machine: two local clusters in two regions, and a web application that is created once.
+A demo federation on one machine: two local clusters in two regions, running a web application.
 
-`python -m federation.trial [NAME]` is `make federation`. It uses the commands that people use, and kubectl; running it
-again changes nothing. Taken away by `federate destroy NAME` and `provision destroy` of both clusters.
+`make federation` runs `python -m federation.trial [NAME]`. It uses the regular commands and kubectl, and is safe to
+repeat. Remove it with `federate destroy NAME` and `provision destroy` for both clusters.
 """
 
 import argparse
@@ -21,7 +21,7 @@ from cluster.shell_quoting import exported
 
 NODE_PORT = 30080
 REPLICAS = 4
-PATIENCE = 90.0  # seconds until the application serves from both clusters
+WAIT_TIMEOUT = 90.0  # seconds to wait for the application to be served by both clusters
 APPLICATION: tuple[dict[str, Any], ...] = (
     {
         "apiVersion": "apps/v1",
@@ -39,7 +39,7 @@ APPLICATION: tuple[dict[str, Any], ...] = (
                             "name": "web",
                             "image": "hanse.local/web:1",
                             "ports": [{"containerPort": 80}],
-                            # So that a copy can be made unwell: `kubectl exec … -- touch /tmp/unwell`.
+                            # Lets users make a Pod unready: `kubectl exec … -- touch /tmp/unwell`.
                             "readinessProbe": {
                                 "exec": {"command": ["test", "!", "-e", "/tmp/unwell"]},  # noqa: S108
                                 "periodSeconds": 1,
@@ -65,13 +65,13 @@ APPLICATION: tuple[dict[str, Any], ...] = (
 
 
 def hanse_home() -> Path:
-    """$HANSE_HOME, else ~/.hanse."""
+    """Return $HANSE_HOME, or ~/.hanse by default."""
     given = os.environ.get("HANSE_HOME", "")
     return Path(given).expanduser().absolute() if given else Path.home() / ".hanse"
 
 
 class TrialError(Exception):
-    """A command failed; what it said is in the message."""
+    """A command failed. The message includes its output."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,39 +91,35 @@ REGIONS = (Region("east", 3), Region("west", 2))
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Trial:
-    """
-    One federation with its clusters.
-
-    Raises TrialError from whatever runs a command.
-    """
+    """A demo federation and its clusters. Methods that run a command raise TrialError."""
 
     name: str = "demo"
     zone: str = "fed.example.com"
     hosts: int = 0
-    """Local machines that serve the federation; 0: this machine does."""
+    """Number of local machines for the control plane. 0 runs it on this machine."""
     secure_port: int = 7443
     dns_port: int = 10053
-    """Of this machine, when it serves the federation."""
+    """DNS port, if the control plane runs on this machine."""
     regions: tuple[Region, ...] = REGIONS
     home: Path = field(default_factory=hanse_home)
-    """What HANSE_HOME is for every command."""
+    """HANSE_HOME for every command."""
     tell: Callable[[str], None] = print
 
     @property
     def kubeconfig(self) -> Path:
-        """The federation's."""
+        """Path of the federation's kubeconfig."""
         return self.home / "federations" / self.name / "kubeconfig"
 
     @property
     def service_name(self) -> str:
-        """What the application is called in DNS."""
+        """The application's DNS name."""
         return f"web.default.{self.name}.svc.{self.zone}"
 
     def cluster(self, region: Region) -> str:
         return f"{self.name}-{region.name}"
 
     def up(self) -> None:
-        """All of it: clusters and federation at once, then members and application."""
+        """Create the clusters and the federation concurrently, then join the members and deploy the application."""
         with ThreadPoolExecutor() as pool:
             for done in [
                 *(pool.submit(self.make_cluster, one) for one in self.regions),
@@ -164,17 +160,17 @@ class Trial:
         self.wait("every member serves the application", lambda: self.serving() == {one.name for one in self.regions})
 
     def destroy(self) -> None:
-        """What there is of it."""
+        """Delete the parts that exist."""
         if (self.home / "federations" / self.name).exists():
             self.federate("destroy", self.name)
         there = [one for one in map(self.cluster, self.regions) if (self.home / "clusters" / one).exists()]
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda cluster: self.provision("destroy", cluster, "--purge"), there))
 
-    # What is seen of it.
+    # Inspection.
 
     def serving(self) -> set[str]:
-        """Regions that the name answers for, as the federation wrote them down."""
+        """Return the regions that the application's DNS record targets."""
         records = json.loads(self.federate("dns", "status", f"--federation={self.name}", "--json"))["records"]
         return {
             target["cluster"]
@@ -191,7 +187,7 @@ class Trial:
         return [(host["address"], 53) for host in found]
 
     def replicas(self) -> dict[str, int]:
-        """Region -> ready Pods of the application there, as the federation's API shows them."""
+        """Return the application's ready Pods in each region, as seen through the federation API."""
         pods = json.loads(self.kubectl("get", "pods", "-l", "app=web", "-o", "json"))["items"]
         found = {region.name: 0 for region in self.regions}
         for pod in pods:
@@ -200,16 +196,16 @@ class Trial:
                 found[pod["metadata"]["labels"]["federation.hanse.io/cluster"]] += 1
         return found
 
-    def wait(self, what: str, holds: Callable[[], bool], seconds: float = PATIENCE) -> float:
-        """Seconds until it held. Raises TrialError when it does not."""
+    def wait(self, what: str, holds: Callable[[], bool], seconds: float = WAIT_TIMEOUT) -> float:
+        """Wait for a condition and return the elapsed seconds. Raises TrialError on a timeout."""
         began = time.monotonic()
         while not holds():
             if time.monotonic() - began > seconds:
-                raise TrialError(f"{what}: not within {seconds:g} s; `federate status {self.name}` tells more")
+                raise TrialError(f"{what}: timed out after {seconds:g} s; see `federate status {self.name}`")
             time.sleep(0.3)
         return time.monotonic() - began
 
-    # How commands are run.
+    # Running commands.
 
     def provision(self, *arguments: str) -> str:
         return self._run([sys.executable, "-P", "-m", "provisioner", *arguments])
@@ -218,9 +214,9 @@ class Trial:
         return self._run([sys.executable, "-P", "-m", "federation", *arguments])
 
     def kubectl(self, *arguments: str, stdin: str = "") -> str:
-        beside = Path(sys.executable).with_name("kubectl")
+        bundled = Path(sys.executable).with_name("kubectl")
         return self._run(
-            [str(beside) if beside.exists() else "kubectl", f"--kubeconfig={self.kubeconfig}", *arguments], stdin
+            [str(bundled) if bundled.exists() else "kubectl", f"--kubeconfig={self.kubeconfig}", *arguments], stdin
         )
 
     def _run(self, argv: Sequence[str], stdin: str = "") -> str:
@@ -230,14 +226,14 @@ class Trial:
         except FileNotFoundError as error:
             raise TrialError(f"{argv[0]} is not installed: {error}") from error
         if done.returncode != 0:
-            raise TrialError(f"`{' '.join(argv)}` ended with {done.returncode}:\n{done.stderr}{done.stdout}")
+            raise TrialError(f"`{' '.join(argv)}` exited with code {done.returncode}:\n{done.stderr}{done.stdout}")
         return done.stdout
 
 
 def main(argv: Iterable[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m federation.trial", description=__doc__)
     parser.add_argument("name", nargs="?", default="demo")
-    parser.add_argument("--hosts", type=int, default=0, help="local machines that serve it: 1 or 3; 0: this machine")
+    parser.add_argument("--hosts", type=int, default=0, help="control plane machines: 1 or 3, or 0 for this machine")
     given = parser.parse_args(None if argv is None else list(argv))
     began = time.monotonic()
     trial = Trial(
@@ -255,8 +251,8 @@ def main(argv: Iterable[str] | None = None) -> int:
             "",
             exported("KUBECONFIG", trial.kubeconfig),
             "",
-            f"{trial.service_name} is answered by {address} port {port}.",
-            f"`federate board {trial.name}` prints the address of its web page, and a token for it.",
+            f"{trial.service_name} is served by the name server at {address} port {port}.",
+            f"`federate board {trial.name}` prints the dashboard URL and a token.",
         ):
             print(line)  # noqa: T201
     except TrialError as error:

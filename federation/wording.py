@@ -1,11 +1,11 @@
-"""Numbers in sentences. Pure."""
+"""Pluralization helpers for messages."""
 
 
 def counted(number: int, noun: str) -> str:
-    """`1 cluster`, `2 clusters`."""
+    """Format a count with its noun: `1 cluster`, `2 clusters`."""
     return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
 def are(number: int) -> str:
-    """`is` after one, `are` after others."""
+    """Return `is` for one and `are` otherwise."""
     return "is" if number == 1 else "are"

@@ -21,7 +21,7 @@ from cluster.machinery.status_errors import ApiError, ServiceUnavailable
 from cluster.net.proxy_connections import connector_through, http_proxy
 from federation.agent.login import USER_AGENT
 from federation.api.resources import CLUSTERS
-from federation.tunnel.frames import LONGEST, FrameError
+from federation.tunnel.frames import MAX_FRAME, FrameError
 from federation.tunnel.tunnel import HEARTBEAT, Tunnel
 
 log = logging.getLogger(__name__)
@@ -106,7 +106,7 @@ async def _serve_tunnel(
                 server + path,
                 ssl=federation.context(),
                 heartbeat=HEARTBEAT,
-                max_msg_size=LONGEST + 1,
+                max_msg_size=MAX_FRAME + 1,
                 proxy=http_proxy(proxy),
             ) as websocket,
         ):

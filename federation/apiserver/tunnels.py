@@ -24,7 +24,7 @@ from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import BadRequest, Forbidden, TooManyRequests
 from federation.membership import agents
 from federation.membership.member_clients import Member, MemberError
-from federation.tunnel.frames import LONGEST, FrameError
+from federation.tunnel.frames import MAX_FRAME, FrameError
 from federation.tunnel.tunnel import HEARTBEAT, Tunnel
 
 log = logging.getLogger(__name__)
@@ -68,7 +68,7 @@ class Tunnels:
         if len(self._held.get(owner, ())) >= MAX_TUNNELS:
             raise TooManyRequests(f"cluster {owner[0]} already has {MAX_TUNNELS} tunnels", retry_after=10)
         websocket = web.WebSocketResponse(
-            compress=False, heartbeat=HEARTBEAT, timeout=_CLOSE_SECONDS, max_msg_size=LONGEST + 1
+            compress=False, heartbeat=HEARTBEAT, timeout=_CLOSE_SECONDS, max_msg_size=MAX_FRAME + 1
         )
         seconds = _seconds_left(call.http)
         await websocket.prepare(call.http)

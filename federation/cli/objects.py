@@ -77,7 +77,7 @@ def promote(objects: tuple[str, ...], cluster: str, federation: str | None, as_j
 
     with report_errors(as_json):
         done = asyncio.run(
-            migrations.promote(homes.select_home(federation), objects, cluster, say=_printer(as_json), **given)
+            migrations.promote(homes.select_home(federation), objects, cluster, report=_printer(as_json), **given)
         )
         if as_json:
             print_json(done)
@@ -108,7 +108,7 @@ def move(objects: tuple[str, ...], federation: str | None, as_json: bool, **give
     """
 
     with report_errors(as_json):
-        done = asyncio.run(migrations.move(homes.select_home(federation), objects, say=_printer(as_json), **given))
+        done = asyncio.run(migrations.move(homes.select_home(federation), objects, report=_printer(as_json), **given))
         if as_json:
             print_json(done)
 
@@ -127,7 +127,9 @@ def rebalance(objects: tuple[str, ...], federation: str | None, as_json: bool, *
     """
 
     with report_errors(as_json):
-        done = asyncio.run(migrations.rebalance(homes.select_home(federation), objects, say=_printer(as_json), **given))
+        done = asyncio.run(
+            migrations.rebalance(homes.select_home(federation), objects, report=_printer(as_json), **given)
+        )
         if as_json:
             print_json(done)
 

@@ -24,7 +24,7 @@ from federation.multicluster.imported import imported
 from federation.multicluster.kinds import EXPORTS, NETWORK
 from federation.multicluster.member import MulticlusterMember
 from federation.multicluster.merge import Condition, Export, merge
-from federation.multicluster.writing import bring, clear
+from federation.multicluster.writing import apply_import, clear
 
 log = logging.getLogger(__name__)
 
@@ -192,7 +192,7 @@ class ServiceImportController:
                         await clear(view, key)
                     return None
                 if view.has_namespace(key.namespace):  # the view triggers a sync when the namespace appears
-                    await bring(view, key, imported(key, merged, view.name, view.network), keep=unknown)
+                    await apply_import(view, key, imported(key, merged, view.name, view.network), keep=unknown)
                 return None
         except (ApiError, TimeoutError) as error:
             log.warning("cannot import Service %s into cluster %s: %s", key, view.name, str(error) or "timed out")

@@ -15,23 +15,30 @@ from federation.host.kinds import find_kind, served
 from federation.migration.move import Mover
 from federation.migration.progress import Unfinished
 from federation.migration.promote import Promoter, Refused
-from federation.migration.rebalance import rebalance as place_anew, told
+from federation.migration.rebalance import describe, rebalance as reschedule
 
-Say = Callable[[str], None]
+ProgressCallback = Callable[[str], None]
 
 
 async def promote(
-    home: Home, objects: Sequence[str], cluster: str, *, namespace: str, dry_run: bool, seconds: int, say: Say
+    home: Home,
+    objects: Sequence[str],
+    cluster: str,
+    *,
+    namespace: str,
+    dry_run: bool,
+    seconds: int,
+    report: ProgressCallback,
 ) -> dict[str, Any]:
     """Promote objects and return a summary, also for a dry run. Raises FederateError."""
     async with fleet(home, (cluster,)) as members:
         with _convert_errors(f"nothing was promoted from {cluster}"):
-            promoter = Promoter(members.federation, cluster, members.member(cluster).client, say)
+            promoter = Promoter(members.federation, cluster, members.member(cluster).client, report)
             plan = await promoter.plan(await _resolve_objects(members, objects), namespace)
             for line in plan.lines() if dry_run else ():
-                say(line)
+                report(line)
             if not dry_run:
-                await promoter.carry_out(plan, seconds)
+                await promoter.execute(plan, seconds)
             return {"cluster": cluster, "objects": [str(one.ref) for one in plan.objects], "dryRun": dry_run}
 
 
@@ -45,7 +52,7 @@ async def move(
     leave_data: bool,
     dry_run: bool,
     seconds: int,
-    say: Say,
+    report: ProgressCallback,
 ) -> dict[str, Any]:
     """Move objects and return a summary, also for a dry run. Raises FederateError."""
     async with fleet(home, (source, target)) as members:
@@ -53,28 +60,30 @@ async def move(
             phase = (members.clusters[target].get("status") or {}).get("phase") or "Pending"
             if phase != "Ready":
                 raise Refused(f"{target} is {phase}")
-            mover = Mover(members.federation, say)
+            mover = Mover(members.federation, report)
             named = await _resolve_objects(members, objects)
             plan = await mover.plan(named, namespace, source, target, leave_data=leave_data)
             for line in plan.lines() if dry_run else ():
-                say(line)
+                report(line)
             if not dry_run:
-                await mover.carry_out(plan, seconds)
+                await mover.execute(plan, seconds)
             refs = [str(ref) for one in plan.policies for ref in one.refs]
             return {"from": source, "to": target, "objects": refs, "dryRun": dry_run}
 
 
-async def rebalance(home: Home, objects: Sequence[str], *, namespace: str, seconds: int, say: Say) -> dict[str, Any]:
+async def rebalance(
+    home: Home, objects: Sequence[str], *, namespace: str, seconds: int, report: ProgressCallback
+) -> dict[str, Any]:
     """Reschedule objects and return their old and new placements. Raises FederateError."""
     async with client(home) as federation:
         with _convert_errors("not all objects were rescheduled"):
             named = await _kinds_and_names(federation, objects)
             try:
-                done = await place_anew(federation, named, namespace, seconds)
+                done = await reschedule(federation, named, namespace, seconds)
             except Unfinished as error:
                 raise Refused(str(error)) from error
         for one in done:
-            say(f"{one.ref}: {told(one)}")
+            report(f"{one.ref}: {describe(one)}")
         return {"objects": [{"object": str(one.ref), "before": one.before, "after": one.after} for one in done]}
 
 

@@ -1,6 +1,8 @@
 """
-Policies that a migration writes: the named objects in the named clusters. Workloads and the rest have one each, because
-replicas are handed over, and everything else is simply in both places for a while. Pure.
+Builds the policies that pin migrated objects to named clusters. Pure.
+
+Workloads and other objects get separate policies, because replicas are handed over while everything else is duplicated
+for a while.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -13,7 +15,7 @@ from federation.api.resources import CLUSTER_PROPAGATION_POLICIES, PROPAGATION_P
 from federation.placement.policies import DEFAULT_POLICY, policy_for, propagation_policy_of
 
 MIGRATION = "federation.hanse.io/migration"
-"""Label: the application that a policy is of; all its policies move together."""
+"""Label: the application that a policy belongs to. All its policies move together."""
 _MAX_NAME = 63
 _PROBE = "hanse-migration-"
 
@@ -26,9 +28,9 @@ def pin(
     name: str, application: str, namespace: str, selectors: Sequence[Object], clusters: Collection[str], priority: int
 ) -> Object:
     """
-    A PropagationPolicy; without a namespace, for objects that have none, a ClusterPropagationPolicy.
+    Build a PropagationPolicy, or a ClusterPropagationPolicy if `namespace` is empty.
 
-    `selectors` as `selector_for` makes them.
+    `selectors` come from `selector_for`.
     """
     metadata = {"name": name, "namespace": namespace, "labels": {MIGRATION: application}}
     if not namespace:
@@ -75,7 +77,7 @@ def clusters_of(policy: Object) -> list[str]:
 
 
 def priority_over(templates: Iterable[Object], policies: Sequence[Object]) -> int:
-    """So high that no policy that is there has the word for any of these."""
+    """Return a priority higher than that of any existing policy that applies to these templates."""
     parsed = [propagation_policy_of(one) for one in policies if not is_pin(one)]
     deciding = [policy_for(template, parsed) for template in templates]
     return max((one.priority + 1 for one in deciding if one is not DEFAULT_POLICY), default=0)
@@ -83,9 +85,9 @@ def priority_over(templates: Iterable[Object], policies: Sequence[Object]) -> in
 
 def moved(policy: Object, source: str, target: str, *, both: bool) -> Object:
     """
-    A policy with its clusters named anew: the target for the source, or `both` for as long as that takes.
+    Return the policy with the target replacing the source, or with `both` during the transition.
 
-    Weights of the source become those of the target.
+    The source's weights are transferred to the target.
     """
     wanted = copy_object(policy)
     placement = wanted["spec"].setdefault("placement", {})
@@ -100,7 +102,7 @@ def moved(policy: Object, source: str, target: str, *, both: bool) -> Object:
 
 
 def derived(policy: Object | None, name: str, application: str, template: Object, clusters: Collection[str]) -> Object:
-    """A policy for one object that says what the one in force says of everything but the clusters."""
+    """Build a policy for one object that copies its current policy except for the clusters."""
     namespace = template["metadata"]["namespace"]
     given = copy_object(policy["spec"]) if policy is not None else {}
     made = pin(name, application, namespace, [selector_for(template)], clusters, int(given.get("priority") or 0) + 1)
@@ -110,11 +112,11 @@ def derived(policy: Object | None, name: str, application: str, template: Object
 
 
 def probe_of(namespace: str, application: str) -> Object:
-    """A ConfigMap that nobody needs: where it is put tells whether a policy is in force."""
+    """Build a throwaway ConfigMap whose placement shows whether a policy has taken effect."""
     metadata = {"name": f"{_PROBE}{application}", "namespace": namespace}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
 
 
 def is_probe(selector: Object) -> bool:
-    """Of a policy that a killed migration left behind."""
+    """Return whether a selector is for a probe, which an interrupted migration can leave behind."""
     return selector["kind"] == "ConfigMap" and str(selector.get("name")).startswith(_PROBE)

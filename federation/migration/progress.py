@@ -1,4 +1,4 @@
-"""What has become of an object in its clusters: Placements, looked at until they say what is waited for."""
+"""Polls Placements until a migration's objects reach the expected state."""
 
 import asyncio
 import time
@@ -11,16 +11,16 @@ from federation.api.refs import Ref, placement_key, placement_resource
 from federation.controllers.placement.reports import Report, is_ready, reports_of
 from federation.placement.record import Record, record_of
 
-LOOK = 0.2  # seconds
+POLL_SECONDS = 0.2  # seconds
 STUCK = frozenset({"Conflict", "Failed"})
 
 
 class Unfinished(Exception):
-    """It is not as it was to be: what is missing, in words."""
+    """The expected state was not reached. The message says what is missing."""
 
 
 class Placed:
-    """One look at a Placement."""
+    """A snapshot of a Placement."""
 
     def __init__(self, ref: Ref, placement: Object | None) -> None:
         self.ref = ref
@@ -28,14 +28,14 @@ class Placed:
         self.reports: dict[str, Report] = reports_of(placement) if placement is not None else {}
 
     def holds(self, cluster: str) -> bool:
-        """Whether the cluster has a copy, or may have one still."""
+        """Return whether the cluster has, or may still have, a copy."""
         return self.record is not None and cluster in self.record.holders()
 
     def lacks(self, cluster: str) -> str:
         """
-        Why the cluster has not (all of) what it is to have; empty when it has.
+        Return why the cluster does not have its assignment ready, or an empty string if it does.
 
-        Raises Unfinished where it will not have it by itself.
+        Raises Unfinished if that will not resolve by itself.
         """
         if self.record is None:
             return f"{self.ref} is not placed"
@@ -45,14 +45,14 @@ class Placed:
         assignment = next((one for one in self.record.clusters if one.cluster == cluster), None)
         if assignment is None:
             why = self.record.passed_over.get(cluster) or self.record.fault or "it was not chosen"
-            return f"{self.ref} is not for {cluster}: {why}"
+            return f"{self.ref} is not assigned to {cluster}: {why}"
         if not is_ready(self.ref, assignment, report):
             return f"{self.ref} is not ready in {cluster}"
         return ""
 
 
-async def look(federation: ApiClient, ref: Ref) -> Placed:
-    """Raises ApiError."""
+async def read_placement(federation: ApiClient, ref: Ref) -> Placed:
+    """Read an object's Placement. Raises ApiError."""
     key = placement_key(ref)
     try:
         return Placed(ref, await federation.get(placement_resource(ref), key.name, namespace=key.namespace))
@@ -61,10 +61,10 @@ async def look(federation: ApiClient, ref: Ref) -> Placed:
 
 
 async def until(federation: ApiClient, refs: Collection[Ref], lacks: Callable[[Placed], str], seconds: float) -> None:
-    """Until `lacks` says nothing of any of them. Raises Unfinished with what it said last, and ApiError."""
+    """Wait until `lacks` returns nothing for every object. Raises Unfinished with its last result, or ApiError."""
     deadline = time.monotonic() + seconds
     for ref in refs:
-        while said := lacks(await look(federation, ref)):
+        while said := lacks(await read_placement(federation, ref)):
             if time.monotonic() > deadline:
-                raise Unfinished(f"{said}, within {seconds:g} s")
-            await asyncio.sleep(LOOK)
+                raise Unfinished(f"{said} after {seconds:g} s")
+            await asyncio.sleep(POLL_SECONDS)

@@ -1,9 +1,9 @@
 """
-Promotion: objects that run in one member become the federation's, and what runs goes on running.
+Promotes objects in one member cluster to the federation without disrupting running workloads.
 
-The federation gets a template of each, stripped of what the member decides, and a policy that keeps it where it is. The
-member's object is adopted when a dry run shows that nothing of it would change; this is asked before anything is
-written, and if it turns out to be otherwise all the same, everything is taken back and the member keeps what it had.
+The federation gets a template for each object, without member-owned fields, and a policy that pins it to its cluster.
+The member's object is adopted only if a dry run shows no change. That is checked before anything is written. If
+adoption still fails, the promotion is rolled back and the member keeps its objects.
 """
 
 import contextlib
@@ -37,24 +37,24 @@ from federation.migration.progress import Placed, Unfinished, until
 from federation.migration.templates import FEDERATED, selects, template_of, why_not
 from federation.placement.dependencies import apply_order, dependencies_of
 from federation.placement.plans import Assignment
-from federation.placement.rendering.render import render, seal
+from federation.placement.rendering.render import render, with_hash
 from federation.placement.workloads import is_divided, pod_template, replicas_of
 
 POLICY_SECONDS = 20.0
-"""For the federation to take up a policy, and to let go what was taken back."""
+"""Timeout for a policy to take effect, and for a rollback to release the objects."""
 PROBES = "default"
-"""Namespace of the ConfigMap that tells whether a policy for objects without a namespace is in force."""
+"""Namespace of the probe ConfigMap for a ClusterPropagationPolicy."""
 _UNSUPPORTED = 415
 _ORPHAN = {"propagationPolicy": "Orphan"}
 
 
 class Refused(Exception):
-    """Nothing was changed, or all is as it was. The message says why."""
+    """The migration changed nothing or was rolled back. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class Promoted:
-    """One object on its way."""
+    """One object to promote."""
 
     resource: Resource
     live: Object
@@ -67,18 +67,18 @@ class Promoted:
 
 @dataclass(frozen=True, slots=True)
 class Promotion:
-    """What will be done."""
+    """A promotion plan."""
 
     cluster: str
     namespace: str
-    """Of the objects; empty for those that have none."""
+    """Namespace of the objects. Empty for cluster-scoped objects."""
     objects: tuple[Promoted, ...]
-    """In the order in which they are made."""
+    """The objects in creation order."""
     namespace_template: Object | None
-    """None when the federation has the namespace."""
+    """None if the federation already has the namespace."""
     policies: tuple[Object, ...]
     before: tuple[Object, ...] = ()
-    """Policies of an earlier try, as they are stored."""
+    """The stored policies from an earlier attempt."""
 
     def lines(self) -> list[str]:
         made = [f"Namespace {self.namespace}"] if self.namespace_template is not None else []
@@ -91,21 +91,21 @@ class Promotion:
 
 @dataclass
 class Promoter:
-    """`member` is where the objects run; `say` hears what is done."""
+    """Promotes objects from `member`. Progress messages go to `report`."""
 
     federation: ApiClient
     cluster: str
     member: ApiClient
-    say: Callable[[str], None] = field(default=lambda _: None)
+    report: Callable[[str], None] = field(default=lambda _: None)
 
-    # Deciding: reads only.
+    # Planning (read-only).
 
     async def plan(self, wanted: Sequence[tuple[Resource, str]], namespace: str) -> Promotion:
-        """`wanted`: kinds and names. Raises Refused, ApiError."""
+        """Plan the promotion of the given kinds and names. Raises Refused or ApiError."""
         if not wanted:
-            raise Refused("there is nothing to promote: name objects, as in deployment/web")
+            raise Refused("nothing to promote: specify objects, for example deployment/web")
         if len({resource.namespaced for resource, _ in wanted}) > 1:
-            raise Refused("objects of a namespace and objects without one are promoted one after the other")
+            raise Refused("promote namespaced and cluster-scoped objects separately")
         namespace = namespace if wanted[0][0].namespaced else ""
         read = [await self._read(resource, name, namespace) for resource, name in wanted]
         application = application_name(ref_of(read[0]))
@@ -117,7 +117,8 @@ class Promoter:
             else:
                 found[ref_of(live)] = Promoted(resource, live, template_of(live))
         if refusals and (not found or any(FEDERATED not in one for one in refusals)):
-            raise Refused("; ".join(refusals))  # what an earlier try has promoted is done; there has to be more to do
+            # objects promoted by an earlier attempt are skipped, as long as others remain
+            raise Refused("; ".join(refusals))
         for one in [*found.values()]:
             await self._add_dependencies(one, found)
         await self._add_services(found)
@@ -125,7 +126,7 @@ class Promoter:
         objects = tuple(sorted(found.values(), key=lambda one: order[one.ref]))
         policies, before = await self._policies(application, namespace, objects)
         for one in objects:
-            await self._must_be_new(one, before)
+            await self._require_new(one, before)
             if where := await self._difference(one):
                 raise Refused(f"{one.ref} of {self.cluster} cannot be adopted: {where} would change")
         return Promotion(self.cluster, namespace, objects, await self._namespace(namespace), policies, before)
@@ -144,7 +145,7 @@ class Promoter:
             if ref in found:
                 continue
             resource = next(r for r in resources.ALL if (r.group, r.kind) == ("", needed.kind))
-            with contextlib.suppress(NotFound):  # it may be optional
+            with contextlib.suppress(NotFound):  # the reference may be optional
                 live = await self.member.get(resource, needed.name, namespace=needed.namespace)
                 live = {"apiVersion": "v1", "kind": needed.kind, **live}
                 if not why_not(resource, live):
@@ -152,7 +153,7 @@ class Promoter:
                     await self._add_dependencies(found[ref], found)
 
     async def _add_services(self, found: dict[Ref, Promoted]) -> None:
-        """A Service of Pods that are promoted comes along: who calls it has to find them wherever they go."""
+        """Add the Services that select promoted Pods, so that clients can find the Pods after they move."""
         workloads = [one.template for one in found.values() if pod_template(one.template) is not None]
         namespaces = {one["metadata"]["namespace"] for one in workloads if one["metadata"].get("namespace")}
         for namespace in namespaces:
@@ -165,7 +166,7 @@ class Promoter:
     async def _policies(
         self, application: str, namespace: str, objects: Sequence[Promoted]
     ) -> tuple[tuple[Object, ...], tuple[Object, ...]]:
-        """Those that will be written, and those of the same names that are there since an earlier try."""
+        """Return the policies to write, and existing ones with the same names from an earlier attempt."""
         there = list((await self.federation.list(CLUSTER_PROPAGATION_POLICIES)).get("items", ()))
         if namespace:
             there += (await self.federation.list(PROPAGATION_POLICIES, namespace=namespace)).get("items", ())
@@ -179,24 +180,24 @@ class Promoter:
         for name, some in parts.items():
             known = next((p for p in there if _is(p, namespace, name)), None)
             if known is not None:
-                self._must_be_ours(known)
+                self._require_own_policy(known)
                 before.append(known)
             selectors = [*map(selector_for, some)]
-            # What an earlier try has promoted stays where it is.
+            # Keep the objects that an earlier attempt promoted.
             selectors += [one for one in selectors_of(known) if one not in selectors and not is_probe(one)]
             if selectors:
                 made.append(pin(name, application, namespace, selectors, [self.cluster], priority))
         return tuple(made), tuple(before)
 
-    def _must_be_ours(self, policy: Object) -> None:
+    def _require_own_policy(self, policy: Object) -> None:
         title = title_of(policy)
         if not is_pin(policy):
-            raise Refused(f"{title} is there and not of a migration: rename it first")
+            raise Refused(f"{title} already exists and does not belong to a migration: rename it first")
         if clusters_of(policy) != [self.cluster]:
             raise Refused(f"{title} keeps an application of this name in {', '.join(clusters_of(policy))}")
 
-    async def _must_be_new(self, one: Promoted, before: Sequence[Object]) -> None:
-        """At the federation; what an earlier try left behind counts as new."""
+    async def _require_new(self, one: Promoted, before: Sequence[Object]) -> None:
+        """Require that the federation does not have the object, unless an earlier attempt created it."""
         metadata = one.template["metadata"]
         if any(selector_for(one.template) in selectors_of(policy) for policy in before):
             return
@@ -204,7 +205,7 @@ class Promoter:
             await self.federation.get(one.resource, metadata["name"], namespace=one.ref.namespace)
         except NotFound:
             return
-        raise Refused(f"{one.ref} is at the federation already")
+        raise Refused(f"{one.ref} already exists in the federation")
 
     async def _namespace(self, name: str) -> Object | None:
         if not name:
@@ -216,11 +217,11 @@ class Promoter:
         return template_of({"apiVersion": "v1", "kind": "Namespace", **live})
 
     async def _difference(self, one: Promoted) -> str:
-        """Where the member's object would change; asked by a dry run, as it is asked again when it is adopted."""
+        """Return the first field that adoption would change, using the same dry run as adoption itself."""
         replicas = replicas_of(one.template) if is_divided(one.template) else None
         rendered = render({**one.template}, Assignment(self.cluster, replicas))
         rendered["metadata"].setdefault("annotations", {})
-        sealed, _ = seal(rendered)
+        sealed, _ = with_hash(rendered)
         wanted = marked(sealed, generation=None, adopted=True, uid=one.live["metadata"]["uid"])
         try:
             result = await MemberApi(self.cluster, self.member).apply(one.resource, wanted, dry_run=True)
@@ -229,45 +230,45 @@ class Promoter:
             return str(next(filter(None, fields), "a field that cannot be changed"))
         except ApiError as error:
             if error.http_code == _UNSUPPORTED:
-                return ""  # it knows no server-side apply; whether it can be adopted is found out then
+                return ""  # no server-side apply; any conflict is detected during adoption
             raise
         return change_between(one.live, result)
 
-    # Doing.
+    # Execution.
 
-    async def carry_out(self, promotion: Promotion, seconds: float) -> None:
-        """Raises Refused when everything had to be taken back, ApiError."""
+    async def execute(self, promotion: Promotion, seconds: float) -> None:
+        """Execute the promotion. Raises Refused if it was rolled back, or ApiError."""
         made: list[Promoted] = []
         try:
-            await self._make_namespace(promotion)
-            await self._make_policies(promotion)
+            await self._create_namespace(promotion)
+            await self._create_policies(promotion)
             for one in promotion.objects:
                 await self._create(one)
                 made.append(one)
             refs = [one.ref for one in promotion.objects]
             await until(self.federation, refs, self._adopted, seconds)
         except (Unfinished, ApiError, TimeoutError) as error:
-            left = await self._take_back(promotion, made)
-            raise Refused(f"{str(error) or 'it took too long'}; {left}") from error
+            left = await self._roll_back(promotion, made)
+            raise Refused(f"{str(error) or 'timed out'}; {left}") from error
         for one in promotion.objects:
-            await self._tell(one)
+            await self._report_adopted(one)
 
     def _adopted(self, placed: Placed) -> str:
         lacking = placed.lacks(self.cluster)
-        # Whether it is ready is not our affair: it runs as it ran before.
+        # Readiness is not required, because the object runs as it did before.
         report = placed.reports.get(self.cluster)
-        return "" if report is not None and report.state == "Applied" else lacking or "it is on its way"
+        return "" if report is not None and report.state == "Applied" else lacking or "propagation is in progress"
 
-    async def _make_namespace(self, promotion: Promotion) -> None:
+    async def _create_namespace(self, promotion: Promotion) -> None:
         if promotion.namespace_template is not None:
             await self.federation.create(resources.NAMESPACES, promotion.namespace_template)
-            self.say(f"Namespace {promotion.namespace} is made at the federation.")
+            self.report(f"Namespace {promotion.namespace} was created in the federation.")
 
-    async def _make_policies(self, promotion: Promotion) -> None:
+    async def _create_policies(self, promotion: Promotion) -> None:
         """
-        And wait until the federation acts by them: an object that came first would for a moment go everywhere.
+        Create the policies and wait until they take effect. An earlier template would briefly go to every cluster.
 
-        A ConfigMap that nobody needs tells when. Its name stays in no policy.
+        A temporary probe ConfigMap shows when they do. Its selector is removed afterwards.
         """
         *others, last = promotion.policies
         probe = probe_of(promotion.namespace or PROBES, last["metadata"]["labels"][MIGRATION])
@@ -281,9 +282,9 @@ class Promoter:
         def lacks(placed: Placed) -> str:
             record = placed.record
             here = record is not None and [one.cluster for one in record.clusters] == [self.cluster]
-            return "" if here and record is not None and record.policy == key else "the new policy is not in force"
+            return "" if here and record is not None and record.policy == key else "the new policy has not taken effect"
 
-        with contextlib.suppress(AlreadyExists):  # since an earlier try
+        with contextlib.suppress(AlreadyExists):  # left over from an earlier attempt
             await self.federation.create(resources.CONFIG_MAPS, probe)
         try:
             await until(self.federation, [ref_of(probe)], lacks, POLICY_SECONDS)
@@ -297,19 +298,19 @@ class Promoter:
         except ApiError as error:
             if error.http_code != 409:
                 raise
-            self.say(f"{one.ref} is at the federation since an earlier try.")
+            self.report(f"{one.ref} already exists in the federation from an earlier attempt.")
         else:
-            self.say(f"{one.ref} is at the federation.")
+            self.report(f"{one.ref} was created in the federation.")
 
-    async def _tell(self, one: Promoted) -> None:
+    async def _report_adopted(self, one: Promoted) -> None:
         metadata = one.live["metadata"]
         now = await self.member.get(one.resource, metadata["name"], namespace=one.ref.namespace)
-        # Annotations alone count up a Deployment's generation: what runs by it is in its spec.
+        # Compare specs, because even an annotation change increments a Deployment's generation.
         same = now["metadata"]["uid"] == metadata["uid"] and now.get("spec") == one.live.get("spec")
-        self.say(f"{one.ref} is adopted in {self.cluster}{', unchanged' if same else ''}.")
+        self.report(f"{one.ref} is adopted in {self.cluster}{', unchanged' if same else ''}.")
 
-    async def _take_back(self, promotion: Promotion, made: Sequence[Promoted]) -> str:
-        """Templates go and leave what the member has. Returns what remains, in words."""
+    async def _roll_back(self, promotion: Promotion, made: Sequence[Promoted]) -> str:
+        """Delete the templates and orphan the member's objects. Return a description of the result."""
         try:
             for one in reversed(made):
                 metadata = one.template["metadata"]
@@ -320,7 +321,7 @@ class Promoter:
             await until(
                 self.federation,
                 [one.ref for one in made],
-                lambda placed: "" if placed.record is None else f"{placed.ref} is still being let go",
+                lambda placed: "" if placed.record is None else f"{placed.ref} is still being released",
                 POLICY_SECONDS,
             )
             known = {policy["metadata"]["name"]: policy for policy in promotion.before}
@@ -333,9 +334,9 @@ class Promoter:
                 with contextlib.suppress(NotFound):
                     await self.federation.delete(policy_resource(policy), name, namespace=promotion.namespace)
         except (Unfinished, ApiError, TimeoutError) as error:
-            return f"taking it back did not end: {error}. Nothing was deleted in {self.cluster}; run it again"
+            return f"the rollback did not finish: {error}. Nothing was deleted in {self.cluster}; run it again"
         kept = promotion.namespace_template is not None
-        return "all is taken back" + (f", but for Namespace {promotion.namespace} at the federation" if kept else "")
+        return "all changes were rolled back" + (f", except for Namespace {promotion.namespace}" if kept else "")
 
 
 def _is(policy: Object, namespace: str, name: str) -> bool:

@@ -1,4 +1,4 @@
-"""Objects placed once as if they were new: what members have is moved to where their policies would put it today."""
+"""Reschedules objects once as if they were new, moving them to where their policies would place them now."""
 
 import datetime as dt
 from collections.abc import Mapping, Sequence
@@ -8,72 +8,72 @@ from cluster.api.resources import Resource
 from cluster.client.rest import ApiClient
 from federation.api.refs import Ref
 from federation.controllers.placement.effective_policy import REBALANCE
-from federation.migration.progress import Placed, look, until
+from federation.migration.progress import Placed, read_placement, until
 from federation.placement.record import Record, where
 from federation.wording import counted
 
-_TOLD = 3
-"""Clusters of which it is told why they have nothing."""
+_MAX_REASONS = 3
+"""Maximum number of clusters for which a reason is printed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rebalanced:
     ref: Ref
     before: str
-    """As in `kubectl get placements`; empty where it was nowhere."""
+    """The previous placement, as in `kubectl get placements`. Empty if there was none."""
     after: str
     without: Mapping[str, str] = field(default_factory=dict)
-    """Cluster -> why nothing of it is to run there."""
+    """The reason for each cluster that runs none of the object."""
 
 
 async def rebalance(
     federation: ApiClient, wanted: Sequence[tuple[Resource, str]], namespace: str, seconds: float
 ) -> list[Rebalanced]:
     """
-    Until all are decided anew; members carry it out in their time, the new copies before the old ones go.
+    Request a rebalance and wait until all objects are replanned. Members apply it later, new copies first.
 
-    Raises:
-        Unfinished: one was not decided in time, or cannot be (its policy has a fault).
-        ApiError: NotFound for an object that is not at the federation.
+    Raises Unfinished on a timeout or an invalid policy, and ApiError (NotFound for an unknown object).
     """
-    wish = dt.datetime.now(dt.UTC).isoformat(timespec="milliseconds")
+    request = dt.datetime.now(dt.UTC).isoformat(timespec="milliseconds")
     refs = [Ref(one.group, one.kind, namespace if one.namespaced else "", name) for one, name in wanted]
-    before = {ref: (await look(federation, ref)).record for ref in refs}
-    annotation = {"metadata": {"annotations": {REBALANCE: wish}}}
+    before = {ref: (await read_placement(federation, ref)).record for ref in refs}
+    annotation = {"metadata": {"annotations": {REBALANCE: request}}}
     for (resource, name), ref in zip(wanted, refs, strict=True):
         await federation.patch(resource, name, annotation, namespace=ref.namespace, patch_type="merge")
     after: dict[Ref, Record] = {}
 
     def lacks(placed: Placed) -> str:
         record = placed.record
-        if record is None or record.rebalanced != wish:
+        if record is None or record.rebalanced != request:
             fault = f": {record.fault}" if record is not None and record.fault else ""
-            return f"{placed.ref} is not placed anew{fault}"
+            return f"{placed.ref} was not rescheduled{fault}"
         after[placed.ref] = record
         return ""
 
     await until(federation, refs, lacks, seconds)
-    return [Rebalanced(ref, placed_in(before[ref]), placed_in(after[ref]), without(after[ref])) for ref in refs]
+    return [
+        Rebalanced(ref, placed_in(before[ref]), placed_in(after[ref]), skipped_clusters(after[ref])) for ref in refs
+    ]
 
 
-def told(one: Rebalanced) -> str:
-    """What became of it, for people."""
+def describe(one: Rebalanced) -> str:
+    """Describe the result for the user."""
     moved = f"{one.before or 'nowhere'} -> {one.after or 'nowhere'}"
     if one.before == one.after:
-        moved = f"placed anew, and stays where it was: {one.after or 'nowhere'}"
+        moved = f"rescheduled with no change: {one.after or 'nowhere'}"
     reasons = [f"not in {cluster}: {why}" for cluster, why in sorted(one.without.items())]
-    more = [f"nor in {counted(len(reasons) - _TOLD, 'other cluster')}"] if len(reasons) > _TOLD else []
-    return "; ".join([moved, *reasons[:_TOLD], *more])
+    more = [f"nor in {counted(len(reasons) - _MAX_REASONS, 'other cluster')}"] if len(reasons) > _MAX_REASONS else []
+    return "; ".join([moved, *reasons[:_MAX_REASONS], *more])
 
 
-def without(record: Record) -> dict[str, str]:
-    """Cluster -> why nothing of an object is to run there."""
+def skipped_clusters(record: Record) -> dict[str, str]:
+    """Return the reason for each cluster that runs none of the object."""
     idle = {one.cluster: one.why for one in record.clusters if one.replicas == 0}
     return {**record.passed_over, **idle}
 
 
 def placed_in(record: Record | None) -> str:
-    """Where an object is; empty where it is nowhere."""
+    """Describe an object's placement. Empty if it has none."""
     if record is None:
         return ""
     staying = [f"{one.cluster} until it runs elsewhere" for one in record.evicting]

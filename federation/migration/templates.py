@@ -1,4 +1,4 @@
-"""From an object that runs in a member to the template that means the same at the federation, or why not. Pure."""
+"""Converts a live object in a member to an equivalent resource template, if it can be promoted. Pure."""
 
 from collections.abc import Iterable
 
@@ -9,11 +9,11 @@ from federation.placement.rendering import member_owned
 from federation.placement.rendering.render import MANAGED
 from federation.placement.workloads import pod_template
 
-FEDERATED = "it is federated already"
+FEDERATED = "it is already federated"
 
 
 def why_not(resource: Resource, live: Object) -> str:
-    """Why the object cannot be promoted; empty when it can."""
+    """Return why the object cannot be promoted, or an empty string if it can."""
     metadata = live["metadata"]
     if not is_propagated_kind(resource) or not is_propagated(live):
         return "the federation does not propagate it"
@@ -23,25 +23,25 @@ def why_not(resource: Resource, live: Object) -> str:
         return "it is being deleted"
     owner = next((one for one in metadata.get("ownerReferences") or () if one.get("controller")), None)
     if owner is not None:
-        return f"{owner.get('kind')} {owner.get('name')} made it and would make it again: promote that"
+        return f"{owner.get('kind')} {owner.get('name')} controls it: promote the owner instead"
     return ""
 
 
 def template_of(live: Object) -> Object:
-    """The object without what its member decided; `live` with its apiVersion, kind and managedFields."""
+    """Return the object without member-owned fields. `live` must include apiVersion, kind and managedFields."""
     template = copy_object(live)
     member_owned.strip(template)
     life = (live.get("spec") or {}).get("ttlSecondsAfterFinished")
     if template["kind"] == "Job" and life is not None:
-        template["spec"]["ttlSecondsAfterFinished"] = life  # of the whole, from now on
+        template["spec"]["ttlSecondsAfterFinished"] = life  # now applies to the federated Job
     if template["kind"] == "PersistentVolumeClaim":
-        # The member's volume controller set it, so that it looks asked for.
+        # The member's volume controller set this field, so it appears user-specified.
         (template.get("spec") or {}).pop("volumeName", None)
     return template
 
 
 def selects(service: Object, workloads: Iterable[Object]) -> bool:
-    """Whether a Service is meant for the Pods of one of these."""
+    """Return whether a Service selects the Pods of any of these workloads."""
     wanted = (service.get("spec") or {}).get("selector") or {}
     if not wanted:
         return False
@@ -54,7 +54,7 @@ def selects(service: Object, workloads: Iterable[Object]) -> bool:
 
 
 def keeps_data(template: Object) -> bool:
-    """Whether its Pods keep data in volumes that stay behind when they move."""
+    """Return whether the object's Pods use volumes whose data does not move with them."""
     spec = template.get("spec") or {}
     pod = pod_template(template) or {}
     volumes = (pod.get("spec") or {}).get("volumes") or ()

@@ -1,8 +1,8 @@
 """
-What a cluster gets of an imported Service: the import, a Service that gives it an address, and the others' endpoints.
+Builds the objects for an imported Service in one cluster: the ServiceImport, a Service for its IP, and EndpointSlices.
 
-Which endpoints: Pods in the cluster itself and in its network; of a cluster in another network what leads into it
-from outside (load balancer, external addresses, nodes' ports). Pure.
+Endpoints are Pod IPs for the cluster itself and for clusters on its network. For other networks they are external entry
+points: load balancer, external IPs or node ports. Pure.
 """
 
 from collections.abc import Iterable, Sequence
@@ -28,18 +28,18 @@ MANAGER = "federation.hanse.io"
 
 @dataclass(frozen=True, slots=True)
 class Imported:
-    """Objects as they shall be in one cluster; the import's addresses are filled in once its Service has them."""
+    """The desired objects in one cluster. The import's IPs are filled in after its Service has them."""
 
     service_import: Object
     clusters: tuple[str, ...]
-    """For the import's status."""
+    """The exporting clusters, for the import's status."""
     service: Object | None
     """None for a headless import."""
     slices: tuple[Object, ...]
 
 
 def imported(key: Key, merged: Merged, cluster: str, network: str) -> Imported:
-    """For `cluster`; `merged.spec` is there."""
+    """Build the objects for `cluster`. `merged.spec` must be set."""
     spec = merged.spec or {}
     service = _service(key, spec) if spec["type"] == "ClusterSetIP" else None
     parent = service["metadata"]["name"] if service else ""
@@ -62,7 +62,7 @@ def _label(name: str) -> str:
 
 
 def _service(key: Key, spec: Object) -> Object:
-    """Without a selector: its endpoints are the slices below."""
+    """Build the derived Service. It has no selector, because its endpoints are the imported slices."""
     ports = [{**port, "targetPort": port["port"]} for port in spec["ports"]]
     wanted: Object = {"type": "ClusterIP", "ports": ports, "sessionAffinity": spec["sessionAffinity"]}
     if "sessionAffinityConfig" in spec:
@@ -96,7 +96,7 @@ def _endpoint(one: Object) -> Object:
 
 
 def _from_outside(service: Object, export: Export) -> list[tuple[str, list[str], list[Object]]]:
-    """(address type, addresses, ports) by which the cluster can be entered; nothing while no endpoint is ready."""
+    """Return the Service's external (address type, addresses, ports), or nothing if no endpoint is ready."""
     facts = facts_of(service, export.slices, export.nodes)
     if not facts.addresses or not facts.ready:
         return []

@@ -1,4 +1,4 @@
-"""The Multi-Cluster Services API's kinds, as the federation puts them into members that do not have them."""
+"""The Multi-Cluster Services API kinds, which the federation installs in members that lack them."""
 
 import functools
 import hashlib
@@ -15,23 +15,23 @@ VERSION = f"{GROUP}/v1alpha1"
 EXPORTS = Resource(GROUP, "v1alpha1", "serviceexports", "ServiceExport", True)
 IMPORTS = Resource(GROUP, "v1alpha1", "serviceimports", "ServiceImport", True)
 IMPORTED = "federation.hanse.io/imported"
-"""Label of everything that importing makes in a member; its value is the name of the imported Service."""
+"""Label on every object created by an import. Its value is the name of the imported Service."""
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"
 SERVICE_NAME = "kubernetes.io/service-name"
 NETWORK = "federation.hanse.io/network"
-"""Label of a Cluster: Pods of clusters with the same value reach each other, those with another do not."""
+"""Cluster label. Pods can reach each other only across clusters with the same value."""
 
 __all__ = ["CLUSTER_LABEL", "SERVICE_LABEL"]
 
 
 @functools.cache
 def definitions() -> tuple[Object, ...]:
-    """Shared; nobody may change them."""
+    """Return the CRDs. The result is shared and must not be modified."""
     return tuple(yaml.safe_load(path.read_text()) for path in sorted(Path(__file__).parent.glob("*.yaml")))
 
 
 def derived_name(key: Key) -> str:
-    """Of the Service whose address is the import's."""
+    """Return the name of the Service that provides the import's IP."""
     return f"imported-{digest(key.name)}"
 
 

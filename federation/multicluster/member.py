@@ -1,6 +1,7 @@
 """
-One member: what it exports, and what was imported into it. Watches its ServiceExports and what importing made; of all
-its Services and endpoints only once it exports something.
+Watches one member's ServiceExports and imported objects.
+
+All its Services and endpoints are watched only after it exports something.
 """
 
 import asyncio
@@ -21,17 +22,17 @@ from federation.multicluster.merge import Export
 log = logging.getLogger(__name__)
 
 DEFINITIONS = resources.named("customresourcedefinitions.apiextensions.k8s.io")
-TRY_AGAIN = 5.0  # seconds
+RETRY_SECONDS = 5.0  # seconds
 
 
 class MulticlusterMember:
     """
-    `run` in a task.
+    The exports and imports of one member.
 
     Args:
-        network: which of its own the cluster is in; empty: not known.
-        changed: hears of every Service whose import may be another now.
-        look_again: hears of a namespace that others' exports can come into now; empty: of all namespaces.
+        network: the cluster's network label; empty if unknown.
+        changed: called for each Service whose import may have changed.
+        resync: called with a namespace that can now receive imports, or with "" for all namespaces.
     """
 
     def __init__(
@@ -40,16 +41,18 @@ class MulticlusterMember:
         network: str,
         client: ApiClient,
         changed: Callable[[Key], None],
-        look_again: Callable[[str], None],
+        resync: Callable[[str], None],
     ) -> None:
         self.name = name
         self.network = network
         self.client = client
         self.synced = asyncio.Event()
         self.owner: list[Object] = []
-        """Of imports: the federation's Namespace there. Whoever leaves loses it, and by it what was imported."""
+        """
+        Owner of the imports: the federation's Namespace in the member. Leaving deletes it, and the imports with it.
+        """
         self._changed = changed
-        self._look_again = look_again
+        self._resync = resync
         self._namespaces = Informer(client, resources.NAMESPACES, metadata_only=True)
         self._exports = Informer(client, EXPORTS)
         self.imports = Informer(client, IMPORTS, label_selector=IMPORTED)
@@ -64,8 +67,8 @@ class MulticlusterMember:
         self._endpoints.add_index("service", lambda obj: [str(_labelled(obj, SERVICE_NAME))])
 
     async def run(self) -> None:
-        """Until cancelled."""
-        await self._define()
+        """Run until cancelled."""
+        await self._install_crds()
         self._listen()
         async with asyncio.TaskGroup() as tasks:
             first = (self._namespaces, self._exports, self.imports, self.derived, self.slices)
@@ -74,24 +77,24 @@ class MulticlusterMember:
             for informer in first:
                 await informer.wait_synced()
             if len(self._exports):
-                await self._look_at_services(tasks)
-            self._be_ready()
+                await self._watch_services(tasks)
+            self._mark_synced()
             await self._is_exporting.wait()
             if not self._services.has_synced:
-                await self._look_at_services(tasks)
-                self._be_ready()
+                await self._watch_services(tasks)
+                self._mark_synced()
             await self._wants_nodes.wait()
             tasks.create_task(self._nodes.run(), name=f"nodes of {self.name}")
             await self._nodes.wait_synced()
-            self._be_ready()
+            self._mark_synced()
 
-    def _be_ready(self) -> None:
-        """What others export concerns it, too: until now nothing was brought here, and nobody was relieved of it."""
+    def _mark_synced(self) -> None:
+        """Mark the member as synced and resync everything, since other clusters' exports were skipped until now."""
         self.synced.set()
-        self._look_again("")
+        self._resync("")
 
-    async def _define(self) -> None:
-        """The kinds are there afterwards. What somebody else defined stays as it is."""
+    async def _install_crds(self) -> None:
+        """Install the CRDs and wait until they are served. Existing CRDs are left unchanged."""
         while True:
             try:
                 for definition in definitions():
@@ -102,7 +105,7 @@ class MulticlusterMember:
                 await self.client.list(IMPORTS, limit=1)
             except ApiError as error:
                 log.info("cluster %s cannot export and import Services yet: %s", self.name, error)
-                await asyncio.sleep(TRY_AGAIN if error.http_code != 404 else 0.2)
+                await asyncio.sleep(RETRY_SECONDS if error.http_code != 404 else 0.2)
             else:
                 return
 
@@ -114,7 +117,7 @@ class MulticlusterMember:
         uid = namespace["metadata"]["uid"]
         return [{"apiVersion": "v1", "kind": "Namespace", "name": SYSTEM_NAMESPACE, "uid": uid}]
 
-    async def _look_at_services(self, tasks: asyncio.TaskGroup) -> None:
+    async def _watch_services(self, tasks: asyncio.TaskGroup) -> None:
         for informer in (self._services, self._endpoints):
             tasks.create_task(informer.run(), name=f"all {informer.resource.plural} of {self.name}")
         for informer in (self._services, self._endpoints):
@@ -134,7 +137,7 @@ class MulticlusterMember:
 
         def opened(namespace: Object) -> None:
             if self.synced.is_set():
-                self._look_again(namespace["metadata"]["name"])
+                self._resync(namespace["metadata"]["name"])
 
         self._namespaces.add_handler(opened)
         watch(self._exports, exported)
@@ -144,15 +147,15 @@ class MulticlusterMember:
             watch(made, lambda obj: self._changed(_imported_as(obj)))
 
     def services(self) -> Iterable[Key]:
-        """Services that are exported here, or imported."""
+        """Return the Services that this cluster exports or imports."""
         return {*map(key_of, self._exports.list()), *map(_imported_as, self.imports.list())}
 
     def has_namespace(self, name: str) -> bool:
-        """Where there is none, nothing is imported."""
+        """Return whether the namespace exists. Nothing is imported into a missing one."""
         return self._namespaces.get(Key("", name)) is not None
 
     def export(self, key: Key) -> Export | None:
-        """What this cluster says of a Service; None: it does not export it."""
+        """Return this cluster's export of a Service, or None if it does not export it."""
         found = self._exports.get(key)
         if found is None or found["metadata"].get("deletionTimestamp"):
             return None
@@ -164,7 +167,7 @@ class MulticlusterMember:
 
     @property
     def is_complete(self) -> bool:
-        """Whether what `export` says can be relied on."""
+        """Whether the results of `export` are reliable."""
         return self.synced.is_set() and (not len(self._exports) or self._services.has_synced)
 
 

@@ -1,7 +1,7 @@
 """
-What the exports of one Service in several clusters come to: one import, and what each export is told. Pure.
+Merges the exports of one Service from several clusters into one import, with conditions for each export. Pure.
 
-Where exports contradict each other, the oldest prevails, and every one of them says so.
+If exports conflict, the oldest wins and all of them report the conflict.
 Source: KEP-1645 (Multi-Cluster Services API), constraints and conflict resolution; the API's condition reasons.
 """
 
@@ -21,17 +21,17 @@ class Condition(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Export:
-    """One cluster's word on a Service."""
+    """One cluster's export of a Service."""
 
     cluster: str
     network: str
-    """Empty: not known."""
+    """Empty if unknown."""
     export: Object
     service: Object | None
     slices: Sequence[Object] = ()
     """The Service's EndpointSlices."""
     nodes: Sequence[Object] = ()
-    """Of the cluster, where the Service is reached by their addresses."""
+    """The cluster's Nodes, if the Service is reached through node addresses."""
 
     @property
     def is_headless(self) -> bool:
@@ -41,34 +41,34 @@ class Export:
 @dataclass(frozen=True, slots=True)
 class Merged:
     spec: Object | None
-    """Of the ServiceImport, without addresses; None: nobody exports the Service."""
+    """The ServiceImport's spec without IPs, or None if no cluster exports the Service."""
     labels: dict[str, str]
     annotations: dict[str, str]
     members: tuple[Export, ...]
-    """Whose endpoints answer."""
+    """The exports whose endpoints are imported."""
     conditions: dict[str, list[Condition]]
-    """Cluster -> what its export is told."""
+    """The conditions for each cluster's export."""
 
 
 def merge(exports: Iterable[Export]) -> Merged:
     ordered = sorted(exports, key=lambda each: (each.export["metadata"].get("creationTimestamp") or "", each.cluster))
-    told = {each.cluster: [_validity(each)] for each in ordered}
-    valid = [each for each in ordered if told[each.cluster][0].status == "True"]
+    conditions = {each.cluster: [_validity(each)] for each in ordered}
+    valid = [each for each in ordered if conditions[each.cluster][0].status == "True"]
     if not valid:
         for each in ordered:
-            told[each.cluster].append(Condition("Ready", "False", "Failed", "the Service cannot be exported"))
-        return Merged(None, {}, {}, (), told)
+            conditions[each.cluster].append(Condition("Ready", "False", "Failed", "the Service cannot be exported"))
+        return Merged(None, {}, {}, (), conditions)
     oldest = valid[0]
     spec, found = _spec(valid)
     export = oldest.export.get("spec") or {}
     for each in valid:
-        told[each.cluster] += [
+        conditions[each.cluster] += [
             Condition("Ready", "True", "Exported", "the Service is offered to the other clusters"),
             _conflict(found, oldest.cluster),
         ]
     members = tuple(each for each in valid if each.is_headless == oldest.is_headless)
     labels, annotations = export.get("exportedLabels") or {}, export.get("exportedAnnotations") or {}
-    return Merged(spec, dict(labels), dict(annotations), members, told)
+    return Merged(spec, dict(labels), dict(annotations), members, conditions)
 
 
 def _validity(each: Export) -> Condition:
@@ -88,7 +88,7 @@ def _conflict(found: Sequence[tuple[str, str]], winner: str) -> Condition:
 
 
 def _spec(valid: Sequence[Export]) -> tuple[Object, list[tuple[str, str]]]:
-    """The import's spec, and (reason, what) of every conflict."""
+    """Return the import's spec, and the (reason, message) of every conflict."""
     oldest, found = valid[0], list[tuple[str, str]]()
     services = [each.service["spec"] for each in valid if each.service]
     spec: Object = {"type": "Headless" if oldest.is_headless else "ClusterSetIP"}
@@ -113,7 +113,7 @@ def _spec(valid: Sequence[Export]) -> tuple[Object, list[tuple[str, str]]]:
 
 
 def _ports(services: Iterable[Object]) -> tuple[list[Object], list[str]]:
-    """All ports; of two that cannot stand beside each other the one of the older export, and what is wrong."""
+    """Return the union of all ports and the names of conflicting ones. The older export wins a conflict."""
     ports: list[Object] = []
     clashes: list[str] = []
     for service in services:

@@ -1,4 +1,4 @@
-"""Brings one member to what shall be imported into it. Writes what differs and nothing else."""
+"""Reconciles the imported objects in one member, writing only those that differ."""
 
 from typing import Any
 
@@ -13,14 +13,11 @@ from federation.multicluster.member import MulticlusterMember
 MANAGER = "federation-imports"
 
 
-async def bring(member: MulticlusterMember, key: Key, wanted: Imported, *, keep: set[str]) -> None:
+async def apply_import(member: MulticlusterMember, key: Key, wanted: Imported, *, keep: set[str]) -> None:
     """
-    Endpoints come before the import, so that nobody finds a name without any.
+    Apply an import. Endpoints are written first, so that the name never resolves to nothing.
 
-    Args:
-        keep: clusters of which nothing is known just now: what they had given stays.
-
-    Raises ApiError.
+    `keep` lists clusters whose state is unknown; their existing endpoints are kept. Raises ApiError.
     """
     addresses: list[str] = []
     if wanted.service is not None:
@@ -31,8 +28,8 @@ async def bring(member: MulticlusterMember, key: Key, wanted: Imported, *, keep:
     spec = {**wanted.service_import["spec"], **({"ips": addresses[:2]} if addresses else {})}
     metadata = {**wanted.service_import["metadata"], **({"ownerReferences": member.owner} if member.owner else {})}
     body = {**wanted.service_import, "metadata": metadata, "spec": spec}
-    made = await _put(member, IMPORTS, body, member.imports.get(key), whole="spec")
-    clusters = [{"cluster": name} for name in sorted({*wanted.clusters, *keep & _giving(member, key)})]
+    made = await _put(member, IMPORTS, body, member.imports.get(key), exact="spec")
+    clusters = [{"cluster": name} for name in sorted({*wanted.clusters, *keep & _source_clusters(member, key)})]
     if (made.get("status") or {}).get("clusters") != clusters:
         await member.client.patch(
             IMPORTS, key.name, {"status": {"clusters": clusters}}, namespace=key.namespace, subresource="status"
@@ -46,7 +43,7 @@ async def bring(member: MulticlusterMember, key: Key, wanted: Imported, *, keep:
 
 
 async def clear(member: MulticlusterMember, key: Key) -> None:
-    """Nothing is imported under this name any more; the import goes first. Raises ApiError."""
+    """Delete an import, starting with the ServiceImport. Raises ApiError."""
     if member.imports.get(key) is not None:
         await _delete(member, IMPORTS, key)
     for each in member.slices.by_index("import", str(key)):
@@ -60,7 +57,7 @@ async def _remove_service(member: MulticlusterMember, key: Key) -> None:
         await _delete(member, resources.SERVICES, service)
 
 
-def _giving(member: MulticlusterMember, key: Key) -> set[str]:
+def _source_clusters(member: MulticlusterMember, key: Key) -> set[str]:
     return {_cluster_of(each) for each in member.slices.by_index("import", str(key))}
 
 
@@ -69,10 +66,10 @@ def _cluster_of(each: Object) -> str:
 
 
 async def _put(
-    member: MulticlusterMember, resource: Resource, wanted: Object, present: Object | None, *, whole: str = ""
+    member: MulticlusterMember, resource: Resource, wanted: Object, present: Object | None, *, exact: str = ""
 ) -> Object:
-    """The object as it is then. `whole`: a field in which nothing else may stand."""
-    if present is not None and contains(present, wanted) and (not whole or _same(present[whole], wanted[whole])):
+    """Apply the object if it differs and return the result. The field `exact` must have no extra keys."""
+    if present is not None and contains(present, wanted) and (not exact or _same(present[exact], wanted[exact])):
         return present
     return await member.client.apply(resource, wanted, field_manager=MANAGER)
 
@@ -82,7 +79,7 @@ def _same(one: Object, other: Object) -> bool:
 
 
 def contains(present: Any, wanted: Any) -> bool:
-    """Whether everything that is wanted is there; lists have to be the same length."""
+    """Return whether `present` includes everything in `wanted`. Lists must have the same length."""
     if isinstance(wanted, dict):
         return isinstance(present, dict) and all(contains(present.get(key), value) for key, value in wanted.items())
     if isinstance(wanted, list):

@@ -1,6 +1,6 @@
 """
-Where objects go and what they look like there. Pure: no client, no clock, no I/O; the same input gives the same plan.
+Decides which clusters get an object and how it is rendered there. Pure and deterministic: no client, clock or I/O.
 
-`plan.py::plan` is the door: policy and members in, a Plan out. `rendering/`, `status/` and `brake.py` serve the
-controllers that carry it out.
+The entry point is `plan.py::plan`, which turns a policy and members into a Plan. `rendering/`, `status/` and `brake.py`
+support the controllers that execute it.
 """

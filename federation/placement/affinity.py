@@ -1,4 +1,4 @@
-"""Which clusters a policy means: by names, labels, and provider, region and zone. Pure."""
+"""Cluster affinity: selects clusters by name, labels, provider, region and zone. Pure."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ EVERY_LABEL = Selector()
 @dataclass(frozen=True, slots=True)
 class FieldRequirement:
     key: str
-    """provider, region or zone; a cluster of several zones is in each of them."""
+    """provider, region or zone. A multi-zone cluster matches each of its zones."""
     operator: str
     """In or NotIn."""
     values: frozenset[str]
@@ -26,7 +26,7 @@ class FieldRequirement:
 
 @dataclass(frozen=True, slots=True)
 class Affinity:
-    """Clusters that fulfil everything that is given here; an empty one means all."""
+    """Selects the clusters that satisfy all given criteria. An empty affinity selects all."""
 
     names: frozenset[str] = frozenset()
     exclude: frozenset[str] = frozenset()
@@ -39,7 +39,7 @@ class Affinity:
         return self.why_not(member) is None
 
     def why_not(self, member: Member) -> str | None:
-        """Why the cluster is not meant, as a user reads it; None when it is."""
+        """Return a user-facing reason why the cluster is not selected, or None if it is."""
         if member.name in self.exclude:
             return "excluded by the policy"
         if self.names and member.name not in self.names:
@@ -57,7 +57,7 @@ EVERYWHERE = Affinity()
 
 
 def affinity_of(given: Object | None) -> Affinity:
-    """From a policy's clusterAffinity. Raises ValueError for a selector that nobody can mean."""
+    """Parse a policy's clusterAffinity. Raises ValueError for an invalid selector."""
     given = given or {}
     selector = given.get("labelSelector")
     return Affinity(
@@ -73,6 +73,6 @@ def _fields(given: Iterable[Object]) -> Iterable[FieldRequirement]:
     for one in given:
         if one["key"] not in ("provider", "region", "zone") or one["operator"] not in ("In", "NotIn"):
             raise ValueError(
-                f"{one['key']} {one['operator']} is no field selector: use provider, region or zone with In or NotIn"
+                f"{one['key']} {one['operator']} is an invalid field selector: use provider, region or zone with In or NotIn"
             )
         yield FieldRequirement(one["key"], one["operator"], frozenset(one.get("values") or ()))

@@ -1,8 +1,8 @@
 """
-The replicas with which an autoscaled workload starts in each cluster. Pure.
+Computes the initial replicas of an autoscaled workload in each cluster. Pure.
 
-From then on the number is the member's: its autoscaler decides from what there is, and a workload without a number
-would start with one.
+The member's autoscaler owns the count afterwards. It scales from the current count, which would otherwise default to
+one.
 """
 
 from collections.abc import Iterable
@@ -22,19 +22,19 @@ def initial_replicas(
     assignments: Iterable[Assignment],
     selection: Selection,
     policy: PropagationPolicy,
-    situation: Situation,
+    plan_input: Situation,
     key: str,
 ) -> tuple[Assignment, ...]:
     """
-    The assignments, each with the number that it starts with.
+    Return the assignments with their initial replica counts.
 
-    Who has a number keeps it. The others share what is left of the template's by weight, and get one at least: an
-    autoscaler leaves a workload of none alone. Where there are no others, what had no place until now is begun with by
-    those that have a number, as long as no autoscaler has decided. Where each cluster has them all, so does each whose
-    own has not.
+    Clusters that have a count keep it. New clusters share the rest of the template's replicas by weight and get at
+    least one, because an autoscaler ignores a workload with zero replicas. Without new clusters, previously unplaced
+    replicas go to the existing ones, unless an autoscaler has already scaled. In Duplicated mode, every cluster whose
+    autoscaler has not scaled gets the full count.
     """
     total, more = workloads.replicas_of(template), dict[str, int]()
-    known = {one.cluster: one for one in situation.held if one.initial}
+    known = {one.cluster: one for one in plan_input.held if one.initial}
     given = tuple(assignments)
     new = [one.cluster for one in given if one.cluster not in known]
     if policy.division.mode == DIVIDED:

@@ -1,4 +1,4 @@
-"""When the federation stops itself: too many deletions at once. Pure."""
+"""The threshold for the mass-deletion guard. Pure."""
 
 DELETIONS_ALWAYS_ALLOWED = 20
 DELETED_SHARE = 0.1
@@ -6,16 +6,17 @@ DELETED_SHARE = 0.1
 
 def deletions_need_confirmation(deletions: int, held: int) -> bool:
     """
-    Whether a plan deletes so much of one member that a person has to confirm it.
+    Return whether a plan deletes so many objects in one member that an operator must confirm it.
 
-    More than a tenth of the `held` objects, and more than twenty: small members would else stop at every change.
+    The threshold is more than a tenth of the `held` objects and more than twenty, so small members are not blocked by
+    every change.
     """
     return deletions > DELETIONS_ALWAYS_ALLOWED and deletions > held * DELETED_SHARE
 
 
 def why_deletions_wait(cluster: str, deletions: int, held: int) -> str:
-    """The message of the condition that says so."""
+    """Return the message for the DeletionsWait condition."""
     return (
         f"{deletions} of the {held} objects in cluster {cluster} would be deleted, more than a tenth; "
-        "annotate the Cluster with federation.hanse.io/confirm-deletions to go on"
+        "annotate the Cluster with federation.hanse.io/confirm-deletions to proceed"
     )

@@ -1,4 +1,4 @@
-"""What has to be in a cluster before an object can work there. Pure."""
+"""Finds the objects that must exist in a cluster before another object can work there. Pure."""
 
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
@@ -29,7 +29,7 @@ _ORDER = {
 _WORKLOADS = 7
 _CUSTOM = 8
 _LAST = {"APIService": 9, "ValidatingWebhookConfiguration": 9, "MutatingWebhookConfiguration": 9}
-"""They take effect on what comes after them, and what they call has to run first."""
+"""Applied last, because they affect later objects and the services that they call must be running."""
 _MADE_BY_MEMBERS = frozenset([("ServiceAccount", "default"), ("ConfigMap", "kube-root-ca.crt")])
 _SECRET_VOLUMES = {
     "azureFile": "secretName",
@@ -44,7 +44,7 @@ _SECRET_VOLUMES = {
 
 
 class Reference(NamedTuple):
-    """An object that another one names."""
+    """A reference from one object to another."""
 
     api_version: str
     kind: str
@@ -54,10 +54,10 @@ class Reference(NamedTuple):
 
 def dependencies_of(template: Object) -> tuple[Reference, ...]:
     """
-    ConfigMaps, Secrets, PersistentVolumeClaims and ServiceAccounts that an object's Pods name; sorted, each once.
+    Return the ConfigMaps, Secrets, PersistentVolumeClaims and ServiceAccounts that an object references, sorted.
 
-    An Ingress names its TLS Secrets, a ServiceAccount its pull Secrets. What is optional counts too: if it is there it
-    is meant. What every cluster makes itself is left out.
+    This covers Pod templates, an Ingress's TLS Secrets and a ServiceAccount's pull Secrets. Optional references are
+    included. Objects that every cluster creates itself are excluded.
     """
     namespace = (template.get("metadata") or {}).get("namespace") or ""
     named = {
@@ -69,12 +69,12 @@ def dependencies_of(template: Object) -> tuple[Reference, ...]:
 
 
 def apply_order(objects: Iterable[Object]) -> list[Object]:
-    """Namespaces, definitions, what Pods need, workloads, custom resources, hooks; deletions go the other way round."""
+    """Sort as namespaces, CRDs, Pod dependencies, workloads, custom resources, webhooks. Deletion is the reverse."""
     return sorted(objects, key=rank)
 
 
 def rank(obj: Object) -> int:
-    """Where an object's kind stands in `apply_order`."""
+    """Return the position of an object's kind in `apply_order`."""
     kind, group = obj.get("kind") or "", (obj.get("apiVersion") or "").rpartition("/")[0]
     if group and "." in group and not group.endswith(".k8s.io"):
         return _CUSTOM
@@ -99,7 +99,7 @@ def _named(template: Object) -> Iterator[tuple[str, object]]:
     for field in ("initContainers", "containers", "ephemeralContainers"):
         for container in pod_spec.get(field) or ():
             yield from _of_environment(container)
-    # A StatefulSet's claims are made from its templates; a volume of that name is theirs.
+    # A StatefulSet's own claims come from its volumeClaimTemplates and are not dependencies.
     for volume in pod_spec.get("volumes") or ():
         yield from _of_volume(volume)
 

@@ -1,4 +1,4 @@
-"""When a finished Job's time to live is over. Pure."""
+"""Computes when a finished Job's TTL expires. Pure."""
 
 import datetime as dt
 
@@ -8,7 +8,7 @@ from federation.placement.status.conditions import is_true
 
 
 def expiry_of(job: Object) -> dt.datetime | None:
-    """None: it is not finished in all its clusters, does not say when its end is told, or lives for ever."""
+    """Return the expiry time, or None if the Job is unfinished in any cluster, has no finish time or has no TTL."""
     seconds = (job.get("spec") or {}).get("ttlSecondsAfterFinished")
     status = job.get("status") or {}
     if not isinstance(seconds, int) or not (is_true(status, "Complete") or is_true(status, "Failed")):
@@ -19,5 +19,5 @@ def expiry_of(job: Object) -> dt.datetime | None:
             try:
                 ends.append(parse_time(condition.get("lastTransitionTime") or ""))
             except ValueError:
-                continue  # a member's own word
+                continue  # an invalid timestamp from a member
     return max(ends) + dt.timedelta(seconds=seconds) if ends else None

@@ -1,8 +1,8 @@
 """
-What KindRules say of kinds that the federation does not know by itself, and how that is applied. Pure.
+Parses and applies KindRules, which teach the federation about kinds that it does not know. Pure.
 
-A rule is data and expressions that can neither loop nor reach anything; each evaluation has a limit of costs and time.
-Whatever goes wrong leaves an object treated as one of a kind without rules.
+A rule consists of paths and CEL expressions, which cannot loop or do I/O and have cost and time limits. If a rule
+fails, the object is treated as if its kind had no rule.
 """
 
 import re
@@ -18,19 +18,19 @@ from federation.placement.dependencies import Reference
 from federation.placement.workloads import DIVIDED_KINDS, ReadByRule
 
 Path = tuple[str, ...]
-"""Names of fields from the outside in; `*` is every item of a list."""
-SECONDS = 0.1
-"""The longest that one evaluation may take."""
-LONGEST_STATUS = 256 * 1024  # bytes
+"""Field names from the root. `*` matches every item of a list."""
+EVALUATION_TIMEOUT = 0.1
+"""Time limit for one evaluation."""
+MAX_STATUS_BYTES = 256 * 1024  # bytes
 _KEPT = ("apiVersion", "kind", "metadata")
 
 
 class RuleError(ValueError):
-    """A rule, or what it gave, cannot be used. Says which part, and why."""
+    """A rule or its result is invalid. The message names the part and the reason."""
 
 
 class KindPaths(NamedTuple):
-    """What of a rule is needed to write objects; it is kept in Placements, so that agents need no rules."""
+    """The parts of a rule needed to write objects. Stored in Placements, so that agents do not need the rules."""
 
     replicas: Path = ()
     member_owned: tuple[Path, ...] = ()
@@ -41,7 +41,7 @@ NO_PATHS = KindPaths()
 
 @dataclass(frozen=True, slots=True)
 class KindRule:
-    """Empty where there is none for a kind."""
+    """A parsed KindRule. All fields are empty for a kind without one."""
 
     name: str = ""
     group: str = ""
@@ -59,7 +59,7 @@ NO_RULE = KindRule()
 
 
 def kind_rule_of(obj: Object) -> KindRule:
-    """Raises RuleError, also for expressions that are none."""
+    """Parse a KindRule and compile its expressions. Raises RuleError."""
     spec, metadata = obj["spec"], obj["metadata"]
     target, status = spec["target"], spec.get("status") or {}
     rule = KindRule(
@@ -75,10 +75,10 @@ def kind_rule_of(obj: Object) -> KindRule:
         status=status.get("expression") or "",
     )
     if (rule.group, rule.kind) in DIVIDED_KINDS and (rule.paths.replicas or rule.pod_template):
-        raise RuleError(f"where a {rule.kind} has its replicas and Pods is known; leave replicas and podTemplate out")
+        raise RuleError(f"the replicas and Pods of a {rule.kind} are built in; omit replicas and podTemplate")
     for path in (rule.paths.replicas, rule.pod_template, *rule.paths.member_owned):
         if path and path[0] in (*_KEPT, "status"):
-            raise RuleError(f"{text_of(path)} is not for rules: members decide it, or it says what the object is")
+            raise RuleError(f"{text_of(path)} cannot be used in a rule: it is reserved for identity and status")
     for field, expression in (("dependencies", rule.dependencies), ("health", rule.health), ("status", rule.status)):
         if expression:
             _compiled(field, expression)
@@ -90,7 +90,7 @@ def _path(spec: Object, field: str) -> Path:
 
 
 def path_of(text: str) -> Path:
-    """`.spec.ports[*].nodePort` -> spec, ports, *, nodePort. The definition of KindRules lets nothing else in."""
+    """Split `.spec.ports[*].nodePort` into spec, ports, *, nodePort. The KindRule schema allows only this syntax."""
     return tuple(re.sub(r"\[\*\]", ".*", text).strip(".").split("."))
 
 
@@ -99,21 +99,21 @@ def text_of(path: Path) -> str:
 
 
 def in_force(rules: Iterable[KindRule]) -> dict[tuple[str, str], KindRule]:
-    """The oldest of each group and kind."""
+    """Return the oldest rule for each group and kind."""
     found: dict[tuple[str, str], KindRule] = {}
     for rule in sorted(rules, key=lambda one: (one.created, one.name)):
         found.setdefault((rule.group, rule.kind), rule)
     return found
 
 
-# --- replicas and Pods -------------------------------------------------------------------------------------
+# Replicas and Pods.
 
 
 def read_as(template: Object, rule: KindRule) -> Object:
     """
-    What the planner is to see: replicas and Pods where a Deployment has them, and nothing else of the spec.
+    Return the planner's view of a template: only its replicas and Pod template, at a Deployment's paths.
 
-    An object without replicas at the rule's path is copied, and one without a rule is the template itself.
+    An object without replicas at the rule's path is duplicated. Without a rule, the template is returned unchanged.
     """
     if not rule.paths.replicas and not rule.pod_template:
         return template
@@ -127,9 +127,9 @@ def read_as(template: Object, rule: KindRule) -> Object:
 
 def write_into(rendered: Object, paths: KindPaths, replicas: int | None) -> None:
     """
-    Put a member's part into its object, in place, and take out what the member decides.
+    Set a member's replica count in the object and remove member-owned fields, in place.
 
-    Without a number, where there is one in the template, an autoscaler of the member sets it.
+    If `replicas` is None, the count is removed so that the member's autoscaler sets it.
     """
     if paths.replicas and _is_count(value_at(rendered, paths.replicas)):
         *outer, last = paths.replicas
@@ -147,7 +147,7 @@ def _is_count(value: Any) -> bool:
 
 
 def value_at(value: Any, path: Path) -> Any:
-    """None where there is nothing, or no path."""
+    """Return the value at a path, or None if it is missing or the path is empty."""
     for name in path:
         if not isinstance(value, dict):
             return None
@@ -156,7 +156,7 @@ def value_at(value: Any, path: Path) -> Any:
 
 
 def with_value(obj: Object, path: Path, value: Any) -> Object:
-    """The object with another value at a path without `*`; the rest of it is shared."""
+    """Return a shallow copy of the object with a new value at a path, which must not contain `*`."""
     first, rest = path[0], path[1:]
     return {**obj, first: with_value(obj.get(first) or {}, rest, value) if rest else value}
 
@@ -176,46 +176,46 @@ def _drop(value: Any, path: Path) -> None:
             del value[first]
 
 
-# --- expressions -------------------------------------------------------------------------------------------
+# Expressions.
 
 
 def dependencies_by(rule: KindRule, template: Object) -> tuple[Reference, ...]:
-    """What the object needs, in its own namespace. Raises RuleError."""
+    """Evaluate the object's dependencies, which are in its own namespace. Raises RuleError."""
     if not rule.dependencies:
         return ()
     found = _evaluate("dependencies", rule.dependencies, {"object": template})
     namespace = (template.get("metadata") or {}).get("namespace") or ""
     if not isinstance(found, list) or not all(isinstance(one, dict) for one in found):
-        raise RuleError("dependencies is no list of maps")
+        raise RuleError("dependencies must return a list of maps")
     references = set()
     for one in found:
         api_version, kind, name = (one.get(field) for field in ("apiVersion", "kind", "name"))
         if not (isinstance(api_version, str) and api_version and isinstance(kind, str) and kind):
-            raise RuleError(f"dependencies names something without apiVersion and kind: {one}")
+            raise RuleError(f"dependencies returned an entry without apiVersion and kind: {one}")
         if isinstance(name, str) and name:
             references.add(Reference(api_version, kind, namespace, name))
     return tuple(sorted(references))
 
 
 def is_healthy(rule: KindRule, status: Object | None, replicas: int | None) -> bool:
-    """Raises RuleError."""
+    """Evaluate the rule's health expression. Raises RuleError."""
     found = _evaluate("health", rule.health, {"status": status or {}, "replicas": replicas or 0})
     if not isinstance(found, bool):
-        raise RuleError(f"health is neither true nor false, but {type(found).__name__}")
+        raise RuleError(f"health must return a bool, got {type(found).__name__}")
     return found
 
 
 def status_by(rule: KindRule, template: Object, clusters: Sequence[Mapping[str, Any]]) -> Object:
-    """The whole status. `clusters`: maps with name, status and current. Raises RuleError."""
+    """Evaluate the complete status. Each of `clusters` has name, status and current. Raises RuleError."""
     found = _evaluate("status", rule.status, {"object": template, "clusters": [dict(one) for one in clusters]})
     if not isinstance(found, dict):
-        raise RuleError(f"status is no map, but {type(found).__name__}")
+        raise RuleError(f"status must return a map, got {type(found).__name__}")
     try:
         packed = orjson.dumps(found, option=orjson.OPT_PASSTHROUGH_DATACLASS)
     except TypeError as error:
-        raise RuleError(f"status holds something that JSON has no word for: {error}") from None
-    if len(packed) > LONGEST_STATUS:
-        raise RuleError(f"status has {len(packed)} bytes; {LONGEST_STATUS} are allowed")
+        raise RuleError(f"status contains a value that cannot be encoded as JSON: {error}") from None
+    if len(packed) > MAX_STATUS_BYTES:
+        raise RuleError(f"status has {len(packed)} bytes; {MAX_STATUS_BYTES} are allowed")
     status: Object = orjson.loads(packed)
     return status
 
@@ -228,20 +228,20 @@ _VARIABLES = {
 
 
 def _compiled(field: str, expression: str) -> Any:
-    from cluster.api.cel.environment import dynamic  # 10 MB, for federations that have rules
+    from cluster.api.cel.environment import dynamic  # imported late; needs 10 MB
     from cluster.api.cel.values import CompileError
 
     try:
         return dynamic(*_VARIABLES[field]).compile(expression)
     except CompileError as error:
-        raise RuleError(f"{field} is no expression: {error}") from None
+        raise RuleError(f"{field} is not a valid expression: {error}") from None
 
 
 def _evaluate(field: str, expression: str, variables: dict[str, Any]) -> Any:
     from cluster.api.cel.values import CelError
 
     try:
-        value, _ = _compiled(field, expression).evaluate(variables, deadline=time.thread_time() + SECONDS)
+        value, _ = _compiled(field, expression).evaluate(variables, deadline=time.thread_time() + EVALUATION_TIMEOUT)
     except CelError as error:
         raise RuleError(f"{field}: {error}") from None
     return value

@@ -1,4 +1,4 @@
-"""What the planner knows of a member, read from its Cluster object. Pure."""
+"""The planner's view of a member cluster, derived from its Cluster object. Pure."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -11,7 +11,7 @@ READY, SUSPECT, UNREACHABLE = "Ready", "Suspect", "Unreachable"
 
 @dataclass(frozen=True, slots=True)
 class Demand:
-    """What one replica asks for: millicores and bytes. Of pods it takes one."""
+    """The requests of one replica, in millicores and bytes. Each also uses one Pod slot."""
 
     cpu: int = 0
     memory: int = 0
@@ -22,7 +22,7 @@ NO_DEMAND = Demand()
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """What a member can still take; None is not known, and then no limit."""
+    """A member's free capacity. None means unknown and is treated as unlimited."""
 
     pods: int | None = None
     cpu: int | None = None
@@ -30,10 +30,10 @@ class Capacity:
     memory: int | None = None
     """Bytes."""
     nodes: int | None = None
-    """Those that are ready."""
+    """Number of ready nodes."""
 
-    def room(self, demand: Demand) -> int | None:
-        """How many more replicas of this demand fit; None when nothing limits them."""
+    def free_replicas(self, demand: Demand) -> int | None:
+        """Return how many more replicas with this demand fit, or None if there is no limit."""
         limits = [] if self.pods is None else [self.pods]
         if demand.cpu and self.cpu is not None:
             limits.append(self.cpu // demand.cpu)
@@ -42,7 +42,7 @@ class Capacity:
         return max(0, min(limits)) if limits else None
 
     def less(self, replicas: int, demand: Demand) -> "Capacity":
-        """What is left when so many more replicas run there."""
+        """Return the capacity that remains after adding this many replicas."""
 
         def left(free: int | None, each: int) -> int | None:
             return None if free is None else free - replicas * each
@@ -52,7 +52,7 @@ class Capacity:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """One cluster, as far as placement is concerned."""
+    """The properties of a cluster that affect placement."""
 
     name: str
     labels: Mapping[str, str] = field(default_factory=dict)
@@ -62,10 +62,10 @@ class Member:
     zones: tuple[str, ...] = ()
     provider: str = ""
     phase: str = READY
-    """Pending, Ready, Suspect, Unreachable or Leaving, as membership decides it."""
+    """Pending, Ready, Suspect, Unreachable or Leaving."""
     unschedulable: bool = False
     kinds: Mapping[str, frozenset[str]] | None = None
-    """What it serves: apiVersion -> kinds (none named: all of it). None: not known yet, anything is tried."""
+    """Served kinds by apiVersion (an empty set means all). None if unknown, in which case any kind is tried."""
     capacity: Capacity = Capacity()
 
     @property
@@ -74,7 +74,7 @@ class Member:
 
     @property
     def reachable(self) -> bool:
-        """Ready or only Suspect: what is there is still taken to run."""
+        """Whether the member is Ready or Suspect, so that its workloads are assumed to be running."""
         return self.phase in (READY, SUSPECT)
 
     def serves(self, api_version: str, kind: str) -> bool:
@@ -84,12 +84,12 @@ class Member:
         return kinds is not None and (not kinds or kind in kinds)
 
     def less(self, replicas: int, demand: Demand) -> "Member":
-        """The same member after so many more replicas were promised to it, so that a burst does not promise twice."""
+        """Return the member with capacity reserved for this many replicas, so that a burst cannot overcommit it."""
         return replace(self, capacity=self.capacity.less(replicas, demand)) if replicas else self
 
 
 def member_of(cluster: Object) -> Member:
-    """From a Cluster object. What is missing or unreadable in its status counts as not known."""
+    """Build a Member from a Cluster. Missing or invalid status fields count as unknown."""
     spec, status = cluster.get("spec") or {}, cluster.get("status") or {}
     metadata = cluster["metadata"]
     apis = status.get("apis")
@@ -109,7 +109,7 @@ def member_of(cluster: Object) -> Member:
 
 
 def _remedial(status: Object) -> Iterable[Object]:
-    """Taints of the remedies that are in force."""
+    """Return the taints of the active ClusterRemedies."""
     return (taint for one in status.get("remedies") or () for taint in one.get("taints") or ())
 
 
@@ -121,7 +121,7 @@ def _capacity(resources: Object, nodes: Object) -> Capacity:
             left = Quantity.parse(allocatable[name]) - Quantity.parse(requested.get(name, 0))
         except (KeyError, QuantityError):
             continue
-        # Rounded down: half a millicore that is left is none that could be promised.
+        # Round down, because a fraction of a millicore cannot be reserved.
         free[name] = left.nanos // 10**6 if name == "cpu" else left.nanos // 10**9
     pods = resources.get("pods")
     ready = nodes.get("ready")

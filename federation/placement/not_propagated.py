@@ -1,8 +1,8 @@
 """
-What the federation does not propagate, although its apiserver stores it. Tables, and a reason a line. Pure.
+Defines the objects that the federation stores but does not propagate, with a reason for each. Pure.
 
-Kinds and objects that every server or its controllers make for themselves, the federation's own, and whatever is
-labelled `federation.hanse.io/local=true`.
+These are kinds and objects that each cluster creates for itself, the federation's own kinds, and anything labelled
+`federation.hanse.io/local=true`.
 """
 
 from cluster.api.resources import Resource
@@ -11,39 +11,39 @@ from federation.api.kinds import CLUSTER_VERSION, GROUP, SYSTEM_NAMESPACE
 from federation.api.refs import group_of
 
 LOCAL = "federation.hanse.io/local"
-"""Label with the value "true" on objects, and on namespaces with all that is in them, that stay at the federation."""
+"""Label that, set to "true", excludes an object, or a namespace with its contents, from propagation."""
 _VERBS = frozenset({"list", "watch", "create"})
 _OWN_GROUPS = frozenset({GROUP, group_of(CLUSTER_VERSION)})
 _KINDS = {
-    ("apiregistration.k8s.io", "APIService"): "says what this server serves",
-    ("apps", "ControllerRevision"): "made by controllers of members from what they run",
+    ("apiregistration.k8s.io", "APIService"): "describes the APIs of one server",
+    ("apps", "ControllerRevision"): "created by each member's controllers",
     ("certificates.k8s.io", "CertificateSigningRequest"): "addressed to the CA of one cluster",
     ("coordination.k8s.io", "Lease"): "held by a process of one cluster",
     ("coordination.k8s.io", "LeaseCandidate"): "held by a process of one cluster",
-    ("internal.apiserver.k8s.io", "StorageVersion"): "of one server's store",
+    ("internal.apiserver.k8s.io", "StorageVersion"): "specific to one server's store",
     ("networking.k8s.io", "IPAddress"): "allocated by one server",
-    ("networking.k8s.io", "ServiceCIDR"): "of one cluster's network",
-    ("resource.k8s.io", "ResourceSlice"): "of one cluster's nodes",
-    ("storage.k8s.io", "CSINode"): "of one cluster's nodes",
-    ("storage.k8s.io", "CSIStorageCapacity"): "of one cluster's storage",
-    ("storage.k8s.io", "VolumeAttachment"): "of one cluster's nodes",
+    ("networking.k8s.io", "ServiceCIDR"): "specific to one cluster's network",
+    ("resource.k8s.io", "ResourceSlice"): "specific to one cluster's nodes",
+    ("storage.k8s.io", "CSINode"): "specific to one cluster's nodes",
+    ("storage.k8s.io", "CSIStorageCapacity"): "specific to one cluster's storage",
+    ("storage.k8s.io", "VolumeAttachment"): "specific to one cluster's nodes",
 }
-_TOKEN = "kubernetes.io/service-account-token"  # noqa: S105  (a type of Secrets)
+_TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - a Secret type, not a secret
 _BOOTSTRAPPED = "kubernetes.io/bootstrapping"
-"""Label that servers put on the roles they start with."""
+"""Label on an API server's default roles."""
 _AUTO_UPDATED = "apf.kubernetes.io/autoupdate-spec"
-"""Annotation that servers put on the flow control they start with."""
+"""Annotation on an API server's default flow control objects."""
 
 
 def is_propagated_kind(resource: Resource) -> bool:
-    """Whether objects of a served resource are templates. Views cannot be created, and so are none."""
+    """Return whether a resource's objects are templates. Views are not, because they cannot be created."""
     return (
         resource.verbs >= _VERBS and resource.group not in _OWN_GROUPS and (resource.group, resource.kind) not in _KINDS
     )
 
 
 def is_propagated(obj: Object) -> bool:
-    """Whether an object of such a kind is a template."""
+    """Return whether an object of a propagated kind is a template."""
     metadata = obj["metadata"]
     labels = metadata.get("labels") or {}
     if labels.get(LOCAL) == "true" or _BOOTSTRAPPED in labels or _AUTO_UPDATED in (metadata.get("annotations") or {}):

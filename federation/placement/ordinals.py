@@ -1,8 +1,8 @@
 """
-StatefulSets over clusters: every cluster runs one range of the ordinals 0 to replicas - 1. Pure.
+Divides a StatefulSet across clusters: each runs one contiguous range of the ordinals 0 to replicas - 1. Pure.
 
-A Pod's ordinal is its identity, so that ranges move only where they must: growth goes to the upper end, a gap that a
-lost cluster leaves is closed by its neighbours.
+An ordinal is a Pod's identity, so ranges move as little as possible. Scaling up extends the upper end, and neighbouring
+ranges fill the gap that a lost cluster leaves.
 """
 
 import itertools
@@ -22,8 +22,8 @@ class Range:
         return self.start + self.count
 
 
-def lay_out(counts: Mapping[str, int], before: Mapping[str, Range]) -> dict[str, Range]:
-    """Afresh, without gaps; clusters in the order of their ranges before, then by name."""
+def assign_ranges(counts: Mapping[str, int], before: Mapping[str, Range]) -> dict[str, Range]:
+    """Assign new contiguous ranges, ordering clusters by their previous range and then by name."""
     ranges = {}
     start = 0
     for name in sorted(
@@ -36,10 +36,10 @@ def lay_out(counts: Mapping[str, int], before: Mapping[str, Range]) -> dict[str,
 
 def keep_and_fill(total: int, counts: Mapping[str, int], before: Mapping[str, Range]) -> dict[str, Range]:
     """
-    Every range that is there stays, cut at `total`; what is missing goes to neighbours and to clusters without one.
+    Keep existing ranges, truncated at `total`, and give missing ordinals to neighbours and new clusters.
 
-    `counts` is how many each would have by the division, and decides who takes how much of a gap. Clusters that are
-    not in it are gone. Ranges that overlap cannot be kept; then all is laid out afresh.
+    `counts` has each cluster's target share and determines how a gap is divided. Clusters not in it are dropped. If
+    ranges overlap, all are reassigned.
     """
     kept = {
         name: Range(one.start, min(one.count, total - one.start))
@@ -48,7 +48,7 @@ def keep_and_fill(total: int, counts: Mapping[str, int], before: Mapping[str, Ra
     }
     order = sorted(kept, key=lambda name: kept[name].start)
     if any(kept[left].end > kept[right].start for left, right in itertools.pairwise(order)):
-        return lay_out(counts, before)
+        return assign_ranges(counts, before)
     ranges = dict(kept)
     newcomers = [name for name in sorted(counts) if name not in kept and counts[name] > 0]
     start = 0
@@ -62,7 +62,7 @@ def keep_and_fill(total: int, counts: Mapping[str, int], before: Mapping[str, Ra
 def _fill(
     start: int, end: int, left: str, right: str, counts: Mapping[str, int], ranges: dict[str, Range], new: list[str]
 ) -> None:
-    """Close a gap: the left neighbour up to its count, newcomers, then who is beside what remains."""
+    """Fill a gap: first the left neighbour up to its count, then new clusters, then an adjacent range."""
     if start >= end:
         return
     if left:
@@ -70,7 +70,7 @@ def _fill(
         ranges[left] = Range(ranges[left].start, ranges[left].count + more)
         start += more
     while new and start < end:
-        # The right neighbour's wish is kept free for it; a newcomer takes what then remains.
+        # Reserve the right neighbour's share. A new cluster gets the remainder.
         spare = end - start - (max(0, counts[right] - ranges[right].count) if right else 0)
         count = min(spare if right or len(new) > 1 else end - start, counts[new[0]])
         if count <= 0:

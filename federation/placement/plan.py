@@ -1,8 +1,8 @@
 """
-The planner: an object, its policy, the members and what they hold, and out comes who gets what. Pure.
+The planner: assigns an object to clusters from its policy, the members and its current placement. Pure.
 
-Called for every object whose template, policy or members changed. It decides; the controllers carry out, count
-seconds, and hand in `lost` once a member's toleration has run out.
+Runs whenever an object's template, policy or members change. The controllers execute the plan, run the timers, and pass
+a member in `lost` once its toleration has expired.
 """
 
 import re
@@ -14,95 +14,107 @@ from federation.placement import shares, workloads
 from federation.placement.affinity import Affinity
 from federation.placement.autoscaled import initial_replicas
 from federation.placement.members import NO_DEMAND, Demand, Member
-from federation.placement.plans import NOTHING_KNOWN, Assignment, Displaced, Eviction, Plan, Situation
+from federation.placement.plans import EMPTY_INPUT, Assignment, Displaced, Eviction, Plan, Situation
 from federation.placement.policies import DEFAULT_POLICY, DIVIDED, WEIGHTED, PropagationPolicy
 from federation.placement.rendering import limits
-from federation.placement.select import LOST, NOT_SELECTED, Question, Selection, groups_in_turn, select, with_nodes
+from federation.placement.select import (
+    LOST,
+    NOT_SELECTED,
+    Selection,
+    SelectionRequest,
+    groups_in_turn,
+    select,
+    with_nodes,
+)
 from federation.placement.v1_preferences import with_annotations
 
-_WORDS_OF_GROUPS = re.compile(r"^(group \S+: )+")
+_GROUP_PREFIX = re.compile(r"^(group \S+: )+")
 
-__all__ = ["NOTHING_KNOWN", "Assignment", "Displaced", "Eviction", "Plan", "Situation", "plan"]
+__all__ = ["EMPTY_INPUT", "Assignment", "Displaced", "Eviction", "Plan", "Situation", "plan"]
 
 
 def plan(
     template: Object,
     members: Iterable[Member],
     policy: PropagationPolicy = DEFAULT_POLICY,
-    situation: Situation = NOTHING_KNOWN,
+    plan_input: Situation = EMPTY_INPUT,
 ) -> Plan:
     """
-    Decide who gets the object.
+    Assign the object to clusters.
 
-    Where the policy or an annotation cannot be understood, or no choice of clusters meets the spread constraints,
-    `fault` says so and the assignments are those held. Members that are not ready get nothing new and keep what they
-    hold, until they are `lost`. Where Pods do not get ready, they stay all the same if nobody else could have them.
+    If the policy or an annotation is invalid, or the spread constraints cannot be met, `fault` has the reason and the
+    current assignments are kept. Members that are not ready get nothing new and keep their assignments until they are
+    `lost`. Unready Pods stay where they are if no other cluster can take them.
     """
-    if situation.unready:
-        elsewhere = _best(template, members := tuple(members), policy, situation)
+    if plan_input.unready:
+        elsewhere = _best(template, members := tuple(members), policy, plan_input)
         if elsewhere.assignments and not elsewhere.unplaced and not elsewhere.fault:
             return elsewhere
-        situation = replace(situation, unready=frozenset())
-    return _best(template, members, policy, situation)
+        plan_input = replace(plan_input, unready=frozenset())
+    return _best(template, members, policy, plan_input)
 
 
-def _best(template: Object, members: Iterable[Member], policy: PropagationPolicy, situation: Situation) -> Plan:
-    """Of the policy's groups."""
+def _best(template: Object, members: Iterable[Member], policy: PropagationPolicy, plan_input: Situation) -> Plan:
+    """Return the best plan among the policy's affinity groups."""
     policy = with_annotations(policy, template)
     if policy.fault:
-        return _unchanged(situation, policy, policy.fault)
-    if situation.fresh:
+        return _unchanged(plan_input, policy, policy.fault)
+    if plan_input.fresh:
         moving = replace(policy.division, rebalance=True)
         policy = replace(policy, division=moving, failover=replace(policy.failover, failback=True))
     known = sorted(members, key=lambda member: member.name)
-    divided = workloads.is_divided(template) and policy.division.mode == DIVIDED and not situation.autoscaled
-    divided = divided or shares.is_begun_in_parts(template, situation)
+    divided = workloads.is_divided(template) and policy.division.mode == DIVIDED and not plan_input.autoscaled
+    divided = divided or shares.is_already_divided(template, plan_input)
     demand = workloads.demand_of(template) if divided else NO_DEMAND
-    question = _question(template, known, policy, situation, demand if divided else None)
+    request = _selection_request(template, known, policy, plan_input, demand if divided else None)
     if divided and policy.overflow and len(policy.affinities) > 1 and workloads.group_kind(template) != workloads.JOB:
-        return _over_groups(template, known, policy, situation, question, demand)
+        return _plan_with_overflow(template, known, policy, plan_input, request, demand)
     best: Plan | None = None
-    for group in groups_in_turn(policy, known, question.held):
-        selection = select(question, known, policy, group)
+    for group in groups_in_turn(policy, known, request.held):
+        selection = select(request, known, policy, group)
         if not selection.members and best is not None:
             continue
-        candidate = _planned(template, selection, policy, situation, divided=divided, demand=demand, key=question.key)
+        candidate = _planned(template, selection, policy, plan_input, divided=divided, demand=demand, key=request.key)
         if selection.members and not candidate.fault and not candidate.unplaced:
-            return _with_words(candidate, group)
+            return _with_group_prefix(candidate, group)
         if best is None or (best.fault and not candidate.fault) or (not best.assignments and candidate.assignments):
-            best = _with_words(candidate, group)
-    return best or _unchanged(situation, policy, "the policy has no group of clusters")
+            best = _with_group_prefix(candidate, group)
+    return best or _unchanged(plan_input, policy, "the policy has no group of clusters")
 
 
-def _question(
+def _selection_request(
     template: Object,
     members: Sequence[Member],
     policy: PropagationPolicy,
-    situation: Situation,
+    plan_input: Situation,
     demand: Demand | None,
-) -> Question:
+) -> SelectionRequest:
     metadata = template.get("metadata") or {}
     key = f"{template.get('kind')}/{metadata.get('namespace') or ''}/{metadata.get('name')}"
-    lost, unready = situation.lost, situation.unready
+    lost, unready = plan_input.lost, plan_input.unready
     if demand is None and len(policy.affinities) == 1 and not any(one.maximum is not None for one in policy.spread):
-        # A copy that would be nowhere else instead: taking it away from a lost member helps nobody, and would on its
-        # return cost a Service its address.
+        # No other cluster would get this copy instead. Evicting it from a lost member gains nothing, and a Service
+        # would lose its address when the member recovers.
         lost = frozenset(member.name for member in members if member.name in lost and member.reachable)
         unready = frozenset()
-    rooms = {}
+    free_capacity = {}
     if demand is not None and policy.division.preference != WEIGHTED:
-        rooms = {one.name: room for one in members if (room := one.capacity.room(demand)) is not None}
-    return Question(
+        free_capacity = {
+            one.name: free_replicas
+            for one in members
+            if (free_replicas := one.capacity.free_replicas(demand)) is not None
+        }
+    return SelectionRequest(
         template.get("apiVersion") or "",
         template.get("kind") or "",
         key,
-        frozenset(one.cluster for one in situation.held),
+        frozenset(one.cluster for one in plan_input.held),
         lost,
-        rooms,
+        free_capacity,
         unready,
-        situation.together,
-        situation.apart,
-        situation.fresh,
+        plan_input.together,
+        plan_input.apart,
+        plan_input.fresh,
     )
 
 
@@ -110,7 +122,7 @@ def _planned(
     template: Object,
     selection: Selection,
     policy: PropagationPolicy,
-    situation: Situation,
+    plan_input: Situation,
     *,
     divided: bool,
     demand: Demand,
@@ -118,28 +130,28 @@ def _planned(
     spills: bool = False,
 ) -> Plan:
     if selection.fault:
-        return replace(_unchanged(situation, policy, selection.fault), passed_over=selection.passed_over)
-    scales = situation.autoscaled or workloads.group_kind(template) == workloads.AUTOSCALER
+        return replace(_unchanged(plan_input, policy, selection.fault), passed_over=selection.passed_over)
+    scales = plan_input.autoscaled or workloads.group_kind(template) == workloads.AUTOSCALER
     if divided or (scales and policy.division.mode == DIVIDED):
-        selection = with_nodes(selection, {one.cluster for one in situation.held})
+        selection = with_nodes(selection, {one.cluster for one in plan_input.held})
     if limits.are_divided(template, policy):
-        assigned = limits.divide(template, selection, policy, situation, key)
+        assigned = limits.divide(template, selection, policy, plan_input, key)
     elif divided:
-        assigned = shares.divide(template, selection, policy, situation, demand, key, spills=spills)
+        assigned = shares.divide(template, selection, policy, plan_input, demand, key, spills=spills)
     else:
-        copied = workloads.is_divided(template) and not situation.autoscaled
+        copied = workloads.is_divided(template) and not plan_input.autoscaled
         assigned = shares.copy_to(template, selection, with_replicas=copied)
-        if workloads.is_divided(template) and situation.autoscaled:
-            starting = initial_replicas(template, assigned.assignments, selection, policy, situation, key)
+        if workloads.is_divided(template) and plan_input.autoscaled:
+            starting = initial_replicas(template, assigned.assignments, selection, policy, plan_input, key)
             assigned = replace(assigned, assignments=starting)
-    held = {one.cluster: one for one in situation.held}
+    held = {one.cluster: one for one in plan_input.held}
     staying = {one.cluster for one in assigned.assignments}
     leaving = {name: reason for name, reason in selection.evict.items() if name not in staying}
     evictions = [Eviction(name, held[name].replicas, reason) for name, reason in sorted(leaving.items())]
     return Plan(
         assignments=assigned.assignments,
         evictions=tuple(evictions),
-        displaced=_displaced(selection, situation, policy) if divided else (),
+        displaced=_displaced(selection, plan_input, policy) if divided else (),
         passed_over={**selection.passed_over, **assigned.passed_over},
         unplaced=assigned.unplaced,
         policy=policy.key,
@@ -147,53 +159,55 @@ def _planned(
     )
 
 
-def _over_groups(
+def _plan_with_overflow(
     template: Object,
     members: Sequence[Member],
     policy: PropagationPolicy,
-    situation: Situation,
-    question: Question,
+    plan_input: Situation,
+    request: SelectionRequest,
     demand: Demand,
 ) -> Plan:
     """
-    Groups used together, each with what those before have no room for. A cluster belongs to the first that means it.
+    Plan with overflow: each group takes the replicas that earlier groups lack capacity for.
 
-    Fewer replicas are taken from the last groups first. What overflowed goes back when there is room for it, unless
-    the policy has no failback.
+    A cluster belongs to the first group that selects it. Scaling down drains the last groups first. Overflowed replicas
+    return when there is capacity, unless failback is disabled.
     """
-    homes = {one.name: _home(one, policy) for one in members}
+    homes = {one.name: _group_index(one, policy) for one in members}
     found: list[Plan] = []
     faults = []
     total = left = workloads.replicas_of(template)
     last = len(policy.affinities) - 1
     for index, group in enumerate(policy.affinities):
-        held = tuple(one for one in situation.held if homes.get(one.cluster) == index)
-        # The last group answers for clusters of no group, too: they are told, and give up what they have.
+        held = tuple(one for one in plan_input.held if homes.get(one.cluster) == index)
+        # The last group also handles clusters in no group, so that they get a reason and are evicted.
         theirs = {index, None} if index == last else {index}
         there = [one for one in members if homes[one.name] in theirs]
-        strays = tuple(one for one in situation.held if index == last and homes.get(one.cluster) is None)
-        asked = replace(question, held=frozenset(one.cluster for one in (*held, *strays)))
-        selection = select(asked, there, policy, group)
+        strays = tuple(one for one in plan_input.held if index == last and homes.get(one.cluster) is None)
+        group_request = replace(request, held=frozenset(one.cluster for one in (*held, *strays)))
+        selection = select(group_request, there, policy, group)
         wanted = left
         if not policy.failover.failback:
-            later = sum(one.replicas or 0 for one in situation.held if (homes.get(one.cluster) or 0) > index)
+            later = sum(one.replicas or 0 for one in plan_input.held if (homes.get(one.cluster) or 0) > index)
             wanted = min(left, max(sum(one.replicas or 0 for one in held), left - later))
         if index and not wanted and not selection.fault:
-            selection = _idle(selection, asked)
+            selection = _idle(selection, group_request)
         part = _with_replicas(template, wanted, total - left)
-        around = replace(
-            situation,
+        group_input = replace(
+            plan_input,
             held=(*held, *strays),
-            displaced=tuple(d for d in situation.displaced if homes.get(d.cluster) == index),
+            displaced=tuple(d for d in plan_input.displaced if homes.get(d.cluster) == index),
         )
         spills = index < last
-        one = _planned(part, selection, policy, around, divided=True, demand=demand, key=question.key, spills=spills)
+        one = _planned(
+            part, selection, policy, group_input, divided=True, demand=demand, key=request.key, spills=spills
+        )
         if one.fault:
             faults.append(one.fault)
         left -= sum(share.replicas or 0 for share in one.assignments)
-        found.append(_with_words(one, group))
+        found.append(_with_group_prefix(one, group))
     if faults and not any(one.assignments for one in found if not one.fault):
-        return _unchanged(situation, policy, faults[0])
+        return _unchanged(plan_input, policy, faults[0])
     return Plan(
         assignments=tuple(sorted((share for one in found for share in one.assignments), key=lambda one: one.cluster)),
         evictions=tuple(sorted((gone for one in found for gone in one.evictions), key=lambda one: one.cluster)),
@@ -205,20 +219,20 @@ def _over_groups(
     )
 
 
-def _home(member: Member, policy: PropagationPolicy) -> int | None:
+def _group_index(member: Member, policy: PropagationPolicy) -> int | None:
     return next((index for index, group in enumerate(policy.affinities) if group.matches(member)), None)
 
 
-def _idle(selection: Selection, question: Question) -> Selection:
-    """Nothing overflows to these clusters; who has something gives it up."""
+def _idle(selection: Selection, request: SelectionRequest) -> Selection:
+    """Return an empty selection for a group that gets no overflow, evicting any current holders."""
     names = [one.name for one in selection.members]
-    evict = {name: NOT_SELECTED for name in names if name in question.held}
-    words = dict.fromkeys(names, "the groups before have room for all")
-    return Selection((), passed_over={**selection.passed_over, **words}, evict={**selection.evict, **evict})
+    evict = {name: NOT_SELECTED for name in names if name in request.held}
+    reasons = dict.fromkeys(names, "earlier groups have capacity for all replicas")
+    return Selection((), passed_over={**selection.passed_over, **reasons}, evict={**selection.evict, **evict})
 
 
 def _with_replicas(template: Object, replicas: int, before: int) -> Object:
-    """The template as if it had only these; of a StatefulSet, those that come after the ones `before`."""
+    """Return the template with this many replicas. A StatefulSet's ordinals are shifted by `before`."""
     spec = {**(template.get("spec") or {}), "replicas": replicas}
     if workloads.group_kind(template) == workloads.STATEFUL_SET and before:
         ordinals = spec.get("ordinals") or {}
@@ -226,32 +240,32 @@ def _with_replicas(template: Object, replicas: int, before: int) -> Object:
     return {**template, "spec": spec}
 
 
-def _displaced(selection: Selection, situation: Situation, policy: PropagationPolicy) -> tuple[Displaced, ...]:
-    """What lost members had, the newest word on each; forgotten once they can take it back."""
+def _displaced(selection: Selection, plan_input: Situation, policy: PropagationPolicy) -> tuple[Displaced, ...]:
+    """Return the latest assignment of each lost member, dropping those that can now take it back."""
     if not policy.failover.failback:
         return ()
     back = {member.name for member in selection.members} - selection.frozen
-    known = {one.cluster: one for one in situation.displaced if one.cluster not in back}
-    for one in situation.held:
+    known = {one.cluster: one for one in plan_input.displaced if one.cluster not in back}
+    for one in plan_input.held:
         if selection.evict.get(one.cluster) == LOST and one.replicas:
             known[one.cluster] = Displaced(one.cluster, one.replicas, one.ordinal_start)
     return tuple(known[name] for name in sorted(known))
 
 
-def _unchanged(situation: Situation, policy: PropagationPolicy, fault: str) -> Plan:
-    return Plan(situation.held, displaced=situation.displaced, fault=fault, policy=policy.key)
+def _unchanged(plan_input: Situation, policy: PropagationPolicy, fault: str) -> Plan:
+    return Plan(plan_input.held, displaced=plan_input.displaced, fault=fault, policy=policy.key)
 
 
-def _with_words(found: Plan, group: Affinity) -> Plan:
+def _with_group_prefix(found: Plan, group: Affinity) -> Plan:
     if not group.group:
         return found
-    # Shares that stay as they are have the words of an earlier plan.
+    # Unchanged assignments still carry the group prefix from an earlier plan.
     assignments = tuple(
-        replace(one, why=f"group {group.group}: {_WORDS_OF_GROUPS.sub('', one.why)}") for one in found.assignments
+        replace(one, why=f"group {group.group}: {_GROUP_PREFIX.sub('', one.why)}") for one in found.assignments
     )
     return replace(found, assignments=assignments)
 
 
 def uses_capacity(policy: PropagationPolicy) -> bool:
-    """Whether promises count against members' capacity: a burst then has to hand `Member.less` from plan to plan."""
+    """Return whether the policy schedules by capacity, so that reservations (`Member.less`) must carry across plans."""
     return policy.division.mode == DIVIDED and policy.division.preference != WEIGHTED

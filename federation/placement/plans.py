@@ -1,4 +1,4 @@
-"""What goes into a planning and what comes out of it."""
+"""The input and output types of the planner."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -8,39 +8,36 @@ from federation.placement.members import NO_DEMAND, Demand
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
-    """One cluster's part of an object. The fields are those of Placement.spec.clusters[]."""
+    """One cluster's share of an object. The fields match Placement.spec.clusters[]."""
 
     cluster: str
     replicas: int | None = None
-    """
-    None: not a matter of replicas, or a member's autoscaler sets them. Of a Job, its parallelism; of an autoscaler, the
-    most that it may set.
-    """
+    """None if the kind has no replicas or an autoscaler sets them. For a Job, parallelism; for an HPA, maxReplicas."""
     completions: int | None = None
     ordinal_start: int | None = None
     why: str = ""
     minimum: int | None = None
-    """Of an autoscaler, the least replicas."""
+    """For an autoscaler: minReplicas."""
     hard: tuple[tuple[str, str], ...] = ()
-    """Of a ResourceQuota, the cluster's part of each amount, by the resource's name."""
+    """For a ResourceQuota: the cluster's share of each limit, by resource name."""
     surge: int = 0
-    """Replicas beyond those, which stay until what replaces them in other clusters is ready."""
+    """Extra replicas that are kept until their replacements in other clusters are ready."""
     initial: int | None = None
-    """Of an autoscaled workload, the replicas that it starts with in the cluster."""
+    """For an autoscaled workload: the initial replicas in the cluster."""
     scaled: int | None = None
-    """Of an autoscaled workload, the replicas that the cluster's autoscaler decided last; None: it has not yet."""
+    """For an autoscaled workload: the latest decision of the cluster's autoscaler, or None if it has made none."""
     least: int | None = None
-    """Of an autoscaled workload, what the cluster is brought to, before copies go that it is to stand in for."""
+    """For an autoscaled workload: the count to scale up to before the copies that it replaces are deleted."""
 
     @property
     def running(self) -> int | None:
-        """The replicas that the cluster is to run now."""
+        """The replicas that the cluster should run now, including surge."""
         return None if self.replicas is None else self.replicas + self.surge
 
 
 @dataclass(frozen=True, slots=True)
 class Eviction:
-    """A cluster that has a copy and shall not keep it; the copy stays until its replacement is there."""
+    """A cluster that must give up its copy. The copy stays until its replacement is ready."""
 
     cluster: str
     replicas: int | None
@@ -50,7 +47,7 @@ class Eviction:
 
 @dataclass(frozen=True, slots=True)
 class Displaced:
-    """What a lost member had, so that it can return. Placement.spec.displaced[]."""
+    """The assignment of a lost member, kept for failback. Matches Placement.spec.displaced[]."""
 
     cluster: str
     replicas: int
@@ -59,67 +56,65 @@ class Displaced:
 
 @dataclass(frozen=True, slots=True)
 class OldCopy:
-    """A part of a Job that a cluster was given, and that was given to another one since."""
+    """A cluster's copy of a Job part that has since been reassigned to another cluster."""
 
     cluster: str
     completions: int | None
     going: bool = False
-    """It is being deleted."""
+    """The copy is being deleted."""
 
     def fits(self, part: Assignment) -> bool:
-        """Whether it can be that part: what a copy is to complete cannot be changed."""
+        """Return whether the copy can serve as that part. A copy's completions are immutable."""
         return not self.going and self.completions == part.completions
 
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """What is known of the object beside its template. All of it may be empty."""
+    """The planner's inputs about an object other than its template. All fields are optional."""
 
     held: tuple[Assignment, ...] = ()
-    """The last plan's assignments: what members are taken to have."""
+    """The previous plan's assignments, which members are assumed to have."""
     running: Mapping[str, int] = field(default_factory=dict)
-    """
-    Cluster -> replicas that it runs beyond what it is to have: they stay until others are ready, and take up its room.
-    """
+    """Replicas that each cluster runs beyond its assignment. They use capacity until their replacements are ready."""
     limits: Mapping[str, int] = field(default_factory=dict)
-    """Cluster -> replicas of this object that it is able to run, as its Pods that cannot be scheduled say."""
+    """The maximum replicas that each cluster can run, inferred from its unschedulable Pods."""
     lost: frozenset[str] = frozenset()
-    """Members to be evicted now: Unreachable for longer than the toleration. Empty while the federation is isolated."""
+    """Members to evict because they have been Unreachable beyond the toleration. Empty during isolation."""
     together: frozenset[str] | None = None
-    """Members that have other workloads of its group; None: there are no others, or nobody minds."""
+    """Members that run other workloads of its affinity group. None if there are none or no rule applies."""
     apart: frozenset[str] = frozenset()
-    """Members that have workloads which are not to share a cluster with it."""
+    """Members that run workloads with which it must not share a cluster."""
     unready: frozenset[str] = frozenset()
-    """Members that are well, and where its Pods did not get ready for longer than is tolerated."""
+    """Healthy members where its Pods have been unready for longer than tolerated."""
     displaced: tuple[Displaced, ...] = ()
-    """What the last plan handed out under this name."""
+    """The `displaced` entries of the previous plan."""
     fresh: bool = False
-    """Somebody asks for it to be placed as if it was new: what runs may be moved, and the first group comes first."""
+    """A rebalance was requested: running replicas may move, and the first group is preferred again."""
     finished: frozenset[str] = frozenset()
-    """Members where its part of a Job is complete: whatever becomes of them, that is done."""
+    """Members that have completed their part of a Job. That part stays complete even if they are lost."""
     old_copies: tuple[OldCopy, ...] = ()
-    """Of a Job, those that are still there."""
+    """For a Job: copies of reassigned parts that still exist."""
     autoscaled: bool = False
-    """A HorizontalPodAutoscaler among the templates targets the object: members set their replicas themselves."""
+    """A HorizontalPodAutoscaler template targets the object, so members set their own replica counts."""
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Who gets what, and why not the others."""
+    """The assignments, and the reasons why other clusters were not selected."""
 
     assignments: tuple[Assignment, ...] = ()
-    """In the order of cluster names."""
+    """Sorted by cluster name."""
     evictions: tuple[Eviction, ...] = ()
     displaced: tuple[Displaced, ...] = ()
     passed_over: Mapping[str, str] = field(default_factory=dict)
-    """Cluster -> why it gets nothing, in words for users."""
+    """A user-facing reason for each cluster that gets nothing."""
     unplaced: int = 0
-    """Replicas that no cluster may have or can hold."""
+    """Replicas for which no eligible cluster has capacity."""
     fault: str = ""
-    """Why nothing was changed: a policy or annotation that cannot be understood, spread that cannot be had."""
+    """Why nothing was changed: an invalid policy or annotation, or unsatisfiable spread constraints."""
     policy: str = ""
     demand: Demand = NO_DEMAND
-    """What one replica takes, for `Member.less`."""
+    """The requests of one replica, for `Member.less`."""
 
 
-NOTHING_KNOWN = Situation()
+EMPTY_INPUT = Situation()

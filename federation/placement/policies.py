@@ -1,7 +1,7 @@
 """
-Policies as the planner uses them, and which one applies to an object. Pure.
+Parses propagation and override policies, and selects the ones that apply to an object. Pure.
 
-A policy that cannot be understood carries its `fault`; whoever plans with it changes nothing (see plan.py).
+An invalid policy carries its error in `fault`, and planning with it changes nothing (see plan.py).
 """
 
 from collections.abc import Iterable
@@ -19,7 +19,7 @@ _NAMED, _LABELLED, _ALL = 2, 1, 0
 
 @dataclass(frozen=True, slots=True)
 class ObjectSelector:
-    """Objects of a kind: one by name, some by labels, or all."""
+    """Selects objects of a kind by name, by labels, or all of them."""
 
     api_version: str
     kind: str
@@ -28,8 +28,8 @@ class ObjectSelector:
     labels: Selector | None = None
 
     def specificity(self, template: Object) -> int | None:
-        """How closely it points at this object (name before labels before kind); None when it does not."""
-        # The version is left aside: an object is served in several, and which of them is read here is no user's affair.
+        """Return how specifically it selects the object (name, then labels, then kind), or None if it does not."""
+        # Ignore the version. An object is served in several, and users do not control which one is read.
         if self.kind != template.get("kind") or _group(self.api_version) != _group(template.get("apiVersion") or ""):
             return None
         metadata = template.get("metadata") or {}
@@ -44,7 +44,7 @@ class ObjectSelector:
 
 @dataclass(frozen=True, slots=True)
 class Weight:
-    """What clusters are worth in a division, and how few and many replicas each of them may have."""
+    """The weight of matching clusters in a division, and the minimum and maximum replicas for each."""
 
     clusters: Affinity
     weight: int
@@ -54,10 +54,10 @@ class Weight:
 
 @dataclass(frozen=True, slots=True)
 class Spread:
-    """Clusters fall into groups by a field or a label; so many groups at least and at most are used."""
+    """A spread constraint: groups clusters by a field or label and bounds the number of groups used."""
 
     by: str = "cluster"
-    """cluster, region, zone or provider; empty where `label` says it."""
+    """cluster, region, zone or provider. Empty if `label` is set."""
     label: str = ""
     minimum: int = 0
     maximum: int | None = None
@@ -65,71 +65,71 @@ class Spread:
 
 @dataclass(frozen=True, slots=True)
 class Division:
-    """How replicas become those of clusters."""
+    """How replicas are distributed across clusters."""
 
     mode: str = DIVIDED
     preference: str = WEIGHTED
     weights: tuple[Weight, ...] = ()
-    """The highest that means a cluster counts; none at all: everybody has 1."""
+    """A cluster gets the highest weight that matches it. Without any weights, every cluster has weight 1."""
     rebalance: bool = False
-    """Replicas that run may be moved."""
+    """Whether running replicas may be moved."""
 
 
 @dataclass(frozen=True, slots=True)
 class Failover:
-    """Seconds that the controllers count, and whether replicas return."""
+    """The failover timers and the failback setting."""
 
     toleration_seconds: int = 30
     grace_period_seconds: int | None = None
-    """For so long a copy waits for its replacement; None: until that is ready."""
+    """How long a copy waits for its replacement. None waits until the replacement is ready."""
     failback: bool = True
     unready_seconds: int | None = None
-    """Pods that are not ready for so long in a cluster that is well move to another; None: they stay."""
+    """Pods that are unready for this long in a healthy cluster move to another. None disables this."""
     purge: str = GRACEFULLY
-    """What becomes of the copy of a cluster that is lost, tainted or where Pods do not get ready."""
+    """How a copy is removed from a cluster that is lost, tainted or has unready Pods."""
 
 
 @dataclass(frozen=True, slots=True)
 class PropagationPolicy:
-    """Where objects go. With nothing set it is the default: every ready cluster, replicas divided evenly."""
+    """A parsed propagation policy. The defaults select every ready cluster and divide replicas evenly."""
 
     name: str = ""
     namespace: str = ""
-    """Empty: cluster-wide."""
+    """Empty for a cluster-scoped policy."""
     kind: str = "PropagationPolicy"
     created: str = ""
-    """RFC 3339, as the server wrote it; such texts order like their times."""
+    """RFC 3339 as written by the server, so the strings sort chronologically."""
     selectors: tuple[ObjectSelector, ...] = ()
     priority: int = 0
     preempts: bool = True
-    """It takes objects over that another policy has placed."""
+    """Whether it takes over objects that another policy has placed."""
     lazy_spec: Object | None = None
-    """Its spec where it is lazy: what is placed already moves by it when it changes itself, and not before."""
+    """The spec, if the policy is lazy. It then applies to a placed object only when that object changes."""
     affinities: tuple[Affinity, ...] = (EVERYWHERE,)
-    """Groups in order; the next is used where no cluster of those before is fit."""
+    """Affinity groups in order. A group is used when no cluster in an earlier group is eligible."""
     overflow: bool = False
-    """Groups are used together: what those before have no room for goes to the next."""
+    """Whether groups are combined, so that replicas overflow to the next group."""
     tolerations: tuple[Object, ...] = ()
     spread: tuple[Spread, ...] = ()
     together_by: str = ""
-    """Key of a label: workloads of the namespace with the same value go to the same clusters."""
+    """Label key. Workloads in the namespace with the same value go to the same clusters."""
     apart_by: str = ""
-    """Key of a label: no two workloads of the namespace with the same value go to the same cluster."""
+    """Label key. Workloads in the namespace with the same value never share a cluster."""
     division: Division = Division()
     propagate_dependencies: bool = True
     overwrite: bool = False
-    """What a member has already and nobody federated is overwritten."""
+    """Whether conflicting unmanaged objects in members are overwritten."""
     delete_with_policy: bool = False
     suspended: bool = False
     suspended_in: tuple[str, ...] = ()
-    """Clusters where nothing is written."""
+    """Clusters to which propagation is suspended."""
     failover: Failover = Failover()
     fault: str = ""
-    """Why it cannot be used."""
+    """Why the policy is invalid, if it is."""
 
     @property
     def key(self) -> str:
-        """namespace/name, as Placement.spec.policy has it; empty for the default."""
+        """The namespace/name used in Placement.spec.policy. Empty for the default policy."""
         return f"{self.namespace}/{self.name}" if self.namespace else self.name
 
 
@@ -140,25 +140,25 @@ DEFAULT_POLICY = PropagationPolicy()
 class OverrideRule:
     clusters: Affinity
     overriders: Object = field(default_factory=dict)
-    """As the OverridePolicy spells them: image, command, args, labels, annotations, field, plaintext."""
+    """As in the OverridePolicy: image, command, args, labels, annotations, field, plaintext."""
 
 
 @dataclass(frozen=True, slots=True)
 class OverridePolicy:
-    """What differs between clusters."""
+    """A parsed override policy: per-cluster changes to objects."""
 
     name: str = ""
     namespace: str = ""
     kind: str = "OverridePolicy"
     created: str = ""
     selectors: tuple[ObjectSelector, ...] = ()
-    """None: every object of the namespace, or of the federation."""
+    """If empty, selects every object in the namespace, or in the federation."""
     rules: tuple[OverrideRule, ...] = ()
     fault: str = ""
 
 
 def propagation_policy_of(policy: Object) -> PropagationPolicy:
-    """From a PropagationPolicy or ClusterPropagationPolicy. Never raises; see `fault`."""
+    """Parse a PropagationPolicy or ClusterPropagationPolicy. Errors are returned in `fault`."""
     spec, metadata = policy.get("spec") or {}, policy["metadata"]
     placement = spec.get("placement") or {}
     failover = spec.get("failover") or {}
@@ -171,8 +171,8 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
         groups = placement.get("clusterAffinities") or [placement.get("clusterAffinity")]
         affinities = tuple(affinity_of(group) for group in groups)
         division = _division(placement.get("replicaScheduling") or {})
-    except (ValueError, KeyError, TypeError) as wrong:
-        fault = f"{_title(policy)} cannot be used: {wrong}"
+    except (ValueError, KeyError, TypeError) as error:
+        fault = f"{_title(policy)} cannot be used: {error}"
     return PropagationPolicy(
         name=metadata["name"],
         namespace=metadata.get("namespace") or "",
@@ -206,7 +206,7 @@ def propagation_policy_of(policy: Object) -> PropagationPolicy:
 
 
 def override_policy_of(policy: Object) -> OverridePolicy:
-    """From an OverridePolicy or ClusterOverridePolicy. Never raises; see `fault`."""
+    """Parse an OverridePolicy or ClusterOverridePolicy. Errors are returned in `fault`."""
     spec, metadata = policy.get("spec") or {}, policy["metadata"]
     fault = ""
     selectors: tuple[ObjectSelector, ...] = ()
@@ -217,8 +217,8 @@ def override_policy_of(policy: Object) -> OverridePolicy:
             OverrideRule(affinity_of(rule.get("targetCluster")), rule.get("overriders") or {})
             for rule in spec.get("overrideRules") or ()
         )
-    except (ValueError, KeyError, TypeError) as wrong:
-        fault = f"{_title(policy)} cannot be used: {wrong}"
+    except (ValueError, KeyError, TypeError) as error:
+        fault = f"{_title(policy)} cannot be used: {error}"
     return OverridePolicy(
         name=metadata["name"],
         namespace=metadata.get("namespace") or "",
@@ -232,13 +232,13 @@ def override_policy_of(policy: Object) -> OverridePolicy:
 
 def policy_for(template: Object, policies: Iterable[PropagationPolicy], incumbent: str = "") -> PropagationPolicy:
     """
-    The one policy that applies to an object; DEFAULT_POLICY when none selects it.
+    Return the policy that applies to an object, or DEFAULT_POLICY if none selects it.
 
-    `incumbent` is the key of the one that placed it: while that selects it, those that do not preempt are left out.
+    `incumbent` is the key of the policy that placed it. While that still selects the object, non-preempting policies
+    are ignored.
 
-    Higher priority first; at the same, the namespace's own before cluster-wide ones (who runs a namespace need not
-    fear what is written elsewhere); then a selector by name before one by labels before one of the whole kind; then
-    the older policy; then by name.
+    The order is: higher priority; namespaced before cluster-scoped, so that a namespace's owner stays in control;
+    selection by name, then labels, then kind; the older policy; the name.
     """
     fitting = [(policy, found) for policy in policies if (found := _specificity(policy, template)) is not None]
     if any(policy.key == incumbent for policy, _ in fitting):
@@ -250,10 +250,10 @@ def policy_for(template: Object, policies: Iterable[PropagationPolicy], incumben
 
 def overrides_for(template: Object, policies: Iterable[OverridePolicy]) -> tuple[OverridePolicy, ...]:
     """
-    All that select an object, in the order in which they are applied: what comes later has the last word.
+    Return all override policies that select an object, in application order. Later ones take precedence.
 
-    Cluster-wide ones first, then the namespace's; within each, the less specific before the more specific, the older
-    before the younger, then by name.
+    Cluster-scoped policies come before namespaced ones. Within each, the order is less specific first, then older
+    first, then by name.
     """
     fitting = [(policy, found) for policy in policies if (found := _specificity(policy, template)) is not None]
     fitting.sort(key=lambda one: (bool(one[0].namespace), one[1], *_age(one[0])))
@@ -291,7 +291,7 @@ def _selectors(spec: Object, namespace: str) -> tuple[ObjectSelector, ...]:
             ObjectSelector(
                 one["apiVersion"],
                 one["kind"],
-                # In a namespaced policy the field has no say: such a policy reaches its own namespace alone.
+                # A namespaced policy ignores this field and applies only to its own namespace.
                 "" if namespace else one.get("namespace") or "",
                 one.get("name") or "",
                 selector_of(labels) if labels else None,

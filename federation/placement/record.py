@@ -1,4 +1,4 @@
-"""A Placement's spec as data, and back. Pure; only the placer makes one."""
+"""Converts between a Placement's spec and its typed form, Record. Pure. Only the placement controller creates one."""
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -13,24 +13,24 @@ from federation.placement.kind_rules import NO_PATHS, KindPaths, path_of, text_o
 from federation.placement.plans import Assignment, Displaced
 
 BACKGROUND, FOREGROUND, ORPHAN = "Background", "Foreground", "Orphan"
-"""How a tombstone is carried out; Orphan: the copy stays in the member and is nobody's any more."""
+"""Deletion propagation of a tombstone. With Orphan, the copy stays in the member as an unmanaged object."""
 DELETED, MISSING, NOT_SELECTED, EVICTED, LEFT = "Deleted", "Missing", "NotSelected", "Evicted", "Left"
-"""Why there is a tombstone. Nobody was seen to ask for Missing and NotSelected: they count for the brake."""
+"""Tombstone reasons. Missing and NotSelected are not observed user requests and count for the deletion guard."""
 NOT_READY = "it is not ready"
-"""How select.py begins its words about a member that does not answer."""
-_WORDS = 1024
-_NAMED = 5
-"""Clusters that are named in one line."""
-_FAULT = 4096
+"""Prefix of the reason that select.py gives for a member that is not ready."""
+_MAX_REASON = 1024
+_MAX_LISTED = 5
+"""Maximum number of clusters listed in one line."""
+_MAX_ERROR = 4096
 
 
 @dataclass(frozen=True, slots=True)
 class Tombstone:
-    """A copy that is to go and is not yet known to be gone."""
+    """A copy whose deletion has not been confirmed yet."""
 
     cluster: str
     uid: str
-    """Of the template that it is a copy of."""
+    """UID of the copy's template."""
     why: str
     since: str
     """RFC 3339."""
@@ -39,22 +39,22 @@ class Tombstone:
 
 @dataclass(frozen=True, slots=True)
 class Evicting:
-    """A copy that stays until its replacement is there."""
+    """A copy that is kept until its replacement is ready."""
 
     cluster: str
     replicas: int | None
     since: str
     """RFC 3339."""
     reason: str
-    """That of plans.Eviction."""
+    """The reason from plans.Eviction."""
     completions: int | None = None
-    """Of a Job, those that the copy is for."""
+    """For a Job: the completions of this copy."""
     ordinal_start: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class LeftVolumes:
-    """Volumes of a StatefulSet's Pods in a cluster where these do not run any more."""
+    """StatefulSet volumes in a cluster where their Pods no longer run."""
 
     cluster: str
     start: int
@@ -63,27 +63,27 @@ class LeftVolumes:
     since: str
     """RFC 3339."""
     deleted: bool = False
-    """As its persistentVolumeClaimRetentionPolicy asks."""
+    """Whether the persistentVolumeClaimRetentionPolicy deletes them."""
 
 
 @dataclass(frozen=True, slots=True)
 class KeptReplicas:
-    """Replicas that the federation wrote into a template, when the autoscaler was gone that had set them."""
+    """A replica count that the federation wrote to a template after its autoscaler was deleted."""
 
     replicas: int
     before: int
-    """What the template had said."""
+    """The template's previous replica count."""
     since: str
     """RFC 3339."""
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """What is to be where."""
+    """The typed form of a Placement's spec."""
 
     api_version: str
     uid: str = ""
-    """Of the template."""
+    """UID of the resource template."""
     generation: int | None = None
     policy: str = ""
     suspended: bool = False
@@ -98,31 +98,31 @@ class Record:
     unplaced: int = 0
     fault: str = ""
     lazy_policy: Object | None = None
-    """The spec by which it was placed, where the policy is a lazy one: that may say something else by now."""
+    """The spec of the lazy policy at the time of placement. The policy may have changed since."""
     suspended_in: tuple[str, ...] = ()
-    """Clusters where nothing is written."""
+    """Clusters to which propagation is suspended."""
     rebalanced: str = ""
-    """The wish to be placed anew that was fulfilled last."""
+    """The last fulfilled rebalance request."""
     paths: KindPaths = NO_PATHS
-    """Where its kind's rule says that replicas and members' own fields are."""
+    """The KindRule's paths for replicas and member-owned fields."""
     labels_hash: str = ""
-    """Of the template's labels as they were when its policy chose it; empty without one."""
+    """Hash of the template's labels when its policy selected it. Empty without a policy."""
     kept_replicas: KeptReplicas | None = None
     left_volumes: tuple[LeftVolumes, ...] = ()
 
     @property
     def empty(self) -> bool:
-        """Nothing is anywhere, and nothing has to go."""
+        """Whether there are no copies and no pending deletions."""
         return not (self.clusters or self.evicting or self.tombstones)
 
     @property
     def beyond(self) -> dict[str, int]:
-        """Cluster -> replicas that stay there for now, and are not to in the end."""
+        """The replicas that each cluster keeps temporarily, as surge or while evicting."""
         found = {one.cluster: one.surge for one in self.clusters if one.surge}
         return found | {one.cluster: one.replicas for one in self.evicting if one.replicas}
 
     def holders(self) -> Iterator[str]:
-        """Clusters that have a copy or may have one still; some more than once."""
+        """Yield the clusters that have or may still have a copy, possibly with duplicates."""
         yield from (one.cluster for one in self.clusters)
         yield from (one.cluster for one in self.evicting)
         yield from (one.cluster for one in self.tombstones)
@@ -188,14 +188,14 @@ def labels_hash(template: Object) -> str:
 
 
 def paths_of(spec: Object) -> KindPaths:
-    """Of a Placement's spec."""
+    """Parse the KindRule paths in a Placement's spec."""
     rule = spec.get("rule") or {}
     replicas = path_of(rule["replicas"]) if rule.get("replicas") else ()
     return KindPaths(replicas, tuple(path_of(one) for one in rule.get("memberOwned") or ()))
 
 
 def assignment_of(given: Object) -> Assignment:
-    """One entry of a Placement's `spec.clusters`."""
+    """Parse one entry of a Placement's `spec.clusters`."""
     return Assignment(
         given["name"],
         given.get("replicas"),
@@ -212,7 +212,7 @@ def assignment_of(given: Object) -> Assignment:
 
 
 def spec_of(ref: Ref, record: Record) -> Object:
-    """As it is stored: without what is empty."""
+    """Build the stored spec, omitting empty fields."""
     template = {
         "apiVersion": record.api_version,
         "kind": ref.kind,
@@ -222,7 +222,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
         "generation": record.generation,
     }
     spec: dict[str, Any] = {
-        "template": _given(template),
+        "template": _without_empty(template),
         "policy": record.policy,
         "labelsHash": record.labels_hash,
         "suspended": record.suspended,
@@ -243,7 +243,7 @@ def spec_of(ref: Ref, record: Record) -> Object:
                 "initialReplicas": one.initial,
                 "scaledReplicas": one.scaled,
                 "leastReplicas": one.least,
-                "why": one.why[:_WORDS] or None,
+                "why": one.why[:_MAX_REASON] or None,
             }
             for one in record.clusters
         ),
@@ -273,10 +273,10 @@ def spec_of(ref: Ref, record: Record) -> Object:
             for one in record.displaced
         ),
         "passedOver": [
-            {"cluster": cluster, "why": why[:_WORDS]} for cluster, why in sorted(record.passed_over.items())
+            {"cluster": cluster, "why": why[:_MAX_REASON]} for cluster, why in sorted(record.passed_over.items())
         ],
         "unplaced": record.unplaced,
-        "fault": record.fault[:_FAULT],
+        "fault": record.fault[:_MAX_ERROR],
         "lazyPolicy": record.lazy_policy,
         "rebalanced": record.rebalanced,
         "keptReplicas": asdict(record.kept_replicas) if record.kept_replicas is not None else None,
@@ -302,29 +302,31 @@ def spec_of(ref: Ref, record: Record) -> Object:
     return {name: value for name, value in spec.items() if value}
 
 
-def is_worth_a_write(old: Record, new: Record) -> bool:
+def needs_write(old: Record, new: Record) -> bool:
     """
-    Whether anything is different but the words for a member that is not ready.
+    Return whether the records differ in anything other than the reason given for a member that is not ready.
 
-    It is passed over with other words than before, and will be with the former ones in a moment.
+    That reason is transient and usually reverts shortly.
     """
-    words = dict(new.passed_over)
+    reasons = dict(new.passed_over)
     for cluster, why in old.passed_over.items():
-        if cluster in words and (why.startswith(NOT_READY) or words[cluster].startswith(NOT_READY)):
-            words[cluster] = why
-    return replace(new, passed_over=words) != old
+        if cluster in reasons and (why.startswith(NOT_READY) or reasons[cluster].startswith(NOT_READY)):
+            reasons[cluster] = why
+    return replace(new, passed_over=reasons) != old
 
 
 def where(clusters: Sequence[Assignment]) -> str:
-    """`east (2), west (1)`: a column of a table shows one value."""
-    named = [one.cluster if one.replicas is None else f"{one.cluster} ({one.replicas})" for one in clusters[:_NAMED]]
+    """Summarize the clusters as `east (2), west (1)`, because a table column shows a single value."""
+    named = [
+        one.cluster if one.replicas is None else f"{one.cluster} ({one.replicas})" for one in clusters[:_MAX_LISTED]
+    ]
     more = len(clusters) - len(named)
     return ", ".join([*named, f"{more} more"] if more else named)
 
 
 def _all(items: Iterable[Mapping[str, Any]]) -> list[Object]:
-    return [_given(item) for item in items]
+    return [_without_empty(item) for item in items]
 
 
-def _given(item: Mapping[str, Any]) -> Object:
+def _without_empty(item: Mapping[str, Any]) -> Object:
     return {name: value for name, value in item.items() if value is not None and value != ""}

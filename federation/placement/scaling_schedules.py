@@ -1,4 +1,4 @@
-"""Which rule of a ScalingSchedule is due, and when the next one will be. Pure; times are aware."""
+"""Finds the due rule of a ScalingSchedule and the next scheduled time. Pure; times are timezone-aware."""
 
 import datetime as dt
 from collections.abc import Iterator
@@ -13,22 +13,22 @@ from federation.placement.workloads import AUTOSCALER
 
 @dataclass(frozen=True, slots=True)
 class Due:
-    """What a look at a schedule finds."""
+    """The result of evaluating a schedule."""
 
     rule: Object | None = None
-    """The one that is to be carried out now."""
+    """The rule to apply now."""
     time: dt.datetime | None = None
     """When it was due."""
     next_time: dt.datetime | None = None
     faults: tuple[str, ...] = ()
-    """Rules that cannot be understood, and why; the others count."""
+    """Errors for invalid rules. The other rules still apply."""
 
 
 def due(schedule: Object, now: dt.datetime) -> Due:
     """
-    Of all strikes since the last look, the latest alone: what it replaced is over.
+    Return only the latest trigger since the last evaluation, since it supersedes earlier ones.
 
-    Strikes from before the schedule was made, or changed its rules, do not count.
+    Triggers from before the schedule was created or its rules changed are ignored.
     """
     status, metadata = schedule.get("status") or {}, schedule["metadata"]
     since = max(parse_time(time) for time in (metadata["creationTimestamp"], status.get("lastTime")) if time)
@@ -38,8 +38,8 @@ def due(schedule: Object, now: dt.datetime) -> Due:
             continue
         try:
             parsed, zone = Schedule.parse(rule["schedule"]), zone_of(rule.get("timeZone"))
-        except (ValueError, ZoneInfoNotFoundError) as wrong:
-            faults.append(f"rule {rule['name']}: {wrong}")
+        except (ValueError, ZoneInfoNotFoundError) as error:
+            faults.append(f"rule {rule['name']}: {error}")
             continue
         strike, _ = latest_scheduled_time(parsed, since, now, zone)
         if strike is not None and (found.time is None or strike > found.time):
@@ -51,12 +51,12 @@ def due(schedule: Object, now: dt.datetime) -> Due:
 
 
 def change(rule: Object, target: Object) -> Object:
-    """What a rule makes of its target's spec, as a merge patch. Raises ValueError where the two do not fit."""
+    """Return the merge patch for the target's spec. Raises ValueError if the rule does not fit the target."""
     group_kind = ((target.get("apiVersion") or "").rpartition("/")[0], target.get("kind") or "")
     if group_kind == AUTOSCALER:
         wanted: Object = {field: rule[field] for field in ("minReplicas", "maxReplicas") if field in rule}
         if not wanted:
-            raise ValueError(f"rule {rule['name']} has replicas, and an autoscaler has minReplicas and maxReplicas")
+            raise ValueError(f"rule {rule['name']} sets replicas, but an autoscaler needs minReplicas or maxReplicas")
         return dict(_within_bounds(wanted, target.get("spec") or {}))
     if "replicas" not in rule:
         raise ValueError(f"rule {rule['name']} has no replicas for {target.get('kind')}")
@@ -64,7 +64,7 @@ def change(rule: Object, target: Object) -> Object:
 
 
 def _within_bounds(wanted: Object, spec: Object) -> Iterator[tuple[str, int]]:
-    """A rule that sets one of the two moves the other along where it has to."""
+    """Yield the new bounds. If a rule sets only one, the other is adjusted when necessary."""
     least, most = wanted.get("minReplicas"), wanted.get("maxReplicas")
     if least is not None:
         yield "minReplicas", least

@@ -1,8 +1,8 @@
 """
-Which members an object may go to, and why the others may not. Pure.
+Selects the members that are eligible for an object, with a reason for each that is not. Pure.
 
-What is there stays as long as it may: a cordon, a NoSchedule taint, a missed probe or an API that is not found keep
-new objects away and remove none.
+Existing copies stay as long as possible. A cordon, a NoSchedule taint, a missed probe or a missing API blocks new
+objects but removes none.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -13,7 +13,7 @@ from cluster.machinery.tolerations import first_untolerated
 from federation.placement.affinity import Affinity
 from federation.placement.members import READY, Member
 from federation.placement.policies import PropagationPolicy
-from federation.placement.split_replicas import draw
+from federation.placement.split_replicas import tie_breaker
 from federation.placement.spread import choose
 
 LOST, TAINTED, LEAVING, NOT_SELECTED = "ClusterLost", "ClusterTainted", "ClusterLeaving", "NotSelected"
@@ -23,64 +23,66 @@ _UNREADY = "its Pods were not ready there for longer than is tolerated"
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
-    """What is to be placed."""
+class SelectionRequest:
+    """The object to select clusters for."""
 
     api_version: str
     kind: str
     key: str
-    """Names the object; ties between clusters are drawn from it."""
+    """Identifies the object and seeds tie-breaking between clusters."""
     held: frozenset[str] = frozenset()
     lost: frozenset[str] = frozenset()
-    rooms: Mapping[str, int] = field(default_factory=dict)
-    """Cluster -> replicas that it has room for, where that counts."""
+    free_capacity: Mapping[str, int] = field(default_factory=dict)
+    """Free capacity in replicas by cluster, if the policy uses capacity."""
     unready: frozenset[str] = frozenset()
     together: frozenset[str] | None = None
     apart: frozenset[str] = frozenset()
     fresh: bool = False
-    """Who has it already is no better than others."""
+    """Whether to ignore the current placement when ranking clusters."""
 
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """Who may have it."""
+    """The eligible clusters."""
 
     members: tuple[Member, ...] = ()
-    """In no order that means anything."""
+    """In no particular order."""
     no_more: frozenset[str] = frozenset()
-    """Of those: keep what they have, get nothing new (cordoned, tainted)."""
+    """Selected members that keep their share but get nothing new (cordoned or tainted)."""
     frozen: frozenset[str] = frozenset()
-    """Of those: cannot be told anything now, and count with what they have."""
+    """Selected members that cannot be updated now, and count with their current share."""
     passed_over: Mapping[str, str] = field(default_factory=dict)
     evict: Mapping[str, str] = field(default_factory=dict)
-    """Cluster -> reason; of those that hold it and shall not."""
+    """The eviction reason for each cluster that has the object and must give it up."""
     fault: str = ""
 
 
-def select(question: Question, members: Sequence[Member], policy: PropagationPolicy, group: Affinity) -> Selection:
-    """Clusters of one affinity group that fit, after spread constraints."""
+def select(
+    request: SelectionRequest, members: Sequence[Member], policy: PropagationPolicy, group: Affinity
+) -> Selection:
+    """Select the eligible clusters of one affinity group, applying the spread constraints."""
     passed_over: dict[str, str] = {}
     evict: dict[str, str] = {}
     no_more: set[str] = set()
     frozen: set[str] = set()
     fitting = []
     for member in members:
-        holds = member.name in question.held
-        gone = _gone(question, member, policy, group) if holds else None
+        holds = member.name in request.held
+        gone = _eviction_reason(request, member, policy, group) if holds else None
         if gone:
             evict[member.name], passed_over[member.name] = gone
             continue
-        why = _why_not(question, member, policy, group)
+        why = _why_not(request, member, policy, group)
         if why and not holds:
             passed_over[member.name] = why
             continue
         if why:
             (no_more if member.phase == READY else frozen).add(member.name)
         fitting.append(member)
-    # Where all are taken, nobody has to be better than others.
-    chosen = choose(_ranked(question, fitting, policy) if policy.spread else fitting, policy.spread)
+    # Without spread constraints all eligible clusters are used, so no ranking is needed.
+    chosen = choose(_ranked(request, fitting, policy) if policy.spread else fitting, policy.spread)
     if not chosen.fault:
-        evict.update({name: NOT_SELECTED for name in chosen.passed_over if name in question.held})
+        evict.update({name: NOT_SELECTED for name in chosen.passed_over if name in request.held})
     return Selection(
         chosen.members,
         frozenset(no_more),
@@ -93,10 +95,10 @@ def select(question: Question, members: Sequence[Member], policy: PropagationPol
 
 def with_nodes(selection: Selection, held: Collection[str]) -> Selection:
     """
-    Without clusters that have no node to run anything. Those that have a copy keep it: their nodes may be back soon.
+    Remove clusters without ready nodes, except those that have a copy, since their nodes may return soon.
 
-    Where nobody is known to have one, all stay: what nobody can run waits in the clusters that may have it, and who
-    has not told yet is no better than the others.
+    If no cluster is known to have a node, all are kept. The Pods then wait in the eligible clusters, and a cluster that
+    has not reported is not preferred.
     """
     idle = {one.name for one in selection.members if one.capacity.nodes == 0 and one.name not in held}
     if not idle or not any(one.capacity.nodes for one in selection.members):
@@ -106,7 +108,7 @@ def with_nodes(selection: Selection, held: Collection[str]) -> Selection:
 
 
 def groups_in_turn(policy: PropagationPolicy, members: Iterable[Member], held: Collection[str]) -> tuple[Affinity, ...]:
-    """The policy's groups in the order in which they are tried: without failback, the one in use goes first."""
+    """Return the policy's groups in the order to try. Without failback, the group in use comes first."""
     if policy.failover.failback or len(policy.affinities) == 1:
         return policy.affinities
     holders = [member for member in members if member.name in held and member.reachable]
@@ -114,42 +116,44 @@ def groups_in_turn(policy: PropagationPolicy, members: Iterable[Member], held: C
     return (*used, *(group for group in policy.affinities if group not in used))
 
 
-def _gone(question: Question, member: Member, policy: PropagationPolicy, group: Affinity) -> tuple[str, str] | None:
-    """Reason and words for a cluster that holds the object and shall not any longer."""
+def _eviction_reason(
+    request: SelectionRequest, member: Member, policy: PropagationPolicy, group: Affinity
+) -> tuple[str, str] | None:
+    """Return the eviction reason and message if a cluster must give up the object."""
     taint = first_untolerated(policy.tolerations, member.taints, ["NoExecute"])
     if taint:
         return TAINTED, f"its taint {_named(taint)} is not tolerated"
-    if member.name in question.lost:
-        # A toleration that ends: the controllers count its seconds and then hand the member in.
-        ended = (TAINTED, "its taint is tolerated no longer")
+    if member.name in request.lost:
+        # The controllers time an expiring toleration and then pass the member as lost.
+        ended = (TAINTED, "its taint is no longer tolerated")
         return ended if member.reachable else (LOST, "lost for longer than is tolerated")
     if member.phase == "Leaving":
         return LEAVING, "it is leaving the federation"
-    if member.name in question.unready:
+    if member.name in request.unready:
         return UNREADY, _UNREADY
     why = group.why_not(member)
     return (NOT_SELECTED, why) if why else None
 
 
-def _why_not(question: Question, member: Member, policy: PropagationPolicy, group: Affinity) -> str | None:
-    """Why nothing new goes there; the first reason in the order in which a user would look."""
+def _why_not(request: SelectionRequest, member: Member, policy: PropagationPolicy, group: Affinity) -> str | None:
+    """Return the first reason why the cluster gets nothing new, in the order that a user would check."""
     outside = group.why_not(member)
     if outside:
         return outside
-    if not member.serves(question.api_version, question.kind):
-        return f"it does not serve {question.kind} of {question.api_version}"
+    if not member.serves(request.api_version, request.kind):
+        return f"it does not serve {request.kind} of {request.api_version}"
     taint = first_untolerated(policy.tolerations, member.taints, ["NoSchedule", "NoExecute"])
     if taint:
         return f"its taint {_named(taint)} is not tolerated"
     if member.unschedulable:
         return "it is cordoned"
-    if member.name in question.lost:
+    if member.name in request.lost:
         return "it is lost"
-    if member.name in question.unready:
+    if member.name in request.unready:
         return _UNREADY
-    if question.together is not None and member.name not in question.together:
+    if request.together is not None and member.name not in request.together:
         return "workloads of its group are in other clusters"
-    if member.name in question.apart:
+    if member.name in request.apart:
         return "a workload of its group is there"
     return None if member.phase == READY else f"it is not ready but {member.phase}"
 
@@ -159,12 +163,17 @@ def _named(taint: Object) -> str:
     return f"{taint['key']}{'=' + value if value else ''}:{taint['effect']}"
 
 
-def _ranked(question: Question, members: Iterable[Member], policy: PropagationPolicy) -> list[Member]:
-    """Who has it already, then fewer taints that were better avoided, then more room, then by lot."""
+def _ranked(request: SelectionRequest, members: Iterable[Member], policy: PropagationPolicy) -> list[Member]:
+    """Rank clusters: current holders, then no PreferNoSchedule taint, then more free capacity, then by hash."""
 
     def rank(member: Member) -> tuple[bool, bool, int, bytes]:
         avoided = first_untolerated(policy.tolerations, member.taints, ["PreferNoSchedule"]) is not None
-        room = question.rooms.get(member.name, 0)
-        return question.fresh or member.name not in question.held, avoided, -room, draw(member.name, question.key)
+        free_replicas = request.free_capacity.get(member.name, 0)
+        return (
+            request.fresh or member.name not in request.held,
+            avoided,
+            -free_replicas,
+            tie_breaker(member.name, request.key),
+        )
 
     return sorted(members, key=rank)

@@ -1,4 +1,4 @@
-"""From the clusters chosen to what each of them gets: replicas, completions, ordinals. Pure."""
+"""Computes each selected cluster's share: replicas, completions and ordinals. Pure."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -14,8 +14,8 @@ from federation.placement.split_replicas import Share, Split
 from federation.wording import counted
 
 _EVEN = Weight(EVERYWHERE, 1)
-_NOBODY = "no other cluster can take its part of the Job"
-_ENDS = "its part of the Job ends where it was begun"
+_NO_TAKER = "no other cluster can take its part of the Job"
+_FINISHES_IN_PLACE = "its part of the Job finishes where it started"
 _COULD_NOT_RUN = "its Pods could not run there in the last minutes"
 
 
@@ -27,80 +27,80 @@ class Assigned:
 
 
 def copy_to(template: Object, selection: Selection, *, with_replicas: bool) -> Assigned:
-    """The whole object for everybody; `with_replicas` where it has some and the plan is to say so."""
+    """Assign the entire object to every selected cluster, recording its replica count if `with_replicas` is set."""
     spec = template.get("spec") or {}
     replicas = workloads.replicas_of(template) if with_replicas else None
     completions = spec.get("completions") if with_replicas else None
-    whole = f"all {replicas} replicas" if replicas != 1 else "the one replica"
-    words = "a copy" if replicas is None else whole
+    all_replicas = f"all {replicas} replicas" if replicas != 1 else "the one replica"
+    reason = "a copy" if replicas is None else all_replicas
     names = sorted(member.name for member in selection.members)
-    return Assigned(tuple(Assignment(name, replicas, completions, why=words) for name in names))
+    return Assigned(tuple(Assignment(name, replicas, completions, why=reason) for name in names))
 
 
-def is_begun_in_parts(template: Object, situation: Situation) -> bool:
-    """Whether clusters have parts of a Job: what they are to complete stays as it is, whatever a policy says since."""
+def is_already_divided(template: Object, plan_input: Situation) -> bool:
+    """Return whether a Job is already divided. Its parts are immutable, regardless of later policy changes."""
     if workloads.group_kind(template) != workloads.JOB:
         return False
     completions = (template.get("spec") or {}).get("completions")
-    return any(one.completions != completions for one in situation.held)
+    return any(one.completions != completions for one in plan_input.held)
 
 
 def divide(
     template: Object,
     selection: Selection,
     policy: PropagationPolicy,
-    situation: Situation,
+    plan_input: Situation,
     demand: Demand,
     key: str,
     *,
     spills: bool = False,
 ) -> Assigned:
     """
-    A workload's replicas among the selected clusters, as the policy says.
+    Divide a workload's replicas among the selected clusters according to the policy.
 
-    `spills`: what nobody here can run is unplaced, others will be asked.
+    With `spills`, replicas that these clusters cannot run are left unplaced for the next group.
     """
     if workloads.group_kind(template) == workloads.JOB and (
-        any(one.cluster for one in situation.held) or workloads.is_indivisible(template)
+        any(one.cluster for one in plan_input.held) or workloads.is_indivisible(template)
     ):
-        return _settled_job(template, selection, policy, situation, demand, key)
+        return _settled_job(template, selection, policy, plan_input, demand, key)
     total = workloads.replicas_of(template)
-    claims, without = _claims(selection, policy, situation, demand)
+    claims, without = _claims(selection, policy, plan_input, demand)
     if not policy.division.rebalance:
-        claims = _returned(total, claims, selection, policy, situation, key)
+        claims = _with_failback(total, claims, selection, policy, plan_input, key)
     split = _split(total, claims, policy, key)
     if spills and split.overflow:
         split = Split(split.replicas, unplaced=split.unplaced + sum(split.overflow.values()))
     ranges = {}
     counts = {name: count + split.overflow.get(name, 0) for name, count in split.replicas.items()}
     if workloads.group_kind(template) == workloads.STATEFUL_SET:
-        ranges = _ranges(template, counts, claims, situation, rebalance=policy.division.rebalance)
+        ranges = _ranges(template, counts, claims, plan_input, rebalance=policy.division.rebalance)
         counts = {name: one.count for name, one in ranges.items()}
     completions = _completions(template, counts, key)
     if completions:
         counts = {name: count for name, count in counts.items() if completions[name]}
-    held = {one.cluster for one in situation.held}
+    held = {one.cluster for one in plan_input.held}
     weights = {claim.cluster: claim.weight for claim in claims}
-    full = {member.name for member in selection.members if member.capacity.room(demand) == 0}
-    unfit = {name: _COULD_NOT_RUN for name, count in situation.limits.items() if not count}
+    full = {member.name for member in selection.members if member.capacity.free_replicas(demand) == 0}
+    unfit = {name: _COULD_NOT_RUN for name, count in plan_input.limits.items() if not count}
     unfit |= {member.name: NO_NODES for member in selection.members if member.capacity.nodes == 0}
     assignments = []
     for name in sorted(counts):
         if not counts[name] and name not in held and total:
             elsewhere = f"{total} replicas are with other clusters" if total > 1 else "the one replica is elsewhere"
-            full_or_not = "it has no room for another of its Pods" if name in full else elsewhere
+            full_or_not = "it has no capacity for another Pod" if name in full else elsewhere
             without[name] = unfit.get(name, full_or_not)
             continue
-        words = _words(counts[name], total, split.overflow.get(name, 0), weights[name], policy)
+        reason = _reason(counts[name], total, split.overflow.get(name, 0), weights[name], policy)
         if not counts[name] and total:
-            words = unfit.get(name, words)
+            reason = unfit.get(name, reason)
         start = ranges[name].start if name in ranges else None
-        assignments.append(Assignment(name, counts[name], completions.get(name), start, words))
+        assignments.append(Assignment(name, counts[name], completions.get(name), start, reason))
     return Assigned(tuple(assignments), without, split.unplaced)
 
 
 def weights_of(selection: Selection, policy: PropagationPolicy) -> tuple[dict[str, int], dict[str, str]]:
-    """Cluster -> its weight in the order of names, and the clusters that the policy gives none, with the words."""
+    """Return the weight of each cluster in name order, and a reason for each cluster without a weight."""
     weighed = _weighed(selection, policy)
     weights = {member.name: weight.weight for member, weight in weighed if weight is not None}
     without = {member.name: "the policy gives it no weight" for member, weight in weighed if weight is None}
@@ -111,32 +111,38 @@ def _weighed(selection: Selection, policy: PropagationPolicy) -> list[tuple[Memb
     weights = policy.division.weights
     weighed = [(member, _weight(member, weights)) for member in selection.members]
     if weights and not any(weight and weight.weight + weight.minimum for _, weight in weighed):
-        return [(member, _EVEN) for member in selection.members]  # weights for clusters that are not there mean nothing
+        return [(member, _EVEN) for member in selection.members]  # the weights match no selected cluster
     return weighed
 
 
 def _claims(
-    selection: Selection, policy: PropagationPolicy, situation: Situation, demand: Demand
+    selection: Selection, policy: PropagationPolicy, plan_input: Situation, demand: Demand
 ) -> tuple[list[Share], dict[str, str]]:
-    held = {one.cluster: one.replicas or 0 for one in situation.held}
+    held = {one.cluster: one.replicas or 0 for one in plan_input.held}
     division = policy.division
     weighed = _weighed(selection, policy)
     everywhere = 1 if any(one.minimum > 1 for one in policy.spread) else 0
-    # Who is full is no worse than the others while nobody is known to have room.
-    roomy = any(member.capacity.room(demand) for member in selection.members)
+    # A full cluster is only penalized if another is known to have capacity.
+    any_capacity = any(member.capacity.free_replicas(demand) for member in selection.members)
     claims, without = [], {}
     for member, weight in weighed:
         has = held.get(member.name, 0)
-        runs = has + situation.running.get(member.name, 0)
+        runs = has + plan_input.running.get(member.name, 0)
         if weight is None:
             without[member.name] = "the policy gives it no weight"
             if has and not division.rebalance:
-                claims.append(Share(member.name, 0, held=has, maximum=has, limit=situation.limits.get(member.name)))
+                claims.append(Share(member.name, 0, held=has, maximum=has, limit=plan_input.limits.get(member.name)))
                 del without[member.name]
             continue
-        limit, room = situation.limits.get(member.name), member.capacity.room(demand)
-        if division.preference != WEIGHTED or (room == 0 and roomy):
-            limit = limit if room is None else runs + room if limit is None else min(limit, runs + room)
+        limit, free_replicas = plan_input.limits.get(member.name), member.capacity.free_replicas(demand)
+        if division.preference != WEIGHTED or (free_replicas == 0 and any_capacity):
+            limit = (
+                limit
+                if free_replicas is None
+                else runs + free_replicas
+                if limit is None
+                else min(limit, runs + free_replicas)
+            )
         claim = Share(member.name, weight.weight, max(weight.minimum, everywhere), weight.maximum, limit, has)
         if member.name in selection.frozen:
             claim = replace(claim, minimum=has, maximum=has, limit=None)
@@ -148,7 +154,7 @@ def _claims(
 
 
 def _weight(member: Member, weights: tuple[Weight, ...]) -> Weight | None:
-    """The highest weight that means the cluster, the first of equals; none when others are named and it is not."""
+    """Return the highest matching weight (the first on a tie), or None if there are weights and none matches."""
     if not weights:
         return _EVEN
     found = [one for one in weights if one.clusters.matches(member)]
@@ -166,18 +172,18 @@ def _split(total: int, claims: list[Share], policy: PropagationPolicy, key: str)
             return split_replicas.divide_by_weight(total, claims, key=key, rebalance=rebalance)
 
 
-def _returned(
-    total: int, claims: list[Share], selection: Selection, policy: PropagationPolicy, situation: Situation, key: str
+def _with_failback(
+    total: int, claims: list[Share], selection: Selection, policy: PropagationPolicy, plan_input: Situation, key: str
 ) -> list[Share]:
     """
-    Claims as if members that are back had kept what they had when they were lost.
+    Adjust the shares for failback, as if recovered members had kept their replicas.
 
-    They get no more of it than they would in a division from nothing, and the others give up only what is needed.
+    They get no more than a fresh division would give them, and the others give up only what is needed.
     """
-    if not policy.failover.failback or not situation.displaced:
+    if not policy.failover.failback or not plan_input.displaced:
         return claims
     able = {claim.cluster for claim in claims} - selection.frozen - selection.no_more
-    displaced = {one.cluster: one.replicas for one in situation.displaced if one.cluster in able}
+    displaced = {one.cluster: one.replicas for one in plan_input.displaced if one.cluster in able}
     if not displaced:
         return claims
     ideal = split_replicas.divide_by_weight(total, claims, key=key, rebalance=True).replicas
@@ -189,32 +195,32 @@ def _returned(
 
 
 def _ranges(
-    template: Object, counts: dict[str, int], claims: list[Share], situation: Situation, *, rebalance: bool
+    template: Object, counts: dict[str, int], claims: list[Share], plan_input: Situation, *, rebalance: bool
 ) -> dict[str, ordinals.Range]:
-    """Ordinals begin where the template's do; upstream's default is 0."""
+    """Compute the ordinal ranges, starting at the template's first ordinal (default 0)."""
     first = ((template.get("spec") or {}).get("ordinals") or {}).get("start") or 0
     before = {
         one.cluster: ordinals.Range(one.ordinal_start - first, one.replicas or 0)
-        for one in situation.held
+        for one in plan_input.held
         if one.ordinal_start is not None and one.ordinal_start >= first
     }
     back = {
         one.cluster: ordinals.Range(one.ordinal_start - first, one.replicas)
-        for one in situation.displaced
+        for one in plan_input.displaced
         if one.ordinal_start is not None and one.cluster in counts and one.ordinal_start >= first
     }
     if rebalance or back:
-        ranges = ordinals.lay_out(counts, before | back)
+        ranges = ordinals.assign_ranges(counts, before | back)
     else:
         ranges = ordinals.keep_and_fill(sum(counts.values()), counts, before)
         most = {claim.cluster: claim.maximum for claim in claims if claim.maximum is not None}
         if any(one.count > most.get(name, one.count) for name, one in ranges.items()):
-            ranges = ordinals.lay_out(counts, before)
+            ranges = ordinals.assign_ranges(counts, before)
     return {name: ordinals.Range(first + one.start, one.count) for name, one in ranges.items()}
 
 
 def _completions(template: Object, counts: Mapping[str, int], key: str) -> dict[str, int]:
-    """A Job's completions follow its parallelism; without a number every cluster works until one Pod succeeds."""
+    """Divide a Job's completions like its parallelism. If unset, every cluster runs until one Pod succeeds."""
     completions = (template.get("spec") or {}).get("completions")
     if workloads.group_kind(template) != workloads.JOB or not isinstance(completions, int) or not sum(counts.values()):
         return {}
@@ -222,58 +228,59 @@ def _completions(template: Object, counts: Mapping[str, int], key: str) -> dict[
 
 
 def _settled_job(
-    template: Object, selection: Selection, policy: PropagationPolicy, situation: Situation, demand: Demand, key: str
+    template: Object, selection: Selection, policy: PropagationPolicy, plan_input: Situation, demand: Demand, key: str
 ) -> Assigned:
     """
-    A Job that runs, or that cannot be divided: what a cluster was given to complete cannot be changed there.
+    Assign a Job that is running or indivisible. A cluster's completions are immutable.
 
-    It ends where it was begun, also where its policy no longer means the cluster. What lost members had, and what
-    nobody has of its completions, goes to clusters that have no part yet; where there are none, a part stays where it
-    is, and what has been nowhere is unplaced.
+    Each part finishes where it started, even if the policy no longer selects that cluster. Parts of lost members and
+    unassigned completions go to clusters without a part. If there are none, an existing part stays and a new one is
+    unplaced.
     """
     able = {member.name for member in selection.members}
     staying = {
         name
         for name, why in selection.evict.items()
-        if why == NOT_SELECTED or (name in situation.finished and why != LEAVING)
+        if why == NOT_SELECTED or (name in plan_input.finished and why != LEAVING)
     }
-    kept = [one for one in situation.held if one.cluster in able]
-    kept += [replace(one, why=_ENDS) for one in situation.held if one.cluster in staying - able]
-    moving = [one for one in situation.held if one.cluster in selection.evict and one.cluster not in able | staying]
-    homeless = [] if workloads.is_finished(template) else [*moving, *_missing(template, [*kept, *moving])]
-    taken = {one.cluster for one in situation.held} | selection.no_more | selection.frozen
+    kept = [one for one in plan_input.held if one.cluster in able]
+    kept += [replace(one, why=_FINISHES_IN_PLACE) for one in plan_input.held if one.cluster in staying - able]
+    moving = [one for one in plan_input.held if one.cluster in selection.evict and one.cluster not in able | staying]
+    unassigned = [] if workloads.is_finished(template) else [*moving, *_missing(template, [*kept, *moving])]
+    taken = {one.cluster for one in plan_input.held} | selection.no_more | selection.frozen
     free = [member.name for member in selection.members if member.name not in taken]
-    full = {member.name for member in selection.members if member.capacity.room(demand) == 0}
-    free.sort(key=lambda name: (name in full, split_replicas.draw(name, key)))
-    words = "what nobody else completes of it" if situation.held else "the whole Job"
+    full = {member.name for member in selection.members if member.capacity.free_replicas(demand) == 0}
+    free.sort(key=lambda name: (name in full, split_replicas.tie_breaker(name, key)))
+    reason = "the remaining completions" if plan_input.held else "the entire Job"
     moved, left = [], []
-    for one in homeless:
-        name = _taker(one, free, situation, keeps=policy.failover.purge == NEVER)
+    for one in unassigned:
+        name = _taker(one, free, plan_input, keeps=policy.failover.purge == NEVER)
         if name is None:
             left.append(one)
             continue
         free.remove(name)
-        moved.append(replace(one, cluster=name, why=f"the part that {one.cluster} had" if one.cluster else words))
-    without = dict.fromkeys(free, "a Job stays where it was begun")
-    kept += [replace(one, why=_NOBODY) for one in left if one.cluster and selection.evict[one.cluster] != LEAVING]
+        moved.append(replace(one, cluster=name, why=f"the part that {one.cluster} had" if one.cluster else reason))
+    without = dict.fromkeys(free, "a Job stays where it started")
+    kept += [replace(one, why=_NO_TAKER) for one in left if one.cluster and selection.evict[one.cluster] != LEAVING]
     there = {one.cluster for one in kept}
     unplaced = sum(one.replicas or 0 for one in left if one.cluster not in there)
     return Assigned(tuple(sorted([*kept, *moved], key=lambda one: one.cluster)), without, unplaced)
 
 
-def _taker(part: Assignment, free: Sequence[str], situation: Situation, *, keeps: bool) -> str | None:
+def _taker(part: Assignment, free: Sequence[str], plan_input: Situation, *, keeps: bool) -> str | None:
     """
-    Of the clusters that are free, the best first, who gets a part of a Job: one that has a copy of it still, then one
-    without any. Another part's copy has to go before, unless it is kept for ever.
+    Choose a free cluster for a Job part: first one that still has a copy of it, then one with no copy.
+
+    A cluster with another part's copy comes last, and only if that copy may be deleted.
     """
-    old = {one.cluster: one for one in situation.old_copies}
+    old = {one.cluster: one for one in plan_input.old_copies}
     fitting = [name for name in free if name in old and old[name].fits(part)]
     empty = [name for name in free if name not in old]
     return next(iter([*fitting, *empty, *([] if keeps else free)]), None)
 
 
 def _missing(template: Object, parts: Sequence[Assignment]) -> list[Assignment]:
-    """What no part has of a Job: all of it, or the completions of members that are gone or were lost before."""
+    """Return the unassigned part of a Job: all of it, or the completions of members that left or were lost."""
     total, completions = workloads.replicas_of(template), (template.get("spec") or {}).get("completions")
     if not parts:
         return [Assignment("", total, completions)]
@@ -285,7 +292,7 @@ def _missing(template: Object, parts: Sequence[Assignment]) -> list[Assignment]:
     return [Assignment("", min(left, max(1, total - sum(one.replicas or 0 for one in parts))), left)]
 
 
-def _words(count: int, total: int, overflow: int, weight: int, policy: PropagationPolicy) -> str:
+def _reason(count: int, total: int, overflow: int, weight: int, policy: PropagationPolicy) -> str:
     by = f"by weight {weight}" if policy.division.preference == WEIGHTED else f"by {policy.division.preference.lower()}"
     waiting = f", {overflow} of them beyond what it can run" if overflow else ""
     return f"{count} of {counted(total, 'replica')} {by}{waiting}"

@@ -1,10 +1,11 @@
 """
-Dividing replicas among clusters. Pure, in whole numbers throughout.
+Divides replicas among clusters, using integer arithmetic only. Pure.
 
-Minimums come first, then what runs already (unless it may be moved), and what is left by weight: every cluster is
-raised to the same level of replicas per weight, as far as its maximum and what it can run allow.
-v1's planner gives 21/23/6 where A has 20 of 50 already and C can run 6, its design text 22/22/6; this one does what
-the text says: nobody gets less than an equal who has no more.
+Minimums are satisfied first, then running replicas are kept (unless they may move), and the rest is divided by weight.
+Every cluster is raised to the same level of replicas per weight, up to its maximum and its capacity.
+
+When A already has 20 of 50 and C can run 6, the Federation v1 planner gives 21/23/6 and its design document 22/22/6.
+This follows the document: no cluster gets less than an equal one that had no more.
 """
 
 import hashlib
@@ -14,38 +15,38 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Share:
-    """One cluster's claim in a division."""
+    """One cluster's inputs to a division."""
 
     cluster: str
     weight: int = 1
     minimum: int = 0
     maximum: int | None = None
     limit: int | None = None
-    """How many it can run altogether, those it has included; None: not known."""
+    """The total that it can run, including its current replicas. None if unknown."""
     held: int = 0
 
     def most(self, total: int) -> int:
-        """The highest number that it may get and can run."""
+        """Return the highest count that it is allowed and able to run."""
         most = total if self.maximum is None or self.maximum > total else self.maximum
         return most if self.limit is None or self.limit > most else self.limit
 
 
 @dataclass(frozen=True, slots=True)
 class Split:
-    """Replicas of every cluster that took part. Sum of `replicas`, of `overflow` and `unplaced` is the total."""
+    """The result of a division. `replicas`, `overflow` and `unplaced` add up to the total."""
 
     replicas: Mapping[str, int]
     overflow: Mapping[str, int] = field(default_factory=dict)
-    """What a cluster gets beyond what it can run, since nobody else can either: its Pods wait there."""
+    """Replicas assigned beyond a cluster's capacity because no other has any either. These Pods stay pending."""
     unplaced: int = 0
 
 
 def divide_by_weight(total: int, shares: Iterable[Share], *, key: str, rebalance: bool = False) -> Split:
     """
-    By weight. What nobody can run overflows to clusters that may have it, by weight too.
+    Divide by weight. Replicas that no cluster can run overflow to eligible clusters, also by weight.
 
-    Replicas that run stay unless `rebalance`, a minimum elsewhere, a maximum or a limit asks for them; when `total`
-    falls below what runs, nobody gains. `key` names the object: who gets an odd replica is drawn from it.
+    Running replicas move only for `rebalance`, another cluster's minimum, a maximum or a limit. On a scale-down, no
+    cluster gains. `key` identifies the object and breaks ties for odd replicas.
     """
     parties = _ordered(shares, key)
     given = _by_weight(total, parties, rebalance=rebalance)
@@ -53,14 +54,14 @@ def divide_by_weight(total: int, shares: Iterable[Share], *, key: str, rebalance
     if not left:
         return Split(given)
     bounds = [(total if one.maximum is None else one.maximum) - given[one.cluster] for one in parties]
-    rooms = [bound if one.limit is not None else 0 for one, bound in zip(parties, bounds, strict=True)]
-    waiting = _level(left, parties, [0] * len(parties), rooms)
+    ceilings = [bound if one.limit is not None else 0 for one, bound in zip(parties, bounds, strict=True)]
+    waiting = _level(left, parties, [0] * len(parties), ceilings)
     overflow = {one.cluster: more for one, more in zip(parties, waiting, strict=True) if more}
     return Split(given, overflow, left - sum(overflow.values()))
 
 
 def divide_by_capacity(total: int, shares: Iterable[Share], *, key: str, rebalance: bool = False) -> Split:
-    """In proportion to what clusters can run. Never more than that: what does not fit is unplaced."""
+    """Divide in proportion to capacity and never beyond it. Replicas that do not fit are unplaced."""
     claims = list(shares)
     known = max((one.limit for one in claims if one.limit is not None), default=1)
     weighed = [_with_weight(one, known if one.limit is None else one.limit) if one.weight else one for one in claims]
@@ -69,7 +70,7 @@ def divide_by_capacity(total: int, shares: Iterable[Share], *, key: str, rebalan
 
 
 def aggregate_in_few(total: int, shares: Iterable[Share], *, key: str, rebalance: bool = False) -> Split:
-    """In as few clusters as can run them: those that have some first (unless `rebalance`), then the roomiest."""
+    """Use as few clusters as possible: current holders first (unless `rebalance`), then those with most capacity."""
     parties = _ordered(shares, key)
     parties.sort(key=lambda one: (not one.held or rebalance, -one.most(total), -one.held))
     given = _minimums(total, parties, rebalance=rebalance)
@@ -84,13 +85,13 @@ def aggregate_in_few(total: int, shares: Iterable[Share], *, key: str, rebalance
 
 
 def in_proportion(total: int, parts: Mapping[str, int], *, key: str) -> dict[str, int]:
-    """`total` divided as `parts` are, nothing kept and nothing limited: a Job's completions after its parallelism."""
+    """Divide `total` in proportion to `parts`, with no limits or current state, as for a Job's completions."""
     parties = _ordered((Share(cluster, weight) for cluster, weight in parts.items()), key)
     return _by_weight(total, parties, rebalance=True)
 
 
-def draw(cluster: str, key: str) -> bytes:
-    """Orders clusters for one object: even over many objects, always the same for one."""
+def tie_breaker(cluster: str, key: str) -> bytes:
+    """Return a tie-breaking hash that is stable for one object and uniform across many."""
     return hashlib.blake2b(f"{cluster}\0{key}".encode(), digest_size=8).digest()
 
 
@@ -99,19 +100,19 @@ def _with_weight(share: Share, weight: int) -> Share:
 
 
 def _ordered(shares: Iterable[Share], key: str) -> list[Share]:
-    return sorted(shares, key=lambda one: (-one.weight, draw(one.cluster, key)))
+    return sorted(shares, key=lambda one: (-one.weight, tie_breaker(one.cluster, key)))
 
 
 def _by_weight(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict[str, int]:
     given = _minimums(total, parties, rebalance=rebalance)
     left = total - sum(given.values())
-    rooms = [one.most(total) - given[one.cluster] for one in parties]
+    ceilings = [one.most(total) - given[one.cluster] for one in parties]
     running = [
-        0 if rebalance else max(0, min(one.held - given[one.cluster], room))
-        for one, room in zip(parties, rooms, strict=True)
+        0 if rebalance else max(0, min(one.held - given[one.cluster], free_replicas))
+        for one, free_replicas in zip(parties, ceilings, strict=True)
     ]
     if sum(running) > left:
-        # Fewer than run: everybody gives towards the level, nobody gains.
+        # Scale-down: every cluster shrinks towards the common level, and none gains.
         more = _level(left, parties, [0] * len(parties), running)
         left -= sum(more)
         for index, one in enumerate(parties):
@@ -120,7 +121,7 @@ def _by_weight(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict
                 left -= more[index]
     else:
         resting = sum(kept for one, kept in zip(parties, running, strict=True) if not one.weight)
-        more = _level(left - resting, parties, running, rooms)
+        more = _level(left - resting, parties, running, ceilings)
         more = [kept if not one.weight else extra for one, kept, extra in zip(parties, running, more, strict=True)]
     for one, extra in zip(parties, more, strict=True):
         given[one.cluster] += extra
@@ -128,7 +129,7 @@ def _by_weight(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict
 
 
 def _minimums(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict[str, int]:
-    """What everybody gets before weights count. Where they ask for more than there is, those that have it keep it."""
+    """Allocate the minimums. If they exceed the total, clusters that already have replicas come first."""
     given = dict.fromkeys((one.cluster for one in parties), 0)
     if not any(one.minimum for one in parties):
         return given
@@ -143,12 +144,12 @@ def _minimums(total: int, parties: Sequence[Share], *, rebalance: bool) -> dict[
     return given
 
 
-def _level(total: int, parties: Sequence[Share], floors: Sequence[int], rooms: Sequence[int]) -> list[int]:
+def _level(total: int, parties: Sequence[Share], floors: Sequence[int], ceilings: Sequence[int]) -> list[int]:
     """
-    Raise everybody with a weight to one level of replicas per weight, between floor and room.
+    Raise all weighted clusters to one level of replicas per weight, within each one's floor and ceiling.
 
-    The sum is `total` where floors and rooms allow, never more. Every round settles those whom the level would press
-    below their floor or above their room, whichever of the two matters more, as flexible boxes are laid out.
+    The sum is `total` if the bounds allow, and never more. As in CSS flexbox layout, each round fixes the clusters that
+    violate their floor or their ceiling, whichever violation is larger.
     """
     given = [0] * len(parties)
     free = [index for index, one in enumerate(parties) if one.weight > 0]
@@ -156,14 +157,14 @@ def _level(total: int, parties: Sequence[Share], floors: Sequence[int], rooms: S
     while free and left > 0:
         weights = sum(parties[index].weight for index in free)
         low = [index for index in free if left * parties[index].weight < floors[index] * weights]
-        high = [index for index in free if left * parties[index].weight > rooms[index] * weights]
+        high = [index for index in free if left * parties[index].weight > ceilings[index] * weights]
         if not low and not high:
             _portion(left, weights, parties, free, given)
             return given
         lacking = sum(floors[index] * weights - left * parties[index].weight for index in low)
-        spare = sum(left * parties[index].weight - rooms[index] * weights for index in high)
+        spare = sum(left * parties[index].weight - ceilings[index] * weights for index in high)
         settled = low if lacking >= spare and low else high
-        bounds = floors if settled is low else rooms
+        bounds = floors if settled is low else ceilings
         for index in settled:
             given[index] = bounds[index]
         left -= sum(bounds[index] for index in settled)
@@ -173,7 +174,7 @@ def _level(total: int, parties: Sequence[Share], floors: Sequence[int], rooms: S
 
 
 def _portion(total: int, weights: int, parties: Sequence[Share], free: Sequence[int], given: list[int]) -> None:
-    """Largest remainder; the parties' order decides among equals."""
+    """Apportion by largest remainder. The order of the parties breaks ties."""
     for index in free:
         given[index] = total * parties[index].weight // weights
     odd = total - sum(given[index] for index in free)

@@ -1,4 +1,4 @@
-"""Spread constraints: among clusters that fit, those that together fill enough groups and not too many. Pure."""
+"""Applies spread constraints: picks eligible clusters that cover enough groups, but not too many. Pure."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -17,10 +17,10 @@ class Chosen:
 
 def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
     """
-    Keep of `ranked` (the best first) what the constraints allow.
+    Return the clusters from `ranked` (best first) that the constraints allow.
 
-    Groups are taken in the order of their best cluster. Where the number of clusters is limited, every group gets its
-    best cluster before any gets a second one. A minimum that cannot be had is a fault, and nobody is chosen.
+    Groups are ordered by their best cluster. If the number of clusters is limited, every group gets one before any gets
+    two. An unsatisfiable minimum is an error, and no cluster is chosen.
     """
     members = list(ranked)
     passed_over: dict[str, str] = {}
@@ -37,13 +37,13 @@ def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
             limit = ""
             if most is not None and most < len(groups):
                 limit = f", and no more than {counted(most, 'cluster')} may be used"
-            asked = f"{counted(constraint.minimum, title)} {are(constraint.minimum)} asked for"
-            fault = f"{asked}; clusters that fit are in {len(groups)}{listed}{limit}"
+            required = f"{counted(constraint.minimum, title)} {are(constraint.minimum)} required"
+            fault = f"{required}; eligible clusters are in {len(groups)}{listed}{limit}"
             return Chosen((), passed_over, fault)
         for member in members:
             values = grouping(member)
             if not any(value in allowed for value in values):
-                where = f"its {title} {', '.join(values)} is one too many" if values else f"it says no {title}"
+                where = f"its {title} {', '.join(values)} is one too many" if values else f"it has no {title}"
                 passed_over[member.name] = f"{where} for the spread constraint"
         members = [member for member in members if member.name not in passed_over]
     if most is not None and len(members) > most:
@@ -55,8 +55,8 @@ def choose(ranked: Sequence[Member], constraints: Sequence[Spread]) -> Chosen:
         members = [member for member in members if member in kept]
     least = max((one.minimum for one in constraints if one.by == "cluster"), default=0)
     if len(members) < least:
-        asked = f"{counted(least, 'cluster')} {are(least)} asked for"
-        return Chosen((), passed_over, f"{asked}; that fit: {len(members)}")
+        required = f"{counted(least, 'cluster')} {are(least)} required"
+        return Chosen((), passed_over, f"{required}; eligible: {len(members)}")
     return Chosen(tuple(members), passed_over)
 
 
@@ -81,7 +81,7 @@ def _known(value: str | None) -> tuple[str, ...]:
 
 
 def _one_of_each_first(members: Sequence[Member], grouping: Callable[[Member], tuple[str, ...]]) -> list[Member]:
-    """The best of every group, then the second best of every group, and so on."""
+    """Order clusters round-robin: the best of every group, then the second best, and so on."""
     rounds: list[tuple[int, Member]] = []
     seen: dict[tuple[str, ...], int] = {}
     for member in members:

@@ -1,8 +1,8 @@
 """
-v1 federation's annotations on an object, as the placement they stand for. Pure.
+Converts an object's Federation v1 annotations to placement settings. Pure.
 
-Source: kubernetes-retired/federation, apis/federation (ReplicaAllocationPreferences, ClusterSelector). They are the
-object's own word and go before the policy's division and affinity.
+They take precedence over the policy's division and affinity.
+Source: kubernetes-retired/federation, apis/federation (ReplicaAllocationPreferences, ClusterSelector).
 """
 
 import json
@@ -27,19 +27,19 @@ _COMPARED = {"gt": ">", "lt": "<"}
 
 
 def with_annotations(policy: PropagationPolicy, template: Object) -> PropagationPolicy:
-    """The policy as the object's v1 annotations change it; with a `fault` when one is wrong."""
+    """Return the policy as modified by the object's v1 annotations. An invalid annotation sets `fault`."""
     annotations = (template.get("metadata") or {}).get("annotations") or {}
     preferences = PREFERENCES.get(template.get("kind") or "")
     if preferences in annotations:
         try:
             policy = replace(policy, division=_division(_parsed(annotations[preferences])))
-        except ValueError as wrong:
-            return replace(policy, fault=f"annotation {preferences} cannot be used: {wrong}")
+        except ValueError as error:
+            return replace(policy, fault=f"annotation {preferences} cannot be used: {error}")
     if CLUSTER_SELECTOR in annotations:
         try:
             selector = _selector(_parsed(annotations[CLUSTER_SELECTOR]))
-        except (ValueError, BadRequest) as wrong:
-            return replace(policy, fault=f"annotation {CLUSTER_SELECTOR} cannot be used: {wrong}")
+        except (ValueError, BadRequest) as error:
+            return replace(policy, fault=f"annotation {CLUSTER_SELECTOR} cannot be used: {error}")
         policy = replace(policy, affinities=tuple(_narrowed(group, selector) for group in policy.affinities))
     return policy
 
@@ -51,46 +51,48 @@ def _narrowed(group: Affinity, selector: Selector) -> Affinity:
 def _parsed(text: Any) -> Any:
     try:
         return json.loads(text)
-    except (TypeError, ValueError, RecursionError) as wrong:
-        raise ValueError(f"it is not JSON ({wrong})") from None
+    except (TypeError, ValueError, RecursionError) as error:
+        raise ValueError(f"it is not JSON ({error})") from None
 
 
 def _division(given: Any) -> Division:
     if not isinstance(given, dict) or not isinstance(given.get("clusters") or {}, dict):
-        raise ValueError('an object like {"rebalance": false, "clusters": {"*": {"weight": 1}}} is expected')
+        raise ValueError('expected an object like {"rebalance": false, "clusters": {"*": {"weight": 1}}}')
     unknown = given.keys() - {"rebalance", "clusters"}
     if unknown:
-        raise ValueError(f"{', '.join(sorted(unknown))} is not known; rebalance and clusters are")
+        raise ValueError(f"unknown field {', '.join(sorted(unknown))}; expected rebalance or clusters")
     if not isinstance(given.get("rebalance", False), bool):
         raise ValueError(f"rebalance is {given['rebalance']!r}, not true or false")
     clusters = given.get("clusters") or {}
     named = frozenset(clusters) - {_OTHERS}
     weights = []
     for name, preference in sorted(clusters.items()):
-        whose = replace(EVERYWHERE, exclude=named) if name == _OTHERS else replace(EVERYWHERE, names=frozenset([name]))
-        weights.append(_weight(name, whose, preference))
+        affinity = (
+            replace(EVERYWHERE, exclude=named) if name == _OTHERS else replace(EVERYWHERE, names=frozenset([name]))
+        )
+        weights.append(_weight(name, affinity, preference))
     return Division(DIVIDED, WEIGHTED, tuple(weights), given.get("rebalance", False))
 
 
-def _weight(name: str, whose: Affinity, given: Any) -> Weight:
+def _weight(name: str, affinity: Affinity, given: Any) -> Weight:
     if not isinstance(given, dict):
         raise ValueError(f"cluster {name} has {given!r} where minReplicas, maxReplicas and weight are expected")
     unknown = given.keys() - {"minReplicas", "maxReplicas", "weight"}
     if unknown:
-        raise ValueError(f"cluster {name}: {', '.join(sorted(unknown))} is not known")
+        raise ValueError(f"cluster {name}: unknown field {', '.join(sorted(unknown))}")
     numbers = {key: value for key, value in given.items() if value is not None}
     for key, value in numbers.items():
         if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value < 2**31:
-            raise ValueError(f"cluster {name}: {key} is {value!r}, not a whole number from 0 on")
+            raise ValueError(f"cluster {name}: {key} is {value!r}, expected a non-negative integer")
     least, most = numbers.get("minReplicas", 0), numbers.get("maxReplicas")
     if most is not None and most < least:
         raise ValueError(f"cluster {name}: maxReplicas {most} is below minReplicas {least}")
-    return Weight(whose, numbers.get("weight", 0), least, most)
+    return Weight(affinity, numbers.get("weight", 0), least, most)
 
 
 def _selector(given: Any) -> Selector:
     if not isinstance(given, list):
-        raise ValueError('a list like [{"key": "region", "operator": "in", "values": ["eu"]}] is expected')
+        raise ValueError('expected a list like [{"key": "region", "operator": "in", "values": ["eu"]}]')
     found: list[Requirement] = []
     for one in given:
         if not isinstance(one, dict) or not isinstance(one.get("key"), str) or not isinstance(one.get("operator"), str):

@@ -1,4 +1,4 @@
-"""What the planner reads from a template: is it divided, into how many, and what does one replica take. Pure."""
+"""Reads a template's scheduling inputs: whether it is divisible, its replica count and per-replica requests. Pure."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -15,7 +15,7 @@ DIVIDED_KINDS = frozenset(
 
 
 class ReadByRule(dict[str, Any]):
-    """A template of another kind, of which a KindRule says where its replicas are: `spec` has the words of these."""
+    """A template of a custom kind whose `spec` has been normalized by a KindRule to a Deployment's layout."""
 
 
 def group_kind(template: Object) -> tuple[str, str]:
@@ -23,30 +23,30 @@ def group_kind(template: Object) -> tuple[str, str]:
 
 
 def is_divided(template: Object) -> bool:
-    """Whether the kind has replicas that clusters share; everything else is copied."""
+    """Return whether the kind has replicas that can be divided across clusters. Other kinds are duplicated."""
     return isinstance(template, ReadByRule) or group_kind(template) in DIVIDED_KINDS
 
 
 def replicas_of(template: Object) -> int:
-    """What is to be divided: replicas, of a Job its parallelism. 1 where nothing is said, as servers default it."""
+    """Return the count to divide: replicas, or a Job's parallelism. Defaults to 1, as on the server."""
     spec = template.get("spec") or {}
     value = spec.get("parallelism" if group_kind(template) == JOB else "replicas")
     return value if isinstance(value, int) and value >= 0 else 1
 
 
 def is_indivisible(template: Object) -> bool:
-    """An Indexed Job's indexes would exist once in every cluster, so that it goes to one cluster whole."""
+    """Return whether this is an Indexed Job, which must run in one cluster so that its indexes stay unique."""
     return group_kind(template) == JOB and (template.get("spec") or {}).get("completionMode") == "Indexed"
 
 
 def is_finished(job: Object) -> bool:
-    """Whether a Job's status, or that of a copy, is its last: nothing of it runs any more, and nothing will."""
+    """Return whether a Job or a copy of it has a terminal condition."""
     conditions = (job.get("status") or {}).get("conditions") or ()
     return any(one.get("type") in ("Complete", "Failed") and one.get("status") == "True" for one in conditions)
 
 
 def pod_template(template: Object) -> Object | None:
-    """The PodTemplateSpec inside a workload, a CronJob's too; a Pod is its own. None where there is none."""
+    """Return the PodTemplateSpec of a workload or CronJob, a Pod itself, or None."""
     spec = template.get("spec") or {}
     match template.get("kind"):
         case "Pod":
@@ -60,7 +60,7 @@ def pod_template(template: Object) -> Object | None:
 
 
 def demand_of(template: Object) -> Demand:
-    """What one Pod asks for: containers together, or the largest of those that run before them; and the overhead."""
+    """Return one Pod's requests: the container sum or the largest init container if greater, plus overhead."""
     pod = pod_template(template)
     if pod is None:
         return NO_DEMAND
@@ -81,12 +81,12 @@ def _sum(name: str, containers: Iterable[Object]) -> int:
 
 def _request(name: str, container: Object) -> int:
     resources = container.get("resources") or {}
-    asked = (resources.get("requests") or {}).get(name)
-    return _amount(name, asked if asked is not None else (resources.get("limits") or {}).get(name))
+    requested = (resources.get("requests") or {}).get(name)
+    return _amount(name, requested if requested is not None else (resources.get("limits") or {}).get(name))
 
 
 def _amount(name: str, value: object) -> int:
-    """Millicores or bytes; what cannot be read counts as nothing, its server refuses it anyway."""
+    """Parse millicores or bytes. An invalid quantity counts as 0; the server rejects it anyway."""
     if not isinstance(value, (str, int, float)):
         return 0
     try:

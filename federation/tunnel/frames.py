@@ -1,32 +1,32 @@
 """
-What goes through a tunnel: many connections in one, each a stream with a number. Pure.
+The tunnel's wire format, which multiplexes connections as numbered streams. Pure.
 
     0       1               5
     | kind  | stream number | content …
 
-One frame is one binary message of a WebSocket. The federation opens streams, the member never does. Each side may send
-as much as the other has given it credit for, so no stream is kept waiting by one whose reader is slow.
+Each frame is one binary WebSocket message. Only the federation opens streams. Each side may send only as much as the
+other has granted credit for, so a slow reader never blocks other streams.
 """
 
 import struct
 from dataclasses import dataclass
 
 OPEN, DATA, END, RESET, CREDIT = 1, 2, 3, 4, 5
-"""Begin; bytes; no more bytes from me; it is over, for both; so many bytes more may come (uint32)."""
+"""Frame kinds: open a stream, data, half-close, abort in both directions, and grant credit in bytes (uint32)."""
 WINDOW = 256 << 10
-"""Bytes that may be on the way in each direction of a stream; the credit that both sides begin with."""
+"""The initial credit: bytes that may be in flight in each direction of a stream."""
 CHUNK = 32 << 10
-"""Bytes of one DATA at most: streams take turns."""
+"""Maximum bytes per DATA frame, so that streams interleave."""
 STREAMS = 256
-"""At once in one tunnel."""
+"""Maximum concurrent streams per tunnel."""
 _HEAD = struct.Struct("!BI")
 _CREDIT = struct.Struct("!I")
-LONGEST = _HEAD.size + CHUNK
+MAX_FRAME = _HEAD.size + CHUNK
 _EMPTY = frozenset({OPEN, END, RESET})
 
 
 class FrameError(Exception):
-    """The other side does not keep to the form. The tunnel ends; nothing else helps."""
+    """The peer violated the protocol. The tunnel must be closed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,9 +44,9 @@ def encode(frame: Frame) -> bytes:
 
 
 def decode(message: bytes) -> Frame:
-    """Raises FrameError."""
-    if not _HEAD.size <= len(message) <= LONGEST:
-        raise FrameError(f"a frame has {_HEAD.size} to {LONGEST} bytes, not {len(message)}")
+    """Parse a frame. Raises FrameError."""
+    if not _HEAD.size <= len(message) <= MAX_FRAME:
+        raise FrameError(f"a frame has {_HEAD.size} to {MAX_FRAME} bytes, not {len(message)}")
     kind, stream = _HEAD.unpack_from(message)
     rest = message[_HEAD.size :]
     if kind == DATA and rest:
@@ -55,4 +55,4 @@ def decode(message: bytes) -> Frame:
         return Frame(CREDIT, stream, credit=_CREDIT.unpack(rest)[0])
     if kind in _EMPTY and not rest:
         return Frame(kind, stream)
-    raise FrameError(f"there is no frame of kind {kind} with {len(rest)} bytes of content")
+    raise FrameError(f"invalid frame: kind {kind} with {len(rest)} bytes of content")

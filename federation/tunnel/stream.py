@@ -1,6 +1,4 @@
-"""
-One connection of a tunnel: carries bytes between a local socket and the frames of its number.
-"""
+"""One stream of a tunnel: relays bytes between a local socket and the stream's frames."""
 
 import asyncio
 import socket
@@ -13,7 +11,7 @@ Send = Callable[[Frame], Awaitable[None]]
 
 
 class Stream:
-    """`run` in a task; `take` every frame of this number. What waits here never is more than the window."""
+    """Call `run` in a task and pass it each frame with `take`. It never buffers more than the window."""
 
     def __init__(self, number: int, send: Send) -> None:
         self._number = number
@@ -24,37 +22,37 @@ class Stream:
         self._inbox: deque[bytes] = deque()
         self._waiting = 0
         self._ended = False
-        self._news = asyncio.Event()
+        self._readable = asyncio.Event()
 
     def take(self, frame: Frame) -> None:
-        """Raises FrameError for more than there was credit for."""
+        """Handle an incoming frame. Raises FrameError if the peer exceeds its credit."""
         if frame.kind == CREDIT:
             self._credit += frame.credit
             if self._credit > WINDOW:
-                raise FrameError(f"stream {self._number} gives credit for what was never sent")
+                raise FrameError(f"stream {self._number} grants credit for data that was never sent")
             if self._credit:
                 self._may_send.set()
             return
         if self._ended:
-            raise FrameError(f"stream {self._number} goes on after its end")
+            raise FrameError(f"stream {self._number} sent a frame after END")
         if frame.kind == END:
             self._ended = True
         else:
             self._waiting += len(frame.data)
             if self._waiting > WINDOW:
-                raise FrameError(f"stream {self._number} sends more than it may")
+                raise FrameError(f"stream {self._number} exceeded its window")
             self._inbox.append(frame.data)
-        self._news.set()
+        self._readable.set()
 
-    async def run(self, ours: socket.socket) -> None:
-        """Until both directions have ended. Raises OSError when the local side breaks off; `ours` is closed then."""
-        reader, writer = await asyncio.open_connection(sock=ours, limit=CHUNK)
+    async def run(self, local: socket.socket) -> None:
+        """Relay until both directions are closed. Raises OSError, and closes `local`, if the local side fails."""
+        reader, writer = await asyncio.open_connection(sock=local, limit=CHUNK)
         inward = asyncio.create_task(self._inward(writer), name=f"tunnel stream {self._number} inward")
         outward = asyncio.create_task(self._outward(reader), name=f"tunnel stream {self._number} outward")
         try:
             await asyncio.gather(inward, outward)
             writer.close()
-            await writer.wait_closed()  # what is written has been taken
+            await writer.wait_closed()  # flush buffered data
         finally:
             for task in (inward, outward):
                 task.cancel()
@@ -82,7 +80,7 @@ class Stream:
                 await self._send(Frame(CREDIT, self._number, credit=len(data)))
             if self._ended:
                 break
-            self._news.clear()
-            await self._news.wait()
+            self._readable.clear()
+            await self._readable.wait()
         if writer.can_write_eof():
             writer.write_eof()

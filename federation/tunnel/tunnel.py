@@ -16,12 +16,12 @@ from federation.tunnel.frames import OPEN, RESET, STREAMS, Frame, FrameError, de
 from federation.tunnel.stream import Stream
 
 HEARTBEAT = 6.0
-"""Seconds between pings, at both ends; a tunnel whose other end is silent for half as long more is over."""
+"""Seconds between pings at both ends. The tunnel closes if no pong arrives within half that time."""
 Accept = Callable[[socket.socket], Awaitable[None]]
 
 
 class WebSocket(Protocol):
-    """aiohttp's, of a client or of a server."""
+    """The part of aiohttp's client and server WebSockets that the tunnel uses."""
 
     async def receive(self) -> aiohttp.WSMessage: ...
 
@@ -29,53 +29,48 @@ class WebSocket(Protocol):
 
 
 class Tunnel:
-    """
-    `run` for as long as it lasts.
+    """One end of a tunnel. `accept` handles connections that the peer dials; without it they are rejected."""
 
-    Args:
-        accept: takes the connections that the other end dials; without it there are none to take.
-    """
-
-    def __init__(self, way: WebSocket, accept: Accept | None = None) -> None:
-        self._way = way
+    def __init__(self, websocket: WebSocket, accept: Accept | None = None) -> None:
+        self._websocket = websocket
         self._accept = accept
         self._streams: dict[int, Stream] = {}
         self._tasks: dict[int, asyncio.Task[None]] = {}
         self._accepting: set[asyncio.Task[bool]] = set()
         self._last = 0
         """Number of the newest stream."""
-        self._over = False
+        self._closed = False
 
     @property
     def streams(self) -> int:
-        """How many there are now."""
+        """The number of open streams."""
         return len(self._streams)
 
     async def run(self) -> None:
-        """Until the other end has gone, then all streams have ended. Raises FrameError for one that is no tunnel."""
+        """Run until the peer disconnects, then close all streams. Raises FrameError on a protocol violation."""
         try:
             while True:
-                message = await self._way.receive()
+                message = await self._websocket.receive()
                 if message.type is aiohttp.WSMsgType.BINARY:
                     self._take(decode(message.data))
                 elif message.type is aiohttp.WSMsgType.TEXT:
-                    raise FrameError("a tunnel has no texts")
+                    raise FrameError("text messages are not allowed in a tunnel")
                 else:
                     return
         finally:
-            self._over = True
+            self._closed = True
             left = [*self._tasks.values(), *self._accepting]
             for task in left:
                 task.cancel()
             await asyncio.gather(*left, return_exceptions=True)
 
     async def dial(self) -> socket.socket:
-        """A new connection to the other end. Raises ConnectionError when the tunnel is over or full."""
-        if self._over:
-            raise ConnectionResetError("the tunnel has ended")
+        """Open a connection to the peer. Raises ConnectionError if the tunnel is closed or full."""
+        if self._closed:
+            raise ConnectionResetError("the tunnel is closed")
         if len(self._streams) >= STREAMS:
-            raise ConnectionRefusedError(f"the tunnel carries {STREAMS} connections already")
-        return self._begin(self._last + 1, open_first=True)
+            raise ConnectionRefusedError(f"the tunnel already has {STREAMS} connections")
+        return self._start_stream(self._last + 1, open_first=True)
 
     def _take(self, frame: Frame) -> None:
         stream = self._streams.get(frame.stream)
@@ -88,62 +83,62 @@ class Tunnel:
             stream.take(frame)
         elif frame.stream > self._last:
             raise FrameError(f"stream {frame.stream} was never opened")
-        # Else it was on the way when the stream ended here.
+        # Otherwise the frame was in flight when the stream closed locally.
 
     def _opened(self, number: int) -> None:
         if self._accept is None or number <= self._last:
             raise FrameError(f"stream {number} cannot be opened")
         if len(self._streams) >= STREAMS:
-            raise FrameError(f"more than {STREAMS} streams at once")
-        theirs = self._begin(number, open_first=False)
-        accepting = asyncio.create_task(self._hand_on(self._accept, theirs), name=f"accept stream {number}")
+            raise FrameError(f"more than {STREAMS} concurrent streams")
+        remote = self._start_stream(number, open_first=False)
+        accepting = asyncio.create_task(self._try_accept(self._accept, remote), name=f"accept stream {number}")
         self._accepting.add(accepting)
 
         def handed_on(task: "asyncio.Task[bool]") -> None:
             self._accepting.discard(task)
             if task.cancelled() or not task.result():
-                theirs.close()  # the stream sees its end
+                remote.close()  # the stream sees EOF
 
         accepting.add_done_callback(handed_on)
 
-    async def _hand_on(self, accept: Accept, theirs: socket.socket) -> bool:
+    async def _try_accept(self, accept: Accept, remote: socket.socket) -> bool:
         with contextlib.suppress(OSError):
-            await accept(theirs)
+            await accept(remote)
             return True
         return False
 
-    def _begin(self, number: int, *, open_first: bool) -> socket.socket:
+    def _start_stream(self, number: int, *, open_first: bool) -> socket.socket:
         self._last = number
-        ours, theirs = socket.socketpair()
-        for one in (ours, theirs):
+        local, remote = socket.socketpair()
+        for one in (local, remote):
             one.setblocking(False)
         stream = self._streams[number] = Stream(number, self._send)
-        task = asyncio.create_task(self._carry(stream, number, ours, open_first=open_first), name=f"stream {number}")
+        task = asyncio.create_task(self._relay(stream, number, local, open_first=open_first), name=f"stream {number}")
         self._tasks[number] = task
 
-        def ended(_: "asyncio.Task[None]") -> None:  # also when it was cancelled before it began
+        def ended(_: "asyncio.Task[None]") -> None:  # also runs if the task is cancelled before it starts
             self._streams.pop(number, None)
             self._tasks.pop(number, None)
-            ours.close()
+            local.close()
 
         task.add_done_callback(ended)
-        return theirs
+        return remote
 
-    async def _carry(self, stream: Stream, number: int, ours: socket.socket, *, open_first: bool) -> None:
-        whole = False
+    async def _relay(self, stream: Stream, number: int, local: socket.socket, *, open_first: bool) -> None:
+        completed = False
         try:
-            with contextlib.suppress(OSError):  # who reads or writes here has gone; RESET tells the other end
+            with contextlib.suppress(OSError):  # the local peer disconnected; RESET notifies the other end
                 if open_first:
                     await self._send(Frame(OPEN, number))
-                await stream.run(ours)
-                whole = True
+                await stream.run(local)
+                completed = True
         finally:
-            if not whole and not self._over:
+            if not completed and not self._closed:
                 await self._reset(number)
 
     async def _reset(self, number: int) -> None:
-        with contextlib.suppress(ConnectionError):  # the tunnel is over, and with it the stream
+        with contextlib.suppress(ConnectionError):  # the tunnel, and therefore the stream, is already closed
             await self._send(Frame(RESET, number))
 
     async def _send(self, frame: Frame) -> None:
-        await self._way.send_bytes(encode(frame))
+        await self._websocket.send_bytes(encode(frame))

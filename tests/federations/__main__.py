@@ -1,8 +1,8 @@
 """
-`python -m tests.federations --seed 1 --rounds 20`: chaos by hand; a finding ends it, with the command to see it again.
+Runs chaos tests manually: `python -m tests.federations --seed 1 --rounds 20`.
 
-`--shrink` plays the round of the finding again and again with fewer steps, and prints what is left; `--replay FILE`
-plays a schedule that was written so.
+A finding stops the run and prints the command that reproduces it. `--shrink` replays the failing round with fewer steps
+and prints the minimal schedule. `--replay FILE` runs such a schedule.
 """
 
 import argparse

@@ -10,7 +10,7 @@ from federation.placement.kind_rules import value_at
 from federation.placement.members import Member
 from federation.placement.policies import OverridePolicy
 from federation.placement.rendering.overrides import override
-from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID, render, replicas_path, seal
+from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID, render, replicas_path, with_hash
 
 OWN_ANNOTATIONS = (APPLIED, TEMPLATE_UID, TEMPLATE_GENERATION, ADOPTED, "federation.hanse.io/last-applied")
 OWN_LABELS = (MANAGED,)
@@ -29,9 +29,9 @@ def rendered_for(
     if part.assignment.replicas is not None or value_at(result.obj, path) is not None:
         path = ()
     if not path:
-        return Rendered(*seal(result.obj))
+        return Rendered(*with_hash(result.obj))
     return Rendered(
-        *seal(result.obj), autoscaled=path, initial=part.assignment.initial, least=part.assignment.least or 0
+        *with_hash(result.obj), autoscaled=path, initial=part.assignment.initial, least=part.assignment.least or 0
     )
 
 

@@ -46,7 +46,7 @@ from federation.placement.kind_rules import read_as
 from federation.placement.members import UNREACHABLE
 from federation.placement.plan import uses_capacity
 from federation.placement.policies import PropagationPolicy
-from federation.placement.record import KeptReplicas, Record, is_worth_a_write, record_of
+from federation.placement.record import KeptReplicas, Record, needs_write, record_of
 from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import demand_of, replicas_of
 
@@ -254,7 +254,7 @@ class PlacementController:
         decision = self._planning.decide(info)
         metrics.PLANNING.observe(time.perf_counter() - started)
         record = decision.record
-        if known is None or moved is not None or is_worth_a_write(known, record):
+        if known is None or moved is not None or needs_write(known, record):
             await self.store.write(placement_key(ref), ref, stored, record)
             self._count(before, record)
         self.policies.placed(ref)

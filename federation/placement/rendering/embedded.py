@@ -1,4 +1,4 @@
-"""JSON and YAML documents inside an object's strings (a ConfigMap's `data`), changed by patches. Pure."""
+"""Patches JSON and YAML documents that are embedded in string fields, such as a ConfigMap's `data`. Pure."""
 
 import json
 from collections.abc import Sequence
@@ -14,26 +14,25 @@ _DEPTH = 100
 
 def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> Object:
     """
-    The object with the document at `path` patched. A path that leads nowhere is no fault: one rule serves many objects.
+    Patch the document at `path`. A missing path is not an error, because one rule applies to many objects.
 
     Args:
         path: JSON pointer to a string.
-        form: json or yaml. Comments and quotes of YAML are not kept.
+        form: json or yaml. YAML comments and quoting are not preserved.
 
-    Raises:
-        ValueError: what is there is no such document, or an operation does not apply to it.
+    Raises ValueError if the string is not such a document or an operation does not apply.
     """
     found = _found(obj, path)
     if found is None:
         return obj
     holder, key = found
     if not isinstance(holder[key], str):
-        raise ValueError(f"{path} holds no text")
+        raise ValueError(f"{path} is not a string")
     document = {"": _read(holder[key], path, form)}
     for number, one in enumerate(operations, 1):
         where = f"{form} operation {number} ({one.get('op')} {one.get('path')}) at {path}"
         if one["path"] and not one["path"].startswith("/"):
-            raise ValueError(f"{where}: a path is empty or begins with /")
+            raise ValueError(f"{where}: a path must be empty or start with /")
         try:
             document = json_patch.apply(document, [{**one, "path": f"/{one['path']}"}], strict=True)
         except ApiError:
@@ -43,7 +42,7 @@ def change(obj: Object, path: str, form: str, operations: Sequence[Object]) -> O
 
 
 def _found(obj: Object, path: str) -> tuple[dict[str, Any], str] | None:
-    """The map that holds the text, and its key there."""
+    """Return the map that contains the string, and its key."""
     *above, last = [part.replace("~1", "/").replace("~0", "~") for part in path.split("/")[1:]] or [""]
     here: Any = obj
     for part in above:
@@ -56,10 +55,10 @@ def _read(text: str, path: str, form: str) -> Any:
         if form == "json":
             return json.loads(text)
         document, duplicates = yaml_document.load(text.encode(), _DEPTH)
-    except (ValueError, RecursionError) as wrong:
-        raise ValueError(f"{path} holds no {form}: {wrong}") from None
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"{path} is not valid {form}: {error}") from None
     if duplicates:
-        raise ValueError(f"{path} holds keys twice: {duplicates[0]}")
+        raise ValueError(f"{path} has duplicate keys: {duplicates[0]}")
     return document
 
 

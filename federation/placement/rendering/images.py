@@ -1,4 +1,4 @@
-"""Names of container images, taken apart and put together: `registry:5000/team/app:1.2@sha256:…`. Pure."""
+"""Parses, modifies and formats container image references: `registry:5000/team/app:1.2@sha256:…`. Pure."""
 
 import re
 from dataclasses import dataclass, replace
@@ -9,7 +9,7 @@ _DIGEST = re.compile(r"[a-z0-9]+(?:[+._-][a-z0-9]+)*:[0-9a-fA-F]{32,}")
 @dataclass(frozen=True, slots=True)
 class Image:
     registry: str
-    """With its port; empty where the container runtime decides."""
+    """Includes the port. Empty if the container runtime's default applies."""
     repository: str
     tag: str = ""
     digest: str = ""
@@ -21,7 +21,7 @@ class Image:
 
 
 def parse(text: str) -> Image:
-    """A first part with a dot or a colon, or localhost, is a registry; without those it belongs to the repository."""
+    """Parse an image. The first component is a registry only if it has a dot or colon, or is localhost."""
     name, _, digest = text.partition("@")
     first, slash, rest = name.partition("/")
     registry = first if slash and ("." in first or ":" in first or first == "localhost") else ""
@@ -32,9 +32,9 @@ def parse(text: str) -> Image:
 
 def changed(image: Image, component: str, operator: str, value: str) -> Image:
     """
-    One component added to, replaced or removed. Tag and digest are one: an old digest would outweigh a new tag.
+    Add to, replace or remove one component. Raises ValueError if the result is not a valid image.
 
-    Raises ValueError where the result would be no image.
+    Tag and digest are treated as one component, because an old digest would override a new tag.
     """
     if operator != "remove" and not value:
         raise ValueError(f"{operator} {component} needs a value")
@@ -46,15 +46,15 @@ def changed(image: Image, component: str, operator: str, value: str) -> Image:
         case "Repository":
             repository = image.repository + value if operator == "add" else value
             if not repository.strip("/"):
-                raise ValueError(f"image {image} would be without a repository")
+                raise ValueError(f"image {image} would have no repository")
             return replace(image, repository=repository.strip("/"))
         case "Tag":
             if operator == "add":
                 if image.digest:
-                    raise ValueError(f"image {image} is fixed by its digest, {value!r} cannot be added to that")
+                    raise ValueError(f"image {image} is pinned by digest, so {value!r} cannot be appended")
                 return replace(image, tag=image.tag + value)
             if _DIGEST.fullmatch(value.removeprefix("@")):
                 return replace(image, tag="", digest=value.removeprefix("@"))
             return replace(image, tag=value.removeprefix(":"), digest="")
         case _:
-            raise ValueError(f"{component} is no part of an image; Registry, Repository and Tag are")
+            raise ValueError(f"unknown image component {component}; expected Registry, Repository or Tag")

@@ -1,8 +1,8 @@
 """
-Limits of a whole federation as those of clusters: an autoscaler's fewest and most replicas, a quota's amounts. Pure.
+Divides federation-wide limits across clusters: an autoscaler's replica bounds and a quota's amounts. Pure.
 
-v1 divided autoscalers by default, and so do we. A quota is divided where a policy selects it: without one, every
-cluster gets what its template says.
+Autoscalers are divided by default, as in Federation v1. A quota is divided only if a policy selects it; otherwise every
+cluster gets the full quota.
 """
 
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ from federation.wording import are, counted
 
 
 def are_divided(template: Object, policy: PropagationPolicy) -> bool:
-    """Whether clusters get parts of the template's limits."""
+    """Return whether the template's limits are divided across clusters."""
     if policy.division.mode != DIVIDED:
         return False
     kind = workloads.group_kind(template)
@@ -27,17 +27,17 @@ def are_divided(template: Object, policy: PropagationPolicy) -> bool:
 
 
 def divide(
-    template: Object, selection: Selection, policy: PropagationPolicy, situation: Situation, key: str
+    template: Object, selection: Selection, policy: PropagationPolicy, plan_input: Situation, key: str
 ) -> Assigned:
     """
-    The limits by the policy's weights, exactly: parts sum up to the whole.
+    Divide the limits by the policy's weights, so that the shares add up exactly to the total.
 
-    Members that are lost keep what they have, and the others share the whole among them: they have to carry the load.
+    Lost members keep their share, and the others divide the full amount because they must carry the load.
     """
     weights, without = weights_of(selection, policy)
-    held = {one.cluster: one for one in situation.held}
-    kept = [held[name] for name in sorted(weights) if name in situation.lost and name in held]
-    able = {name: weight for name, weight in weights.items() if name not in situation.lost}
+    held = {one.cluster: one for one in plan_input.held}
+    kept = [held[name] for name in sorted(weights) if name in plan_input.lost and name in held]
+    able = {name: weight for name, weight in weights.items() if name not in plan_input.lost}
     if workloads.group_kind(template) == workloads.AUTOSCALER:
         assignments, more = _autoscaler(template, able, key)
     else:
@@ -53,7 +53,7 @@ def _autoscaler(template: Object, weights: Mapping[str, int], key: str) -> tuple
     without = {name: elsewhere for name, top in tops.items() if not top}
     scaled = {name: top for name, top in tops.items() if top}
     floors = in_proportion(min(least, most), scaled, key=key) if scaled else {}
-    # An autoscaler does not scale to nothing unless it is told to.
+    # An autoscaler scales to zero only if it is configured to.
     lowest = 0 if least == 0 else 1
     return [
         Assignment(
@@ -83,13 +83,13 @@ def _quota(template: Object, weights: Mapping[str, int], key: str) -> list[Assig
 
 
 def _amounts(resource: str, amount: object, weights: Mapping[str, int], key: str) -> dict[str, str]:
-    """What cannot be read is left as it is, for the members to refuse."""
+    """Divide one amount. An invalid quantity is passed on unchanged for the members to reject."""
     try:
-        whole = Quantity.parse(amount if isinstance(amount, (str, int, float)) else "")
+        total = Quantity.parse(amount if isinstance(amount, (str, int, float)) else "")
     except QuantityError:
         return dict.fromkeys(weights, str(amount))
-    fine = resource.rpartition(".")[2] == "cpu"  # millicores are what of a core can be given
-    units = whole.milli if fine else whole.value
+    fine = resource.rpartition(".")[2] == "cpu"  # CPU is divided in millicores
+    units = total.milli if fine else total.value
     shares = _by_weight(units, weights, key)
     return {
         name: f"{part}m" if fine and part % 1000 else str(part // 1000 if fine else part)
@@ -98,7 +98,7 @@ def _amounts(resource: str, amount: object, weights: Mapping[str, int], key: str
 
 
 def _by_weight(units: int, weights: Mapping[str, int], key: str) -> dict[str, int]:
-    """Whole parts, and what is left over by one each as replicas are: bytes are too many to be dealt one by one."""
+    """Divide by integer division and distribute the remainder like replicas. Bytes are too many to deal singly."""
     total = sum(weights.values())
     shares = {name: units * weight // total if total else 0 for name, weight in weights.items()}
     left = units - sum(shares.values())

@@ -1,10 +1,9 @@
 """
-What differs in one cluster: override policies applied to a rendered object. Pure.
+Applies override policies to a rendered object for one cluster. Pure.
 
-Rules apply in order, and within a rule images, commands, arguments, labels, annotations, documents inside of fields and
-then JSON patches.
-Containers, labels and values that are not there are no fault: one rule serves many objects. A patch that does not
-apply is one, and then nothing is to be written.
+Rules apply in order. Within a rule the order is images, commands, arguments, labels, annotations, embedded documents,
+then JSON patches. Missing containers, labels and values are not errors, because one rule applies to many objects. A
+patch that does not apply is an error, and the object must then not be written.
 """
 
 from collections.abc import Iterable
@@ -28,13 +27,13 @@ class Overridden:
 
     obj: Object
     applied: tuple[str, ...] = ()
-    """Policies that had a say, in order."""
+    """The policies that were applied, in order."""
     fault: str = ""
-    """Which rule could not be applied and why; `obj` is then not to be written."""
+    """The rule that failed and why. If set, `obj` must not be written."""
 
 
 def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) -> Overridden:
-    """The object as it shall be in this cluster. `policies` in the order of `policies.overrides_for`."""
+    """Return the object with this cluster's overrides. `policies` must be in `policies.overrides_for` order."""
     result = copy_object(obj)
     applied: list[str] = []
     for policy in policies:
@@ -46,11 +45,11 @@ def override(obj: Object, member: Member, policies: Iterable[OverridePolicy]) ->
                 continue
             try:
                 result = _applied(result, rule.overriders)
-            except (ValueError, KeyError, TypeError, AttributeError) as wrong:
-                return Overridden(obj, tuple(applied), f"{title}, rule {number}: {wrong}")
+            except (ValueError, KeyError, TypeError, AttributeError) as error:
+                return Overridden(obj, tuple(applied), f"{title}, rule {number}: {error}")
             if title not in applied:
                 applied.append(title)
-    fault = _estranged(obj, result)
+    fault = _identity_error(obj, result)
     return Overridden(obj if fault else result, tuple(applied), fault)
 
 
@@ -59,7 +58,7 @@ def _applied(obj: Object, overriders: Object) -> Object:
         _change_images(obj, one)
     for field in ("command", "args"):
         for one in overriders.get(field) or ():
-            _change_words(obj, field, one)
+            _change_arguments(obj, field, one)
     for field in ("labels", "annotations"):
         for one in overriders.get(field) or ():
             _change_map(obj, field, one)
@@ -88,21 +87,21 @@ def _change_images(obj: Object, given: Object) -> None:
             )
 
 
-def _change_words(obj: Object, field: str, given: Object) -> None:
+def _change_arguments(obj: Object, field: str, given: Object) -> None:
     for container in _containers(obj, given["container"]):
-        words = container.get(field) or []
+        arguments = container.get(field) or []
         if given["operator"] == "add":
-            words = [*words, *given["value"]]
+            arguments = [*arguments, *given["value"]]
         else:
-            words = [word for word in words if word not in given["value"]]
-        if words:
-            container[field] = words
+            arguments = [word for word in arguments if word not in given["value"]]
+        if arguments:
+            container[field] = arguments
         else:
             container.pop(field, None)
 
 
 def _change_map(obj: Object, field: str, given: Object) -> None:
-    """`add` sets in any case, `replace` and `remove` what is there."""
+    """Change labels or annotations. `add` always sets a key; `replace` and `remove` affect only existing keys."""
     found = obj["metadata"].get(field) or {}
     for key, value in given["value"].items():
         if given["operator"] == "add" or (given["operator"] == "replace" and key in found):
@@ -116,11 +115,11 @@ def _change_map(obj: Object, field: str, given: Object) -> None:
 
 
 def _patched(obj: Object, operations: list[Any]) -> Object:
-    """One operation after the other, so that the fault can say which of them it was."""
+    """Apply the operations one at a time, so that an error can name the one that failed."""
     for number, operation in enumerate(operations, 1):
         where = f"plaintext operation {number} ({operation.get('op')} {operation.get('path')})"
         if not operation.get("path"):
-            raise ValueError(f"{where} would replace the object altogether")
+            raise ValueError(f"{where} would replace the entire object")
         try:
             obj = json_patch.apply(obj, [operation], strict=True)
         except ApiError:
@@ -128,11 +127,11 @@ def _patched(obj: Object, operations: list[Any]) -> Object:
     return obj
 
 
-def _estranged(before: Object, after: Object) -> str:
-    """Overrides may change an object, not make another one of it, nor hide whose it is."""
+def _identity_error(before: Object, after: Object) -> str:
+    """Return an error if the overrides change the object's identity or the federation's labels and annotations."""
     metadata = after.get("metadata")
     if not isinstance(metadata, dict):
-        return "overrides leave nothing of metadata"
+        return "overrides may not remove metadata"
     for field in ("apiVersion", "kind"):
         if after.get(field) != before.get(field):
             return f"overrides may not change {field} from {before.get(field)!r} to {after.get(field)!r}"

@@ -1,4 +1,4 @@
-"""From a template and its plan to the object that one member gets. Pure."""
+"""Renders a template and its assignment into the object for one member. Pure."""
 
 import hashlib
 
@@ -11,23 +11,23 @@ from federation.placement.rendering import member_owned
 from federation.placement.workloads import AUTOSCALER, JOB, QUOTA, STATEFUL_SET, group_kind, is_divided
 
 APPLIED = "federation.hanse.io/applied"
-"""Annotation: hash of what was rendered."""
+"""Annotation: hash of the rendered object."""
 MANAGED = "federation.hanse.io/managed"
-"""Label with the value "true" on everything that the federation wrote into a member."""
+"""Label, set to "true" on every object that the federation writes to a member."""
 TEMPLATE_UID = "federation.hanse.io/template-uid"
-"""Annotation: uid of the template at the federation."""
+"""Annotation: UID of the resource template."""
 
 
 LEAST = "federation.hanse.io/least-replicas"
-"""Annotation: what an autoscaled workload is brought to, once, before its copies in other clusters go."""
+"""Annotation: the count that an autoscaled workload is scaled up to, once, before other copies are deleted."""
 
 
 def render(template: Object, assignment: Assignment, paths: KindPaths = NO_PATHS) -> Object:
     """
-    The object for one member, before overrides and without the hash (`seal` adds it).
+    Render the object for one member, before overrides and without the hash, which `with_hash` adds.
 
-    Of a workload without a number in its assignment the replicas are left out: a member's autoscaler sets them.
-    `paths`: of the rule for its kind.
+    If the assignment has no replica count, the field is omitted for the member's autoscaler to set. `paths` come from
+    the KindRule.
     """
     rendered = copy_object(template)
     uid = (template.get("metadata") or {}).get("uid")
@@ -45,8 +45,8 @@ def render(template: Object, assignment: Assignment, paths: KindPaths = NO_PATHS
     return rendered
 
 
-def seal(rendered: Object) -> tuple[Object, str]:
-    """The object with the annotation that holds its hash, and the hash. The rest of it is shared."""
+def with_hash(rendered: Object) -> tuple[Object, str]:
+    """Return a shallow copy of the object with its hash annotation, and the hash."""
     digest = hash_of(rendered)
     metadata = rendered.get("metadata") or {}
     annotations = {**(metadata.get("annotations") or {}), APPLIED: digest}
@@ -54,7 +54,7 @@ def seal(rendered: Object) -> tuple[Object, str]:
 
 
 def hash_of(obj: Object) -> str:
-    """32 hex digits that change with anything in the object but the annotation that holds them."""
+    """Return a 32-digit hex hash of the object, excluding the hash annotation itself."""
     metadata = obj.get("metadata") or {}
     if APPLIED in (metadata.get("annotations") or {}):
         annotations = {key: value for key, value in metadata["annotations"].items() if key != APPLIED}
@@ -63,14 +63,14 @@ def hash_of(obj: Object) -> str:
 
 
 def replicas_path(template: Object, paths: KindPaths = NO_PATHS) -> Path:
-    """Where an object of its kind has the replicas that clusters share; empty where it has none."""
+    """Return the path of the kind's divisible replica count, or an empty path if it has none."""
     if paths.replicas:
         return paths.replicas
     return ("spec", "replicas") if is_divided(template) and group_kind(template) != JOB else ()
 
 
 def _set_limits(rendered: Object, assignment: Assignment) -> None:
-    """Of an autoscaler or a quota that was divided."""
+    """Set the cluster's share of a divided autoscaler or quota."""
     kind, spec = group_kind(rendered), rendered.get("spec") or {}
     if kind == AUTOSCALER and assignment.replicas is not None:
         spec["maxReplicas"], spec["minReplicas"] = assignment.replicas, assignment.minimum

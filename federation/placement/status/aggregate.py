@@ -1,10 +1,9 @@
 """
-Members' statuses into the one that the template shows, so that `kubectl rollout status`, `kubectl wait` and Helm see
-one object. Pure.
+Aggregates member statuses into the template's status, so that `kubectl rollout status`, `kubectl wait` and Helm see a
+single object. Pure.
 
-Counts are summed, conditions are the worst of all, and a generation is observed once every member observed its own.
-Pods count wherever they run, also those that only stay until others take their place; those of a member that does not
-answer count nowhere.
+Counts are summed, each condition is the worst across members, and a generation is observed once every member has
+observed its copy. Pods count wherever they run, including those awaiting replacement, except in unreachable members.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -21,29 +20,29 @@ from federation.placement.workloads import STATEFUL_SET, group_kind
 
 @dataclass(frozen=True, slots=True)
 class Reported:
-    """One member's copy, as last seen."""
+    """The last known state of one member's copy."""
 
     cluster: str
     status: Object | None
-    """None: not there yet, or its status is not known."""
+    """None if the copy does not exist yet or its status is unknown."""
     generation: int = 0
     """metadata.generation of the copy in the member."""
     current: bool = True
-    """The copy was written from the template's present generation."""
+    """Whether the copy was written from the template's current generation."""
     staying: bool = False
-    """The cluster is to have none in the end: the copy waits for what replaces it."""
+    """The cluster is being evicted, and the copy awaits its replacement."""
     lost: bool = False
-    """The cluster does not answer: its word is an old one."""
+    """The cluster is unreachable, so this report is stale."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Counts:
-    """Fields that are summed: those that a status always has, and those that it leaves out at zero."""
+    """The summed status fields: those always present, and those omitted when zero."""
 
     always: tuple[str, ...] = ()
     if_any: tuple[str, ...] = ()
     undecided: tuple[str, str] = ("", "")
-    """A field that is zero until a member has decided it, and the one that counts until then."""
+    """A field that is zero until a member has computed it, and the field to use until then."""
 
 
 _REPLICAS = _Counts(
@@ -86,14 +85,14 @@ OWN_STATUS = frozenset(
         ("certificates.k8s.io", "CertificateSigningRequest"),
     ]
 )
-"""The federation's apiserver serves these itself, and their status speaks of it."""
+"""Kinds whose status describes the federation API server itself and is not aggregated."""
 
 
 def aggregate(template: Object, reports: Iterable[Reported], rule: KindRule = NO_RULE) -> Object | None:
     """
-    The template's status, in the words of its kind; None where the kind has none or the federation sets it itself.
+    Return the template's status in its kind's format, or None if it has none or the federation sets it itself.
 
-    `reports` holds every cluster of the plan, also those that have nothing yet. `rule`: for its kind.
+    `reports` must include every cluster in the plan, even those without a copy yet. `rule` is the kind's KindRule.
     """
     kind = group_kind(template)
     every = sorted(reports, key=lambda report: report.cluster)
@@ -114,7 +113,7 @@ def aggregate(template: Object, reports: Iterable[Reported], rule: KindRule = NO
 
 
 def observed_generation(template: Object, reports: Sequence[Reported]) -> int | None:
-    """The template's generation when every member has observed its copy of it; what was observed before, else."""
+    """Return the template's generation if every member has observed its copy, otherwise the previous value."""
     generation = (template.get("metadata") or {}).get("generation")
     complete = bool(reports) and all(
         report.current
@@ -146,7 +145,7 @@ def _counted(template: Object, reports: Sequence[Reported], counts: _Counts) -> 
 
 
 def _revisions(reports: Sequence[Reported]) -> Object:
-    """Of a StatefulSet: equal when they are in every member; else those of the first where they are not."""
+    """Return StatefulSet revisions: those of the first member that is mid-rollout, or else of the first member."""
     pairs = [(one.status.get("currentRevision"), one.status.get("updateRevision")) for one in reports if one.status]
     chosen = next((pair for pair in pairs if pair[0] != pair[1]), pairs[0] if pairs else (None, None))
     return {field: value for field, value in zip(("currentRevision", "updateRevision"), chosen, strict=True) if value}
@@ -157,7 +156,7 @@ def _job(template: Object, reports: Sequence[Reported]) -> Object:
 
 
 def _load_balancer(_template: Object, reports: Sequence[Reported]) -> Object:
-    """The addresses of all, each once, in the order of cluster names."""
+    """Merge the load balancer addresses of all members, without duplicates, in cluster name order."""
     addresses: list[Any] = []
     for report in reports:
         for one in ((report.status or {}).get("loadBalancer") or {}).get("ingress") or ():
@@ -167,7 +166,7 @@ def _load_balancer(_template: Object, reports: Sequence[Reported]) -> Object:
 
 
 def _claim(_template: Object, reports: Sequence[Reported]) -> Object:
-    """Bound when it is everywhere, Lost when it is anywhere; as large as the smallest of them."""
+    """Aggregate a claim: Bound if bound everywhere, Lost if lost anywhere, with the smallest capacity."""
     phases = [(report.status or {}).get("phase") or "Pending" for report in reports]
     bound = bool(phases) and all(phase == "Bound" for phase in phases)
     status: Object = {"phase": "Lost" if "Lost" in phases else "Bound" if bound else "Pending"}
@@ -181,7 +180,7 @@ def _claim(_template: Object, reports: Sequence[Reported]) -> Object:
 
 
 def _cron_job(_template: Object, reports: Sequence[Reported]) -> Object:
-    """When it last ran anywhere. References to running Jobs are to objects of members, and stay there."""
+    """Aggregate a CronJob's latest run times. References to active Jobs are member-local and omitted."""
     status: Object = {}
     for field in ("lastScheduleTime", "lastSuccessfulTime"):
         times = [report.status[field] for report in reports if report.status and report.status.get(field)]
@@ -191,7 +190,7 @@ def _cron_job(_template: Object, reports: Sequence[Reported]) -> Object:
 
 
 def _quota(_template: Object, reports: Sequence[Reported]) -> Object:
-    """What all of them allow and use together."""
+    """Sum the hard limits and usage of all members."""
     status: Object = {}
     for field in ("hard", "used"):
         total: dict[str, Quantity] = {}
@@ -200,7 +199,7 @@ def _quota(_template: Object, reports: Sequence[Reported]) -> Object:
                 try:
                     part = Quantity.parse(amount)
                 except QuantityError:
-                    continue  # a member's own word; the Placement has it
+                    continue  # an invalid quantity from a member; the Placement still has it
                 total[resource] = total[resource] + part if resource in total else part
         if total:
             status[field] = {resource: str(amount) for resource, amount in sorted(total.items())}
@@ -208,7 +207,7 @@ def _quota(_template: Object, reports: Sequence[Reported]) -> Object:
 
 
 def _unknown_kind(template: Object, reports: Sequence[Reported]) -> Object | None:
-    """The members' own words where they agree; where they do not, a condition that says so."""
+    """Return the members' status if they all agree, otherwise a condition that reports the difference."""
     statuses = [report.status for report in reports if report.status]
     if not statuses:
         return None
@@ -225,7 +224,7 @@ def _unknown_kind(template: Object, reports: Sequence[Reported]) -> Object | Non
 
 
 def _by_rule(template: Object, reports: Sequence[Reported], rule: KindRule) -> Object:
-    """As the rule says; where it fails, as without it, and a condition says why."""
+    """Aggregate with a KindRule. If it fails, use the default aggregation and add a condition with the error."""
     clusters = [
         {"name": report.cluster, "status": report.status or {}, "current": report.current} for report in reports
     ]
@@ -244,7 +243,7 @@ def _by_rule(template: Object, reports: Sequence[Reported], rule: KindRule) -> O
 
 
 def _condition(template: Object, reports: Sequence[Reported], kind: str, reason: str, message: str) -> Object:
-    """One that is not so, of our own: with all fields that kinds commonly require, and no clock in it."""
+    """Build a False condition with all commonly required fields, without reading the clock."""
     said = [one for report in reports for one in (report.status or {}).get("conditions") or () if isinstance(one, dict)]
     times = [one["lastTransitionTime"] for one in said if isinstance(one.get("lastTransitionTime"), str)]
     since = max(times, default=(template.get("metadata") or {}).get("creationTimestamp"))

@@ -1,4 +1,4 @@
-"""What statuses of several clusters say together: of every condition the worst, with the clusters' names. Pure."""
+"""Merges the conditions of several clusters: the worst status of each type, with cluster names in the message. Pure."""
 
 from collections.abc import Collection, Mapping, Sequence
 
@@ -6,16 +6,16 @@ from cluster.machinery.objects import Object
 
 _BAD_WHEN_TRUE = ("Failure", "Failed", "Pressure", "Degraded", "Stalled", "Suspended", "Conflict", "Limited", "Error")
 _DONE = "NewReplicaSetAvailable"
-"""The reason of a Deployment's condition Progressing that says it no longer does."""
+"""The reason of a Deployment's Progressing condition after the rollout has finished."""
 MESSAGE_LIMIT = 32_768
 
 
 def merged(statuses: Mapping[str, Object | None], lost: Collection[str] = ()) -> list[Object]:
     """
-    One condition a type, in the order in which the types are met. `statuses` are by cluster.
+    Merge statuses by cluster into one condition per type, in order of first appearance.
 
-    A cluster that says nothing of a type counts as Unknown where the type is good news, and not at all where it is bad.
-    Those that are `lost` say nothing, and do not answer either.
+    A cluster without a condition counts as Unknown for a positive type and is ignored for a negative one. `lost` names
+    the unreachable clusters.
     """
     by_type: dict[str, dict[str, Object]] = {}
     for cluster in sorted(statuses):
@@ -26,14 +26,14 @@ def merged(statuses: Mapping[str, Object | None], lost: Collection[str] = ()) ->
 
 
 def is_true(status: Object | None, *kinds: str) -> bool:
-    """Whether a status has one of these conditions, and it holds."""
+    """Return whether any of these conditions is True in a status."""
     return any(
         one.get("type") in kinds and one.get("status") == "True" for one in (status or {}).get("conditions") or ()
     )
 
 
 def number(status: Object | None, field: str) -> int:
-    """A count in a status; 0 where it says none."""
+    """Return a count from a status, or 0 if it is missing."""
     value = (status or {}).get(field)
     return value if isinstance(value, int) else 0
 
@@ -41,21 +41,19 @@ def number(status: Object | None, field: str) -> int:
 def _worst(kind: str, found: Mapping[str, Object], clusters: Sequence[str], lost: Collection[str]) -> Object:
     bad = kind.endswith(_BAD_WHEN_TRUE)
     order = ["True", "Unknown", "False"] if bad else ["False", "Unknown", "True"]
-    silent = [cluster for cluster in clusters if cluster not in found] if not bad else []
+    missing = [cluster for cluster in clusters if cluster not in found] if not bad else []
     said = {cluster: condition.get("status") or "Unknown" for cluster, condition in found.items()}
     status = min(
-        [*said.values(), *(["Unknown"] if silent else [])], key=lambda one: order.index(one) if one in order else 1
+        [*said.values(), *(["Unknown"] if missing else [])], key=lambda one: order.index(one) if one in order else 1
     )
     deciding = [cluster for cluster in sorted(found) if said[cluster] == status]
-    # What still goes on is more telling than what is over.
+    # Prefer the reason of a rollout in progress over that of a finished one.
     first = min(deciding, key=lambda cluster: found[cluster].get("reason") == _DONE) if deciding else ""
     result: Object = {"type": kind, "status": status}
     result["reason"] = (found[first].get("reason") if first else None) or "ClustersWithoutStatus"
     lines = [f"{cluster}: {found[cluster].get('message') or status}" for cluster in deciding]
     if status == "Unknown":
-        lines += [
-            f"{cluster}: {'does not answer' if cluster in lost else 'says nothing of it yet'}" for cluster in silent
-        ]
+        lines += [f"{cluster}: {'unreachable' if cluster in lost else 'not reported yet'}" for cluster in missing]
     result["message"] = "; ".join(lines)[:MESSAGE_LIMIT]
     for field in ("lastUpdateTime", "lastTransitionTime", "lastProbeTime"):
         times = [found[cluster][field] for cluster in deciding or found if found[cluster].get(field)]

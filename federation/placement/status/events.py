@@ -1,8 +1,8 @@
 """
-What a Placement tells of its object, as the Events that nobody has to store. Pure.
+Derives Events for an object from its Placement, so that they need not be stored. Pure.
 
-`kubectl describe` at the federation shows them: where the object is and why, where it is not and why, what stands in
-its way, what moves. The same Placement always tells the same, under the same names.
+`kubectl describe` against the federation shows where the object is placed and why, what blocks it and what is moving.
+The same Placement always yields the same Events with the same names.
 """
 
 from collections.abc import Iterator
@@ -15,13 +15,13 @@ from federation.wording import counted
 NORMAL, WARNING = "Normal", "Warning"
 COMPONENT = "federation-placer"
 _MESSAGE = 1024
-"""As long as upstream lets an Event's message be."""
+"""The upstream limit on an Event's message length."""
 _BAD_STATES = ("Conflict", "Failed")
 
 
 @dataclass(frozen=True, slots=True)
-class Chapter:
-    """One thing that there is to tell."""
+class EventEntry:
+    """The content of one Event."""
 
     kind: str
     """NORMAL or WARNING."""
@@ -31,15 +31,15 @@ class Chapter:
     """RFC 3339."""
 
 
-def chapters(placement: Object) -> list[Chapter]:
-    """Where it is, where it is not, what is wrong, what moves; the worst last, where readers look first."""
-    return [*_placed(placement), *_moving(placement), *_wrong(placement)]
+def event_entries(placement: Object) -> list[EventEntry]:
+    """Return entries for placement, moves and problems, with problems last, where readers look first."""
+    return [*_placed(placement), *_moving(placement), *_problems(placement)]
 
 
 def events(placement: Object) -> list[Object]:
-    """The chapters as Events of v1, without apiVersion and kind, as a list holds them."""
+    """Return the entries as core v1 Events, without apiVersion and kind, like list items."""
     template, metadata = placement["spec"]["template"], placement["metadata"]
-    namespace = template.get("namespace") or "default"  # where Events of objects without a namespace are
+    namespace = template.get("namespace") or "default"  # the namespace for Events of cluster-scoped objects
     about = {"apiVersion": template["apiVersion"], "kind": template["kind"], "name": template["name"]}
     about |= {name: template[name] for name in ("namespace", "uid") if template.get(name)}
     return [
@@ -48,94 +48,92 @@ def events(placement: Object) -> list[Object]:
                 "name": f"{metadata['name'][:200]}.{number}",
                 "namespace": namespace,
                 "uid": f"{metadata['uid']}-{number}",
-                "creationTimestamp": chapter.at,
+                "creationTimestamp": entry.at,
             },
             "involvedObject": about,
-            "reason": chapter.reason,
-            "message": chapter.message[:_MESSAGE],
+            "reason": entry.reason,
+            "message": entry.message[:_MESSAGE],
             "source": {"component": COMPONENT},
-            "firstTimestamp": chapter.at,
-            "lastTimestamp": chapter.at,
+            "firstTimestamp": entry.at,
+            "lastTimestamp": entry.at,
             "count": 1,
-            "type": chapter.kind,
+            "type": entry.kind,
             "eventTime": None,
             "reportingComponent": COMPONENT,
             "reportingInstance": "",
         }
-        for number, chapter in enumerate(chapters(placement))
+        for number, entry in enumerate(event_entries(placement))
     ]
 
 
-def _placed(placement: Object) -> Iterator[Chapter]:
+def _placed(placement: Object) -> Iterator[EventEntry]:
     spec, at = placement["spec"], _written(placement)
     by = f" by policy {spec['policy']}" if spec.get("policy") else ""
     clusters = spec.get("clusters") or ()
     if clusters:
-        told = "; ".join(f"{one['name']}: {one.get('why') or 'a copy'}" for one in clusters)
-        yield Chapter(NORMAL, "Placed", f"Placed in {counted(len(clusters), 'cluster')}{by}: {told}", at)
+        details = "; ".join(f"{one['name']}: {one.get('why') or 'a copy'}" for one in clusters)
+        yield EventEntry(NORMAL, "Placed", f"Placed in {counted(len(clusters), 'cluster')}{by}: {details}", at)
     passed = spec.get("passedOver") or ()
     if passed:
-        told = "; ".join(f"{one['cluster']}: {one.get('why')}" for one in passed)
-        yield Chapter(NORMAL if clusters else WARNING, "PassedOver", f"Not placed everywhere{by}: {told}", at)
+        details = "; ".join(f"{one['cluster']}: {one.get('why')}" for one in passed)
+        yield EventEntry(NORMAL if clusters else WARNING, "PassedOver", f"Not placed everywhere{by}: {details}", at)
     if not clusters and not spec.get("tombstones"):
-        yield Chapter(WARNING, "NotPlaced", f"No cluster gets it{by}", at)
+        yield EventEntry(WARNING, "NotPlaced", f"Not placed in any cluster{by}", at)
     if spec.get("suspended"):
-        yield Chapter(NORMAL, "Suspended", f"Nothing is written to clusters: suspended{by}", at)
+        yield EventEntry(NORMAL, "Suspended", f"Propagation is suspended{by}", at)
 
 
-def _moving(placement: Object) -> Iterator[Chapter]:
+def _moving(placement: Object) -> Iterator[EventEntry]:
     spec, at = placement["spec"], _written(placement)
     if kept := spec.get("keptReplicas"):
-        message = f"Its autoscaler is gone: replicas are {kept['replicas']}, as it left them, and not {kept['before']}"
-        yield Chapter(NORMAL, "ReplicasKept", message, kept["since"])
+        message = f"Autoscaler deleted: keeping its {kept['replicas']} replicas instead of {kept['before']}"
+        yield EventEntry(NORMAL, "ReplicasKept", message, kept["since"])
     for one in spec.get("clusters") or ():
         if one.get("surge"):
             extra = counted(one["surge"], "replica")
             message = f"{one['name']}: keeps {extra} more until those in other clusters are ready"
-            yield Chapter(NORMAL, "Moving", message, at)
+            yield EventEntry(NORMAL, "Moving", message, at)
     for one in spec.get("evicting") or ():
-        message = f"{one['name']}: {one.get('reason')}; its copy stays until what replaces it is ready"
-        yield Chapter(WARNING, "Evicting", message, one.get("since") or at)
+        message = f"{one['name']}: {one.get('reason')}; its copy stays until its replacement is ready"
+        yield EventEntry(WARNING, "Evicting", message, one.get("since") or at)
     for one in spec.get("tombstones") or ():
-        message = f"{one['cluster']}: its copy goes ({one.get('why')}), and is not known to be gone"
-        yield Chapter(NORMAL, "Removing", message, one.get("since") or at)
+        message = f"{one['cluster']}: deleting its copy ({one.get('why')}); not confirmed yet"
+        yield EventEntry(NORMAL, "Removing", message, one.get("since") or at)
     for one in spec.get("leftVolumes") or ():
         name, first, last = spec["template"]["name"], one["ordinalStart"], one["ordinalStart"] + one["replicas"] - 1
         pods = f"{name}-{first}" if first == last else f"{name}-{first} to {name}-{last}"
-        volumes = "are deleted, as its retention policy asks" if one.get("deleted") else "stay there"
-        message = f"{one['cluster']}: volumes of {pods} {volumes}; in other clusters these Pods begin with empty ones"
-        yield Chapter(WARNING, "VolumesLeft", message, one["since"])
+        volumes = "are deleted, per its retention policy" if one.get("deleted") else "stay there"
+        message = f"{one['cluster']}: volumes of {pods} {volumes}; in other clusters these Pods start with empty ones"
+        yield EventEntry(WARNING, "VolumesLeft", message, one["since"])
     displaced = spec.get("displaced") or ()
     if displaced:
-        told = ", ".join(f"{one.get('replicas')} to {one['cluster']}" for one in displaced)
-        yield Chapter(NORMAL, "FailedOver", f"Replicas of lost clusters run elsewhere; to return: {told}", at)
+        details = ", ".join(f"{one.get('replicas')} to {one['cluster']}" for one in displaced)
+        yield EventEntry(NORMAL, "FailedOver", f"Replicas of lost clusters run elsewhere; to return: {details}", at)
 
 
-def _wrong(placement: Object) -> Iterator[Chapter]:
+def _problems(placement: Object) -> Iterator[EventEntry]:
     spec, at = placement["spec"], _written(placement)
     since = _applied_since(placement) or at
     for one in (placement.get("status") or {}).get("clusters") or ():
         if one.get("state") in _BAD_STATES:
-            yield Chapter(WARNING, one["state"], f"{one['name']}: {one.get('message') or one['state']}", since)
+            yield EventEntry(WARNING, one["state"], f"{one['name']}: {one.get('message') or one['state']}", since)
         elif _waits_for_autoscaler(spec["template"], one):
-            message = (
-                f"{one['name']}: no autoscaler of the cluster has answered; what it is to scale keeps its replicas"
-            )
-            yield Chapter(WARNING, "NoAutoscaler", message, since)
+            message = f"{one['name']}: no autoscaler controller has responded; the target keeps its replicas"
+            yield EventEntry(WARNING, "NoAutoscaler", message, since)
     if spec.get("unplaced"):
-        yield Chapter(WARNING, "Unplaced", f"no cluster has room for {counted(spec['unplaced'], 'replica')}", at)
+        yield EventEntry(WARNING, "Unplaced", f"no cluster has capacity for {counted(spec['unplaced'], 'replica')}", at)
     if spec.get("fault"):
-        yield Chapter(WARNING, "PlacementFault", f"Nothing is changed: {spec['fault']}", at)
+        yield EventEntry(WARNING, "PlacementFault", f"Nothing is changed: {spec['fault']}", at)
 
 
 def _waits_for_autoscaler(template: Object, report: Object) -> bool:
-    """Whoever scales says so in conditions from its first look on; a cluster without a controller for it never does."""
+    """Return whether an applied autoscaler has no conditions, which means that no controller has processed it."""
     answered = (report.get("status") or {}).get("conditions")
     return group_kind(template) == AUTOSCALER and report.get("state") == "Applied" and not answered
 
 
 def _written(placement: Object) -> str:
-    """When the spec was."""
+    """Return when the spec was last written."""
     metadata = placement["metadata"]
     times = [one.get("time") for one in metadata.get("managedFields") or () if not one.get("subresource")]
     found: str = max((time for time in times if time), default=metadata["creationTimestamp"])

@@ -126,7 +126,7 @@ async def test_what_runs_is_promoted_without_a_restart_and_moves_without_a_gap(w
     assert promotion.namespace_template is not None
     assert [one.ref.kind for one in promotion.objects] == ["ConfigMap", "Service", "Deployment"]
     assert await get(world.federation, resources.NAMESPACES, "whole") is None  # so far nothing was written
-    await world.promoter().carry_out(promotion, 40)
+    await world.promoter().execute(promotion, 40)
 
     after = await ready(world.east, "whole")
     assert after["metadata"]["uid"] == before["metadata"]["uid"]
@@ -154,7 +154,7 @@ async def test_what_runs_is_promoted_without_a_restart_and_moves_without_a_gap(w
             await asyncio.sleep(0.02)
 
     counting = asyncio.create_task(count())
-    await mover.carry_out(plan, 40)
+    await mover.execute(plan, 40)
     counting.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await counting
@@ -174,7 +174,7 @@ async def test_what_has_no_namespace_is_promoted_and_stays_where_it_is(world: Wo
         await world.promoter().plan([(roles, "looks"), *WEB], "whole")
     plan = await world.promoter().plan([(roles, "looks")], "default")
     assert plan.lines()[-1] == "ClusterPropagationPolicy clusterrole-looks-parts: keeps them in east"
-    await world.promoter().carry_out(plan, 40)
+    await world.promoter().execute(plan, 40)
     after = await world.east.get(roles, "looks")
     assert (after["metadata"]["uid"], after["metadata"]["labels"]) == (before["metadata"]["uid"], {MANAGED: "true"})
     assert await world.federation.get(roles, "looks")
@@ -185,12 +185,12 @@ async def test_what_has_no_namespace_is_promoted_and_stays_where_it_is(world: Wo
 
 async def test_a_move_that_does_not_get_ready_is_put_back(world: World) -> None:
     await shop(world, "stuck")
-    await world.promoter().carry_out(await world.promoter().plan(WEB, "stuck"), 40)
+    await world.promoter().execute(await world.promoter().plan(WEB, "stuck"), 40)
     running = await pods(world.east, "stuck")
     await cordon(world.west, unschedulable=True)
     mover = Mover(world.federation)
     with pytest.raises(Refused, match=r"not ready in west.*the policies are as they were"):
-        await mover.carry_out(await mover.plan(WEB, "stuck", "east", "west", leave_data=False), 3)
+        await mover.execute(await mover.plan(WEB, "stuck", "east", "west", leave_data=False), 3)
 
     async def back() -> bool:
         gone = await get(world.west, resources.DEPLOYMENTS, "web", "stuck") is None
@@ -225,7 +225,7 @@ async def test_a_promotion_that_ends_in_a_conflict_is_taken_back(world: World) -
     await world.east.patch(resources.DEPLOYMENTS, "web", change, namespace="conflict", patch_type="strategic")
     await ready(world.east, "conflict")
     with pytest.raises(Refused, match=r"Conflict.*all is taken back"):
-        await promoter.carry_out(plan, 40)
+        await promoter.execute(plan, 40)
     for resource, name in WHOLE:
         assert await get(world.federation, resource, name, "conflict") is None
         there = await get(world.east, resource, name, "conflict")
@@ -233,7 +233,7 @@ async def test_a_promotion_that_ends_in_a_conflict_is_taken_back(world: World) -
         assert MANAGED not in (there["metadata"].get("labels") or {})
     assert not (await world.federation.list(PROPAGATION_POLICIES, namespace="conflict"))["items"]
     # The same again, of what is there now, works.
-    await world.promoter().carry_out(await world.promoter().plan(WEB, "conflict"), 40)
+    await world.promoter().execute(await world.promoter().plan(WEB, "conflict"), 40)
     assert "registry.test/web:2" in json.dumps(await get(world.federation, resources.DEPLOYMENTS, "web", "conflict"))
 
 
@@ -243,9 +243,9 @@ async def test_what_is_killed_anywhere_goes_on_when_it_is_run_again(world: World
     for seconds in (0.03, 0.1, 0.2, 0.4):
         with contextlib.suppress(TimeoutError, Refused):
             plan = await world.promoter().plan(WEB, "killed")
-            await killed_after(seconds, world.promoter().carry_out(plan, 40))
+            await killed_after(seconds, world.promoter().execute(plan, 40))
     with contextlib.suppress(Refused):  # which is right when nothing is left to do
-        await world.promoter().carry_out(await world.promoter().plan(WEB, "killed"), 40)
+        await world.promoter().execute(await world.promoter().plan(WEB, "killed"), 40)
     for resource, name in WHOLE:
         found = await get(world.east, resource, name, "killed")
         assert found is not None
@@ -257,9 +257,9 @@ async def test_what_is_killed_anywhere_goes_on_when_it_is_run_again(world: World
     for seconds in (0.05, 0.2, 0.5, 1.0):
         with contextlib.suppress(TimeoutError, Refused):
             plan_of_move = await mover.plan(WEB, "killed", "east", "west", leave_data=False)
-            await killed_after(seconds, mover.carry_out(plan_of_move, 40))
+            await killed_after(seconds, mover.execute(plan_of_move, 40))
     with contextlib.suppress(Refused):
-        await mover.carry_out(await mover.plan(WEB, "killed", "east", "west", leave_data=False), 40)
+        await mover.execute(await mover.plan(WEB, "killed", "east", "west", leave_data=False), 40)
     await ready(world.west, "killed")
 
     async def left() -> bool:

@@ -32,10 +32,10 @@ class Case:
     total: int
     members: tuple[Member, ...]
     policy: PropagationPolicy
-    situation: Situation
+    plan_input: Situation
 
     def plan(self) -> Plan:
-        return plan(self.template, self.members, self.policy, self.situation)
+        return plan(self.template, self.members, self.policy, self.plan_input)
 
 
 def case(number: int) -> Case:
@@ -49,7 +49,7 @@ def case(number: int) -> Case:
     for name, count in held.items():
         starts[name], at = at, at + count
     ordered = kind == "StatefulSet"
-    situation = Situation(
+    plan_input = Situation(
         held=tuple(Assignment(name, count, None, starts[name] if ordered else None) for name, count in held.items()),
         limits={name: rng.randrange(60) for name in names if rng.random() < 0.2},
         lost=frozenset(one.name for one in members if one.phase == "Unreachable" and rng.random() < 0.5),
@@ -63,7 +63,7 @@ def case(number: int) -> Case:
         "metadata": {"namespace": "n", "name": f"web-{number}"},
         "spec": {"replicas": total},
     }
-    return Case(template, total, members, _policy(rng, names), situation)
+    return Case(template, total, members, _policy(rng, names), plan_input)
 
 
 def _member(rng: random.Random, name: str) -> Member:
@@ -107,7 +107,7 @@ def faults(given: Case) -> list[str]:
     """What is wrong with the plan of a case; nothing is as it should be."""
     found, again = given.plan(), given.plan()
     wrong = [] if found == again else ["two plans of the same case differ"]
-    held = {one.cluster: one.replicas or 0 for one in given.situation.held}
+    held = {one.cluster: one.replicas or 0 for one in given.plan_input.held}
     got = {one.cluster: one.replicas or 0 for one in found.assignments}
     if found.fault:
         return wrong + ([] if got == held else ["a plan with a fault changes something"])
@@ -125,7 +125,7 @@ def faults(given: Case) -> list[str]:
 def _eligible(given: Case, member: Member) -> list[str]:
     taints = {taint["effect"] for taint in member.taints}
     able = member.phase == "Ready" and not member.unschedulable and not taints & {"NoSchedule", "NoExecute"}
-    able = able and given.policy.affinities[0].matches(member) and member.name not in given.situation.lost
+    able = able and given.policy.affinities[0].matches(member) and member.name not in given.plan_input.lost
     return [] if able else [f"{member.name} gets more although it may not"]
 
 
@@ -137,12 +137,12 @@ def _bounds(given: Case, members: dict[str, Member], held: dict[str, int], got: 
         one, free = weights.get(name), members[name]
         if one and meant and one.maximum is not None and count > one.maximum and free.phase == "Ready":
             wrong.append(f"{name} has {count}, above its maximum {one.maximum}")
-        room = free.capacity.pods
+        free_replicas = free.capacity.pods
         fits = given.policy.division.preference != WEIGHTED and given.template["kind"] == "Deployment"
-        if fits and room is not None and count > held.get(name, 0) + room:
+        if fits and free_replicas is not None and count > held.get(name, 0) + free_replicas:
             wrong.append(f"{name} has {count}, more than fit")
     # Minimums hold where they can: as soon as anybody has more than its own, nobody may have less.
-    limited = given.situation.limits
+    limited = given.plan_input.limits
     for name, one in weights.items():
         plain = name in got and members[name] == Member(name, region=members[name].region) and name not in limited
         spare = any(
@@ -157,7 +157,7 @@ def _bounds(given: Case, members: dict[str, Member], held: dict[str, int], got: 
 def _moves(given: Case, found: Plan, held: dict[str, int], got: dict[str, int]) -> list[str]:
     """Without rebalance, and nothing that asks for a move: who runs some keeps them as long as the total allows."""
     division = given.policy.division
-    asked = division.weights or given.situation.limits or given.situation.displaced or given.policy.spread
+    asked = division.weights or given.plan_input.limits or given.plan_input.displaced or given.policy.spread
     if division.rebalance or asked:
         return []
     survivors = {name: count for name, count in held.items() if name in got}

@@ -27,7 +27,7 @@ from federation.controllers.member_sync.decide import (
     decide_deletion,
 )
 from federation.placement.plans import Assignment
-from federation.placement.rendering.render import seal
+from federation.placement.rendering.render import with_hash
 
 DEPLOYMENT = ("apps", "Deployment")
 BEING_DELETED = "an object of this name is being deleted in the cluster"
@@ -41,7 +41,7 @@ def rendered(**spec: object) -> Rendered:
         "labels": {"federation.hanse.io/managed": "true"},
         "annotations": {"federation.hanse.io/template-uid": "u1"},
     }
-    return Rendered(*seal({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}))
+    return Rendered(*with_hash({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}))
 
 
 WANTED = rendered(replicas=2, template={"spec": {"containers": [{"name": "web", "image": "web:1"}]}})

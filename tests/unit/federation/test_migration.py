@@ -20,7 +20,7 @@ from federation.migration.pinned_policies import (
     priority_over,
     selector_for,
 )
-from federation.migration.rebalance import Rebalanced, placed_in, told, without
+from federation.migration.rebalance import Rebalanced, describe, placed_in, skipped_clusters
 from federation.migration.templates import keeps_data, selects, template_of, why_not
 from federation.placement.plans import Assignment
 from federation.placement.record import Evicting, Record
@@ -148,15 +148,15 @@ def test_what_would_move_the_cursor_is_shown_as_its_code() -> None:
 def test_who_places_anew_hears_what_became_of_it_and_why_clusters_have_nothing() -> None:
     clusters = (Assignment("east", 2), Assignment("north", 0, why="0 of 2 replicas by weight 1"))
     record = Record("apps/v1", "1", clusters=clusters, passed_over={"west": "it is cordoned"})
-    one = Rebalanced(Ref("apps", "Deployment", "shop", "web"), "east (2)", "east (2)", without(record))
+    one = Rebalanced(Ref("apps", "Deployment", "shop", "web"), "east (2)", "east (2)", skipped_clusters(record))
 
-    assert told(one) == (
+    assert describe(one) == (
         "placed anew, and stays where it was: east (2); "
         "not in north: 0 of 2 replicas by weight 1; not in west: it is cordoned"
     )
-    assert told(replace(one, before="west (2)", without={})) == "west (2) -> east (2)"
+    assert describe(replace(one, before="west (2)", without={})) == "west (2) -> east (2)"
     many = {f"c{number}": "it is cordoned" for number in range(5)}
-    assert told(replace(one, without=many)).endswith("not in c2: it is cordoned; nor in 2 other clusters")
+    assert describe(replace(one, without=many)).endswith("not in c2: it is cordoned; nor in 2 other clusters")
 
     drained = Record("apps/v1", "1", evicting=(Evicting("east", 2, "2026-01-02T03:04:05Z", "ClusterTainted"),))
     assert (placed_in(None), placed_in(record)) == ("", "east (2), north (0)")

@@ -15,7 +15,7 @@ from federation.placement.record import (
     Evicting,
     Record,
     Tombstone,
-    is_worth_a_write,
+    needs_write,
     record_of,
     spec_of,
     where,
@@ -274,11 +274,11 @@ def test_a_record_survives_being_stored() -> None:
 def test_words_about_a_member_that_misses_probes_are_no_reason_to_write() -> None:
     ready = held(EAST, passed_over={"west": "the one replica is elsewhere"})
     suspect = held(EAST, passed_over={"west": "it is not ready but Suspect"})
-    assert not is_worth_a_write(ready, suspect)
-    assert not is_worth_a_write(suspect, ready)
-    assert is_worth_a_write(ready, held(EAST, passed_over={"west": "it is cordoned"}))
-    assert is_worth_a_write(ready, held(EAST))
-    assert is_worth_a_write(ready, replace(ready, generation=4))
+    assert not needs_write(ready, suspect)
+    assert not needs_write(suspect, ready)
+    assert needs_write(ready, held(EAST, passed_over={"west": "it is cordoned"}))
+    assert needs_write(ready, held(EAST))
+    assert needs_write(ready, replace(ready, generation=4))
 
 
 def test_ready_is_what_says_so_itself() -> None:

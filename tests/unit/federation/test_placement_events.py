@@ -6,7 +6,7 @@ from cluster.api import resources
 from cluster.apiserver.negotiation import TABLE, View
 from cluster.machinery.objects import Key
 from federation.apiserver.views.placement_events import placement_events_for
-from federation.placement.status.events import chapters, events
+from federation.placement.status.events import event_entries, events
 from federation.placement.status.scheduled import scheduled_condition
 
 SPEC: dict[str, Any] = {
@@ -33,7 +33,7 @@ def placements(kind: str, key: Key) -> list[dict[str, Any]]:
 
 
 def test_it_tells_everything_the_worst_last() -> None:
-    found = {chapter.reason: (chapter.kind, chapter.message) for chapter in chapters(PLACEMENT)}
+    found = {chapter.reason: (chapter.kind, chapter.message) for chapter in event_entries(PLACEMENT)}
     assert found == {
         "Placed": ("Normal", "Placed in 1 cluster by policy shop/near: east: 2 of 4 replicas by weight 1"),
         "PassedOver": ("Normal", "Not placed everywhere by policy shop/near: north: it is cordoned"),
@@ -47,7 +47,7 @@ def test_it_tells_everything_the_worst_last() -> None:
         "metadata": PLACEMENT["metadata"],
         "spec": {"template": SPEC["template"], "fault": "a selector cannot be read"},
     }
-    assert [chapter.reason for chapter in chapters(nowhere)] == ["NotPlaced", "PlacementFault"]
+    assert [chapter.reason for chapter in event_entries(nowhere)] == ["NotPlaced", "PlacementFault"]
 
 
 def test_it_tells_of_autoscalers_that_are_missing_and_of_what_one_left_behind() -> None:
@@ -56,12 +56,14 @@ def test_it_tells_of_autoscalers_that_are_missing_and_of_what_one_left_behind() 
     clusters = [{"name": "east", "state": "Applied", "status": answered}, {"name": "west", "state": "Applied"}]
     spec = {"template": scaler, "clusters": [{"name": "east"}, {"name": "west"}]}
     found = [
-        one for one in chapters({**PLACEMENT, "spec": spec, "status": {"clusters": clusters}}) if one.kind != "Normal"
+        one
+        for one in event_entries({**PLACEMENT, "spec": spec, "status": {"clusters": clusters}})
+        if one.kind != "Normal"
     ]
     assert [(one.reason, one.message.split(":")[0]) for one in found] == [("NoAutoscaler", "west")]
 
     kept = {"replicas": 20, "before": 6, "since": "2026-01-02T03:04:05Z"}
-    told = chapters({**PLACEMENT, "spec": {**SPEC, "keptReplicas": kept}})
+    told = event_entries({**PLACEMENT, "spec": {**SPEC, "keptReplicas": kept}})
     message = "Its autoscaler is gone: replicas are 20, as it left them, and not 6"
     assert [(one.message, one.at) for one in told if one.reason == "ReplicasKept"] == [(message, kept["since"])]
 

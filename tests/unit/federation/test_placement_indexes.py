@@ -28,33 +28,33 @@ def test_only_the_first_and_the_last_that_needs_it_somewhere_count() -> None:
     assert dependencies.needed_by(SECOND) == frozenset()
 
 
-def room(reservations: Reservations, now: float = 0.0) -> int | None:
+def free_replicas(reservations: Reservations, now: float = 0.0) -> int | None:
     [member] = reservations.less([Member("east", capacity=Capacity(cpu=10_000))], now)
-    return member.capacity.room(ONE)
+    return member.capacity.free_replicas(ONE)
 
 
 def test_a_promise_counts_until_the_member_runs_it_and_had_time_to_say_so() -> None:
     reservations, web = Reservations(), Ref("apps", "Deployment", "shop", "web")
     reservations.reserve(web, [], [Assignment("east", 4)], ONE)
     reservations.reserve(web, [], [Assignment("east", 4)], ONE)  # the write failed, it is planned again
-    assert room(reservations) == 6
+    assert free_replicas(reservations) == 6
     reservations.reserve(web, [Assignment("east", 4)], [Assignment("east", 6)], ONE)
-    assert room(reservations) == 4
+    assert free_replicas(reservations) == 4
     reservations.kept(web, "east", 100.0)
-    assert room(reservations, 100.0 + SEEN_AFTER - 1) == 4
-    assert room(reservations, 100.0 + SEEN_AFTER + 1) == 10
+    assert free_replicas(reservations, 100.0 + SEEN_AFTER - 1) == 4
+    assert free_replicas(reservations, 100.0 + SEEN_AFTER + 1) == 10
     assert not reservations.has_reservation(web)
 
 
 def test_only_what_is_more_is_promised_and_what_is_gone_is_not() -> None:
     reservations, web = Reservations(), Ref("apps", "Deployment", "shop", "web")
     reservations.reserve(web, [Assignment("east", 4)], [Assignment("east", 5)], ONE)
-    assert room(reservations) == 9
+    assert free_replicas(reservations) == 9
     reservations.reserve(web, [Assignment("east", 5)], [Assignment("east", 3)], ONE)
-    assert room(reservations) == 10
+    assert free_replicas(reservations) == 10
     reservations.reserve(web, [], [Assignment("east", 2)], ONE)
     reservations.forget(web)
-    assert room(reservations) == 10
+    assert free_replicas(reservations) == 10
 
 
 def test_the_shortest_toleration_of_a_taint_counts() -> None:

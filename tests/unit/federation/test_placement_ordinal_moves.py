@@ -13,7 +13,7 @@ from federation.placement.plan import plan
 from federation.placement.plans import Assignment, Plan, Situation
 from federation.placement.policies import DEFAULT_POLICY, PropagationPolicy, propagation_policy_of
 from federation.placement.record import LeftVolumes, Record, record_of, spec_of
-from federation.placement.status.events import chapters
+from federation.placement.status.events import event_entries
 
 DB = Ref("apps", "StatefulSet", "shop", "db")
 NOW = dt.datetime(2026, 1, 2, 3, 4, 5, tzinfo=dt.UTC)
@@ -62,7 +62,7 @@ def test_volumes_that_stay_behind_are_told_of_until_they_are_used_again() -> Non
     assert moved.left_volumes == (LeftVolumes("west", 2, 2, THEN),)
     placement = {"metadata": {"creationTimestamp": THEN}, "spec": spec_of(DB, moved)}
     assert record_of(placement) == moved
-    told = {one.reason: one.message for one in chapters(placement)}
+    told = {one.reason: one.message for one in event_entries(placement)}
     assert told["VolumesLeft"] == (
         "west: volumes of db-2 to db-3 stay there; in other clusters these Pods begin with empty ones"
     )

@@ -6,7 +6,7 @@ import pytest
 
 from federation.placement.dependencies import apply_order, dependencies_of
 from federation.placement.plans import Assignment
-from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID, render, seal
+from federation.placement.rendering.render import APPLIED, MANAGED, TEMPLATE_UID, render, with_hash
 
 
 def service(**spec: Any) -> dict[str, Any]:
@@ -107,12 +107,12 @@ def test_a_jobs_time_to_live_is_not_its_members_concern(manual: bool) -> None:
 
 
 def test_the_hash_names_the_content_and_not_itself() -> None:
-    sealed, digest = seal(render(service(), Assignment("eu")))
+    sealed, digest = with_hash(render(service(), Assignment("eu")))
 
     assert sealed["metadata"]["annotations"][APPLIED] == digest
-    assert seal(sealed)[1] == digest
+    assert with_hash(sealed)[1] == digest
     sealed["spec"]["type"] = "ClusterIP"
-    assert seal(sealed)[1] != digest
+    assert with_hash(sealed)[1] != digest
 
 
 def test_dependencies_are_what_pods_name() -> None:
