@@ -1,4 +1,4 @@
-# Three masters that are also the etcd quorum, and two workers. Roles follow the number of hosts.
+# Three masters that also run etcd, and two workers. Roles are assigned from the number of hosts.
 name: five
 ssh:
   user: admin
@@ -11,5 +11,5 @@ hosts:
   - {name: w1, address: 192.0.2.21, labels: {disk: ssd}}
   - {name: w2, address: 192.0.2.22}
 control_plane:
-  # A healthy master holds this address, so kubectl works whichever of the three is down.
+  # A healthy master holds this address, so kubectl keeps working if any one master is down.
   virtual_address: 192.0.2.100

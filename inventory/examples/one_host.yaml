@@ -1,4 +1,4 @@
-# Everything on one host: for trying things out, and for places where one machine is all there is.
+# A single-host cluster, for experiments and for sites with only one machine.
 name: small
 hosts:
   - name: only

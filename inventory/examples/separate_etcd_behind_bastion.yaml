@@ -1,5 +1,5 @@
-# etcd on hosts of its own, reached through a bastion, with more snapshots than usual;
-# a pod network of plain routes on one segment.
+# Dedicated etcd hosts, SSH through a bastion, more frequent snapshots,
+# and a Pod network that uses plain routes on one network segment.
 name: bank
 ssh:
   user: ops
@@ -19,7 +19,7 @@ hosts:
   - {name: work-b, address: 192.0.2.52, roles: [node]}
 etcd:
   snapshot_interval: 10  # minutes; the members take turns
-  snapshots_kept: 48     # on each
+  snapshots_kept: 48     # per host
 network:
   service_cidr: 10.32.0.0/16
   pod_cidr: 10.48.0.0/14

@@ -1,4 +1,4 @@
-# A Deployment with an autoscaler, limits and a volume: of what boards tell, it has something of each.
+# A Deployment with an autoscaler, limits and a volume, so that every dashboard has data.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: web}

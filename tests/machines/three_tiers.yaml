@@ -1,4 +1,4 @@
-# A shop: its page asks the API, the API asks the database, and nobody else may ask that.
+# A shop: the frontend calls the API, and only the API may connect to the database.
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: programs}
