@@ -122,7 +122,7 @@ def missing_mark(format_: Format, path: Path) -> str:
     number = 1
     for line in path.read_text(errors="replace").splitlines():
         if line.startswith('{"format": '):
-            number = _mark_in(line).get("format", number)
+            number = _parse_line(line).get("format", number)
     return "" if number == format_.number else mark_line(format_)
 
 
@@ -130,7 +130,7 @@ def migrate_lines(format_: Format, text: str, where: str) -> Iterator[Content]:
     """Yield each line's object in the current format, skipping lines truncated by a crash. Raises NewerFormatError."""
     number = 1
     for line in text.splitlines():
-        told = _mark_in(line)
+        told = _parse_line(line)
         if isinstance(told.get("format"), int):
             number = told["format"]
             _refuse_newer(format_, number, told, where)
@@ -138,7 +138,7 @@ def migrate_lines(format_: Format, text: str, where: str) -> Iterator[Content]:
             yield _migrated(format_, number, told)
 
 
-def _mark_in(line: str) -> Content:
+def _parse_line(line: str) -> Content:
     try:
         told = json.loads(line)
     except ValueError:

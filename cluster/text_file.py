@@ -52,7 +52,7 @@ def decode(data: bytes) -> str:
     return text
 
 
-def place(fault: ValueError) -> str:
+def line_suffix(fault: ValueError) -> str:
     """Return `, line 7` if the error has a line number, for messages that must not quote the line's content."""
     found = re.search(r"\bline (\d+)", str(fault))
     return f", line {found[1]}" if found else ""

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-_REFUSALS = frozenset(
+_LOCAL_ERRNOS = frozenset(
     {
         errno.EACCES, errno.EDQUOT, errno.EEXIST, errno.EISDIR, errno.ELOOP, errno.ENAMETOOLONG, errno.ENOSPC,
         errno.ENOTDIR, errno.EPERM, errno.EROFS,
@@ -21,7 +21,7 @@ _REFUSALS = frozenset(
 )  # fmt: skip
 
 
-class Refusal(NamedTuple):
+class LocalFileProblem(NamedTuple):
     what: str
     why: str
     next_step: str
@@ -49,11 +49,11 @@ def _expanded(path: Path) -> Path:
         raise NoHomeError(f"{path}: this user has no home directory") from None
 
 
-def refusal(error: OSError) -> Refusal | None:
+def refusal(error: OSError) -> LocalFileProblem | None:
     """Describe a local file system error, or return None if the error has another cause and indicates a bug."""
     if isinstance(error, NoHomeError):
-        return Refusal("cannot determine the state directory", str(error), "Set HANSE_HOME, or HOME.")
-    if error.errno not in _REFUSALS:
+        return LocalFileProblem("cannot determine the state directory", str(error), "Set HANSE_HOME, or HOME.")
+    if error.errno not in _LOCAL_ERRNOS:
         return None
     folder = state_folder()
     named = Path(os.fsdecode(error.filename)) if isinstance(error.filename, str | bytes) else None
@@ -61,11 +61,11 @@ def refusal(error: OSError) -> Refusal | None:
     if named is None:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             return None
-        return Refusal("cannot write to the local disk", why, f"Check the free space under {folder}.")
+        return LocalFileProblem("cannot write to the local disk", why, f"Check the free space under {folder}.")
     if named == folder or folder in named.parents or named in folder.parents:
         hint = "Make it a writable directory, or set HANSE_HOME to one."
-        return Refusal(f"{folder} cannot be used", why, hint)
-    return Refusal(f"{named} cannot be used", why, "Correct that, then run again.")
+        return LocalFileProblem(f"{folder} cannot be used", why, hint)
+    return LocalFileProblem(f"{named} cannot be used", why, "Correct that, then run again.")
 
 
 def run_command(command: Callable[[], object]) -> None:

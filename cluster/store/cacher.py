@@ -46,9 +46,9 @@ class Cacher:
     """The cache of all resources. Start `run` in a task and await `wait_ready` before the first read."""
 
     def __init__(self, client: Backend, prefix: str = PREFIX, sealing: Sealing | None = None) -> None:
-        """`sealing` decrypts values that are encrypted at rest. It is None if encryption is not configured."""
+        """`encryption` decrypts values that are encrypted at rest. It is None if encryption is not configured."""
         self._client = client
-        self._sealing = sealing
+        self._encryption = sealing
         if sealing is not None:
             sealing.on_change(self._retry_unreadable)
         self._prefix = prefix.encode()
@@ -346,9 +346,9 @@ class Cacher:
         cache.put(rest, entry)
 
     def _entry(self, place: str, key: bytes, value: bytes, revision: int) -> Entry:
-        if self._sealing is None:
+        if self._encryption is None:
             return plain_entry(key, value, revision)
-        return self._sealing.entry(place, key, value, revision)
+        return self._encryption.entry(place, key, value, revision)
 
     def _decode_into(
         self,

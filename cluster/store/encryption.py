@@ -15,7 +15,7 @@ from typing import Protocol
 
 from cluster.machinery.status_errors import InternalError
 from cluster.store.encoding import Entry
-from cluster.store.keys import kind_of_place
+from cluster.store.keys import resource_of_prefix
 
 ENCRYPTED_HEAD = b"k8s:enc:"
 _SECRETBOX_NONCE, _SECRETBOX_TAG = 24, 16
@@ -38,9 +38,9 @@ class DecryptionError(Exception):
 class Cipher(Protocol):
     """One key of one provider. `context` is the etcd key, which some ciphers authenticate with the value."""
 
-    def seal(self, plain: bytes, context: bytes) -> bytes: ...
+    def encrypt(self, plain: bytes, context: bytes) -> bytes: ...
 
-    def open(self, sealed: bytes, context: bytes) -> bytes:
+    def open(self, ciphertext: bytes, context: bytes) -> bytes:
         """Decrypt a value. Raises DecryptionError."""
 
 
@@ -58,15 +58,15 @@ class Secretbox:
             CryptoError,
         )
 
-    def seal(self, plain: bytes, context: bytes) -> bytes:
+    def encrypt(self, plain: bytes, context: bytes) -> bytes:
         nonce = os.urandom(_SECRETBOX_NONCE)
         return nonce + self._seal(plain, nonce, self._key)
 
-    def open(self, sealed: bytes, context: bytes) -> bytes:
-        if len(sealed) < _SECRETBOX_NONCE + _SECRETBOX_TAG:
+    def open(self, ciphertext: bytes, context: bytes) -> bytes:
+        if len(ciphertext) < _SECRETBOX_NONCE + _SECRETBOX_TAG:
             raise DecryptionError("the stored data was shorter than the required size")
         try:
-            return self._open(sealed[_SECRETBOX_NONCE:], sealed[:_SECRETBOX_NONCE], self._key)
+            return self._open(ciphertext[_SECRETBOX_NONCE:], ciphertext[:_SECRETBOX_NONCE], self._key)
         except self._crypto_error:
             raise DecryptionError("output array was not large enough for encryption") from None  # upstream's message
 
@@ -79,17 +79,17 @@ class AesGcm:
 
         self._cipher = AESGCM(key)
 
-    def seal(self, plain: bytes, context: bytes) -> bytes:
+    def encrypt(self, plain: bytes, context: bytes) -> bytes:
         nonce = os.urandom(_GCM_NONCE)
         return nonce + self._cipher.encrypt(nonce, plain, context)
 
-    def open(self, sealed: bytes, context: bytes) -> bytes:
+    def open(self, ciphertext: bytes, context: bytes) -> bytes:
         from cryptography.exceptions import InvalidTag
 
-        if len(sealed) < _GCM_NONCE + _GCM_TAG:
+        if len(ciphertext) < _GCM_NONCE + _GCM_TAG:
             raise DecryptionError("the stored data was shorter than the required size")
         try:
-            return self._cipher.decrypt(sealed[:_GCM_NONCE], sealed[_GCM_NONCE:], context)
+            return self._cipher.decrypt(ciphertext[:_GCM_NONCE], ciphertext[_GCM_NONCE:], context)
         except InvalidTag:
             raise DecryptionError("cipher: message authentication failed") from None
 
@@ -102,7 +102,7 @@ class AesCbc:
 
         self._algorithm = AES(key)
 
-    def seal(self, plain: bytes, context: bytes) -> bytes:
+    def encrypt(self, plain: bytes, context: bytes) -> bytes:
         from cryptography.hazmat.primitives.ciphers import Cipher as BlockCipher, modes
 
         vector = os.urandom(_AES_BLOCK)
@@ -110,15 +110,15 @@ class AesCbc:
         worker = BlockCipher(self._algorithm, modes.CBC(vector)).encryptor()
         return vector + worker.update(plain + bytes([missing]) * missing) + worker.finalize()
 
-    def open(self, sealed: bytes, context: bytes) -> bytes:
+    def open(self, ciphertext: bytes, context: bytes) -> bytes:
         from cryptography.hazmat.primitives.ciphers import Cipher as BlockCipher, modes
 
-        if len(sealed) < 2 * _AES_BLOCK:
+        if len(ciphertext) < 2 * _AES_BLOCK:
             raise DecryptionError("the stored data was shorter than the required size")
-        if len(sealed) % _AES_BLOCK:
+        if len(ciphertext) % _AES_BLOCK:
             raise DecryptionError("the stored data is not a multiple of the block size")
-        worker = BlockCipher(self._algorithm, modes.CBC(sealed[:_AES_BLOCK])).decryptor()
-        padded = worker.update(sealed[_AES_BLOCK:]) + worker.finalize()
+        worker = BlockCipher(self._algorithm, modes.CBC(ciphertext[:_AES_BLOCK])).decryptor()
+        padded = worker.update(ciphertext[_AES_BLOCK:]) + worker.finalize()
         missing = padded[-1]
         if not 1 <= missing <= _AES_BLOCK or padded[-missing:] != bytes([missing]) * missing:
             raise DecryptionError("invalid padding on input")
@@ -128,13 +128,13 @@ class AesCbc:
 class Identity:
     """No encryption. Rejects encrypted values so that the next provider is tried."""
 
-    def seal(self, plain: bytes, context: bytes) -> bytes:
+    def encrypt(self, plain: bytes, context: bytes) -> bytes:
         return plain
 
-    def open(self, sealed: bytes, context: bytes) -> bytes:
-        if sealed.startswith(ENCRYPTED_HEAD):
+    def open(self, ciphertext: bytes, context: bytes) -> bytes:
+        if ciphertext.startswith(ENCRYPTED_HEAD):
             raise DecryptionError("identity transformer tried to read encrypted data")
-        return sealed
+        return ciphertext
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,8 +171,8 @@ class Chain:
         self._providers = tuple(providers)
         self._first = providers[0].keys[0]
 
-    def seal(self, plain: bytes, key: bytes) -> bytes:
-        return self._first.head + self._first.cipher.seal(plain, key)
+    def encrypt(self, plain: bytes, key: bytes) -> bytes:
+        return self._first.head + self._first.cipher.encrypt(plain, key)
 
     def open(self, value: bytes, key: bytes) -> Decrypted:
         """Decrypt a value. Raises UnreadableError, which names the object but never reveals its content."""
@@ -207,10 +207,10 @@ def plain_entry(key: bytes, value: bytes, revision: int) -> Entry:
     try:
         return Entry(value, revision)
     except ValueError as error:
-        sealed = value.startswith(ENCRYPTED_HEAD)
+        ciphertext = value.startswith(ENCRYPTED_HEAD)
         why = (
             "identity transformer tried to read encrypted data"
-            if sealed
+            if ciphertext
             else f"the value is not a JSON object: {error}"
         )
         raise UnreadableError(key.decode(errors="replace"), why) from None
@@ -234,8 +234,8 @@ class Sealing:
     def on_change(self, callback: Callable[[], None]) -> None:
         self._watchers.append(callback)
 
-    def seal(self, place_name: str, key: bytes, plain: bytes) -> bytes:
-        return self._chain(place_name).seal(plain, key)
+    def encrypt(self, place_name: str, key: bytes, plain: bytes) -> bytes:
+        return self._chain(place_name).encrypt(plain, key)
 
     def open(self, place_name: str, key: bytes, value: bytes) -> Decrypted:
         """Decrypt a value. Raises UnreadableError."""
@@ -248,7 +248,7 @@ class Sealing:
     def _chain(self, place_name: str) -> Chain:
         found = self._of_place.get(place_name)
         if found is None:
-            plural, group = kind_of_place(place_name)
+            plural, group = resource_of_prefix(place_name)
             for name in (f"{plural}.{group}" if group else plural, f"*.{group}", "*.*"):
                 if name in self._chains:
                     found = self._chains[name]

@@ -49,7 +49,7 @@ def load(data: bytes, path: str) -> dict[str, Chain]:
     except ValueError as error:
         # The parser's message quotes the line, which may contain a key.
         wanted = "write an EncryptionConfiguration (apiserver.config.k8s.io/v1)"
-        raise ValueError(f"{path}{text_file.place(error)} is not valid YAML: {wanted}") from None
+        raise ValueError(f"{path}{text_file.line_suffix(error)} is not valid YAML: {wanted}") from None
     if not isinstance(found, dict):
         raise ValueError(
             f"{path} does not contain an object; write an EncryptionConfiguration (apiserver.config.k8s.io/v1)"

@@ -40,7 +40,7 @@ def collection_prefix(place_name: str, namespace: str = "") -> str:
 
 
 @functools.cache
-def kind_of_place(place_name: str) -> tuple[str, str]:
+def resource_of_prefix(place_name: str) -> tuple[str, str]:
     """Return (plural, group) for a storage prefix: `ingress` -> ("ingresses", "networking.k8s.io")."""
     if place_name == "events":
         return "events", ""  # served by two groups, stored under the core group

@@ -86,11 +86,11 @@ class ObjectStore:
         Create a store on a backend.
 
         Args:
-            sealing: The encryption at rest, or None to store plaintext.
+            encryption: The encryption at rest, or None to store plaintext.
             own_writes: The write tracker of this store's cache, or None if there is no cache.
         """
         self._client = client
-        self._sealing = sealing
+        self._encryption = sealing
         self._own_writes = own_writes
         self._leases = SharedLeases(client)
 
@@ -105,9 +105,9 @@ class ObjectStore:
         return self._decrypt(place, kvs[0]) if kvs else (None, False)
 
     def _decrypt(self, place: str, kv: Any) -> tuple[Entry, bool]:
-        if self._sealing is None:
+        if self._encryption is None:
             return plain_entry(kv.key, kv.value, kv.mod_revision), False
-        opened = self._sealing.open(place, kv.key, kv.value)
+        opened = self._encryption.open(place, kv.key, kv.value)
         return Entry(opened.plain, kv.mod_revision), opened.stale
 
     def _conflict(self, place: str, key: bytes, answer: Any) -> RevisionConflictError:
@@ -135,7 +135,7 @@ class ObjectStore:
     async def _put(self, place: str, key: bytes, obj: Object, value: bytes, revision: int, ttl: int) -> Entry | Any:
         """Write the encoded `value`. Return the new entry, or on a conflict etcd's range response for the key."""
         lease = await self._leases.lease(ttl) if ttl else 0
-        sealed = value if self._sealing is None else self._sealing.seal(place, key, value)
+        sealed = value if self._encryption is None else self._encryption.encrypt(place, key, value)
         if self._own_writes is None:
             write = OwnWrite(obj, value, sealed)
             return await self._commit(key, write, revision, lease)

@@ -21,7 +21,7 @@ def check(history: History, timeline: Timeline) -> Iterator[str]:
         if op.known and (rule := _RULES.get((op.verb, op.status))) is not None:
             yield from rule(op, timeline, bounds)
         elif op.known and op.status not in _SHEDDING:
-            yield f"an answer that nobody expects ({op.reason}): {op}"
+            yield f"unexpected response ({op.reason}): {op}"
         yield from _marks_are_of_begun_writes(op, by_mark)
 
 
@@ -55,11 +55,11 @@ def _write_matches_request(op: Operation, stored: Stored, before: Stored | None)
         case "create" if before is not None:
             yield f"a create wrote over {before.revision}: {op}"
         case "update" | "patch" if before is None:
-            yield f"a write to what was not there made it at {stored.revision}: {op}"
+            yield f"a write to a missing object created it at {stored.revision}: {op}"
         case "update" if op.expected and before is not None and before.revision != op.expected:
             yield f"an update of {op.expected} wrote over {before.revision}: {op}"
         case "patch" if before is not None and stored.parts != before.parts | {f"p{op.mark}"}:
-            yield f"a patch lost or made parts of {before.revision}: {op}"
+            yield f"a patch lost or added keys of revision {before.revision}: {op}"
 
 
 # Single-object responses.
@@ -86,7 +86,7 @@ def _acknowledged_delete(op: Operation, timeline: Timeline, bounds: Bounds) -> I
         yield f"an acknowledged delete deleted nothing: {op}"
         return
     if revision <= bounds.first(op):
-        yield f"what was deleted at {revision} was deleted again, after {bounds.first(op)} was known: {op}"
+        yield f"the object deleted at {revision} was deleted again after {bounds.first(op)} was known: {op}"
     gone = timeline.at(op.name, revision - 1)
     if op.expected and gone is not None and gone.revision != op.expected:
         yield f"a delete of {op.expected} deleted {gone.revision}: {op}"
@@ -95,7 +95,7 @@ def _acknowledged_delete(op: Operation, timeline: Timeline, bounds: Bounds) -> I
 def _read(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
     seen = op.seen
     if seen is None or not _matches_log(seen, timeline):
-        yield f"a read was answered with what the store never held: {op}"
+        yield f"a read returned a state that was never stored: {op}"
     elif op.verb == "get" and not _held_at_some_revision(
         op, timeline, bounds, lambda s: s is not None and s.revision == seen.revision
     ):
@@ -116,12 +116,12 @@ def _held_at_some_revision(
 
 def _absent(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
     if not _held_at_some_revision(op, timeline, bounds, lambda stored: stored is None):
-        yield f"an object that was there all the time was not found: {op}"
+        yield f"an object that existed throughout was not found: {op}"
 
 
 def _present(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
     if not _held_at_some_revision(op, timeline, bounds, lambda stored: stored is not None):
-        yield f"an object that was never there was said to exist: {op}"
+        yield f"a missing object was reported as existing: {op}"
 
 
 def _conflict(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
@@ -130,7 +130,7 @@ def _conflict(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str
     elif op.expected and not _held_at_some_revision(
         op, timeline, bounds, lambda stored: stored is None or stored.revision != op.expected
     ):
-        yield f"the condition held all the time, and yet there was a conflict: {op}"
+        yield f"conflict although the precondition was true throughout: {op}"
 
 
 # Lists.
@@ -146,7 +146,7 @@ def _consistent_list(op: Operation, timeline: Timeline, bounds: Bounds) -> Itera
 
 def _list(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
     if any(revision != op.revision for revision in op.revisions):
-        yield f"pages of one list are of {op.revisions}: {op}"
+        yield f"the pages of one list have different revisions {op.revisions}: {op}"
     wanted = {name: stored.revision for name, stored in timeline.state(op.revision).items()}
     found = {seen.name: seen.revision for seen in op.items}
     if len(found) != len(op.items):
@@ -156,7 +156,7 @@ def _list(op: Operation, timeline: Timeline, bounds: Bounds) -> Iterator[str]:
         yield f"a list at {op.revision} differs from the store in {wrong[:4]}: {op}"
     for seen in op.items:
         if not _matches_log(seen, timeline):
-            yield f"a list holds {seen.name} at {seen.revision} as the store never had it: {op}"
+            yield f"a list has {seen.name} at {seen.revision} in a state that was never stored: {op}"
 
 
 Rule = Callable[[Operation, Timeline, Bounds], Iterator[str]]
@@ -187,7 +187,7 @@ def _marks_are_of_begun_writes(op: Operation, by_mark: dict[str, Operation]) -> 
     for seen in (*op.items, *((op.seen,) if op.seen else ())):
         writer = by_mark.get(seen.mark)
         if writer is not None and op.known and writer.begin > op.end:
-            yield f"the answer shows a write that began later ({writer}): {op}"
+            yield f"the response shows a write that began later ({writer}): {op}"
 
 
 # At-most-once invariants.

@@ -59,9 +59,9 @@ def _initial_state(session: WatchSession, timeline: Timeline, events: list[Event
     wanted = {(name, s.revision, s.mark) for name, s in state.items() if session.color in ("", s.color)}
     found = [(e.seen.name, e.seen.revision, e.seen.mark) for e in events if e.seen is not None]
     if any(event.kind != "ADDED" for event in events):
-        yield f"the first state holds {sorted({event.kind for event in events})}: {session}"
+        yield f"the initial state contains {sorted({event.kind for event in events})}: {session}"
     if set(found) != wanted or len(found) != len(wanted):
-        yield f"the first state, said to be of {revision}, differs in {sorted(wanted ^ set(found))[:4]}: {session}"
+        yield f"the initial state at {revision} differs in {sorted(wanted ^ set(found))[:4]}: {session}"
 
 
 def _changes(session: WatchSession, events: list[Event], told: list[ExpectedEvent], since: int) -> Iterator[str]:
@@ -78,8 +78,8 @@ def _changes(session: WatchSession, events: list[Event], told: list[ExpectedEven
         seen = event.seen
         got = (seen.revision, event.kind, seen.name, seen.mark) if seen is not None else None
         if at >= len(told) or got != told[at]:
-            yield f"told {got} where {told[at] if at < len(told) else 'nothing'} was next: {session}"
+            yield f"received {got} where {told[at] if at < len(told) else 'nothing'} was next: {session}"
             return
         at += 1
     if session.live_at_end and at < len(told):
-        yield f"{len(told) - at} changes were never told, the first is {told[at]}: {session}"
+        yield f"{len(told) - at} changes were never delivered, the first is {told[at]}: {session}"

@@ -19,8 +19,8 @@ from tests.histories.servers import HEADERS, Servers
 NAMESPACE = "history"
 COLLECTION = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 COLORS = ("red", "blue")
-PATIENCE = 8.0
-"""Seconds until a client gives up on an answer."""
+REQUEST_TIMEOUT = 8.0
+"""The request timeout in seconds."""
 _MIX = {
     "get": 22, "get-any": 6, "list": 3, "list-pages": 2, "list-any": 2,
     "create": 14, "update": 26, "patch": 14, "apply": 4, "delete": 7,
@@ -54,8 +54,8 @@ class Client:
 
     async def run(self, operations: int) -> None:
         connector = aiohttp.TCPConnector(limit=2)
-        patience = aiohttp.ClientTimeout(total=PATIENCE)
-        async with aiohttp.ClientSession(connector=connector, headers=HEADERS, timeout=patience) as session:
+        timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT)
+        async with aiohttp.ClientSession(connector=connector, headers=HEADERS, timeout=timeout) as session:
             for _ in range(operations):
                 verb = self._random.choices(list(_MIX), weights=list(_MIX.values()))[0]
                 await self._one(session, verb)

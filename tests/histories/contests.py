@@ -73,7 +73,7 @@ async def quota_contest(servers: Servers, number: int) -> list[str]:
     if statuses.count(201) != len([stored for stored in log if not stored.deleted]):
         findings.append(f"{statuses.count(201)} creates were acknowledged, the store holds {len(log)}")
     if statuses.count(201) == 0:
-        findings.append(f"nobody got a place of a quota of {HARD}: {statuses}")
+        findings.append(f"no create succeeded under a quota of {HARD}: {statuses}")
     return findings
 
 

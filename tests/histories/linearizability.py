@@ -34,7 +34,7 @@ def check(operations: Iterable[Operation], took_effect: Container[str]) -> Itera
     for name, group in groupby(concerned, key=lambda op: op.name):
         window = list(islice(group, WINDOW))
         if not _is_linearizable(window):
-            yield f"no order of the {len(window)} operations on {name} explains their answers"
+            yield f"no order of the {len(window)} operations on {name} explains their responses"
 
 
 def _may_count(op: Operation, took_effect: Container[str]) -> bool:

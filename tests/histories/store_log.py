@@ -38,7 +38,7 @@ async def read_log(url: str, prefix: str) -> list[Stored]:
                     line = await asyncio.wait_for(_line(answer), QUIET)
                     result = orjson.loads(line)["result"]
                     if result.get("canceled"):
-                        raise RuntimeError(f"etcd cannot tell its log: {result}")
+                        raise RuntimeError(f"cannot read etcd's log: {result}")
                     found += [_stored(event, len(key)) for event in result.get("events", ())]
     return found
 

@@ -24,7 +24,7 @@ class Watcher:
         self._color = ("", *COLORS)[number % 3]
         self._reached = 0
         self._current: WatchSession | None = None
-        self._whole = False
+        self._has_initial_state = False
         """Whether the current session has delivered its initial state."""
         self._leave: asyncio.Timeout | None = None
 
@@ -58,12 +58,12 @@ class Watcher:
         if self._color:
             query += f"&labelSelector=color%3D{self._color}"
         context = self._servers.context(server)
-        patience = aiohttp.ClientTimeout(total=None, sock_connect=3)
-        async with session.get(f"{server.url}{COLLECTION}{query}", ssl=context, timeout=patience) as answer:
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=3)
+        async with session.get(f"{server.url}{COLLECTION}{query}", ssl=context, timeout=timeout) as answer:
             if answer.status != 200:
                 return
             self._sessions.append(one)
-            self._current, self._whole = one, bool(one.since)
+            self._current, self._has_initial_state = one, bool(one.since)
             async for line in answer.content:
                 if line.endswith(b"\n"):
                     self._take(one, orjson.loads(line))
@@ -80,6 +80,6 @@ class Watcher:
         initial = (obj["metadata"].get("annotations") or {}).get("k8s.io/initial-events-end") == "true"
         told = None if kind == "BOOKMARK" else seen(obj)
         session.events.append(Event(kind, told, revision, now, initial))
-        self._whole = self._whole or initial
-        if self._whole:
+        self._has_initial_state = self._has_initial_state or initial
+        if self._has_initial_state:
             self._reached = revision

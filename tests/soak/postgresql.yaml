@@ -1,5 +1,5 @@
 # PostgreSQL as the usual charts render it: not root, a root file system that is read-only, fsGroup, subPaths, no
-# StorageClass. One of the three takes writes, and acknowledges what a second one has.
+# StorageClass. One of the three Pods is the primary; it acknowledges a write once a replica has it.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: postgresql, labels: {app.kubernetes.io/name: postgresql}}
@@ -20,7 +20,7 @@ data:
     primary="host=$members user=postgres target_session_attrs=read-write connect_timeout=3 tcp_user_timeout=5000"
     if [ ! -s "$PGDATA/PG_VERSION" ]; then
       rm -rf "$PGDATA"
-      # Only the very first begins with an empty database; later ones copy it from whoever takes writes.
+      # Only the first Pod initializes a database; later ones copy it from the primary.
       if [ "$HOSTNAME" = postgresql-0 ] && ! getent hosts postgresql-1.postgresql-hl; then
         printf %s "$PGPASSWORD" > /tmp/password
         initdb --username=postgres --pwfile=/tmp/password --auth=scram-sha-256 --locale=C.UTF-8 "$PGDATA"
@@ -33,7 +33,7 @@ data:
         touch "$PGDATA/standby.signal"
       fi
     fi
-    # The fsGroup may write everywhere after a mount, and PostgreSQL wants to be alone.
+    # fsGroup makes the volume group-writable on mount, which PostgreSQL rejects for its data directory.
     chmod -R g-w "$PGDATA"
     chmod 0700 "$PGDATA"
     exec postgres -c listen_addresses='*' -c primary_conninfo="$primary application_name=$HOSTNAME" \

@@ -51,9 +51,9 @@ python3 -m venv /opt/hanse-of-mine
 """
 A_CLUSTER = """
 PATH="$PATH:/opt/hanse-of-mine/bin"
-mkdir -p /srv/work/cluster && cd /srv/work && echo 'raise RuntimeError("somebody else")' > cluster/__init__.py
+mkdir -p /srv/work/cluster && cd /srv/work && echo 'raise RuntimeError("unrelated package")' > cluster/__init__.py
 trap 'provision destroy NAME' EXIT
-# What is missing is told by the first run, with the command that installs it.
+# The first run reports the missing packages and the command that installs them.
 if ! provision cluster NAME --nodes 2 2> /tmp/said; then
     cat /tmp/said
     install="$(grep -o 'apt-get install [^`]*' /tmp/said)"

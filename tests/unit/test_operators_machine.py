@@ -46,9 +46,7 @@ def test_unusable_home_is_reported_in_one_line_with_fix(
 
     assert result.exit_code == 1
     assert result.stderr.startswith(f"Error: {home} cannot be used: {home}/")
-    assert result.stderr.endswith(
-        ": Not a directory. Make it a folder that you may write to, or set HANSE_HOME to one.\n"
-    )
+    assert result.stderr.endswith(": Not a directory. Make it a writable directory, or set HANSE_HOME to one.\n")
 
 
 @pytest.mark.parametrize(
@@ -57,8 +55,8 @@ def test_unusable_home_is_reported_in_one_line_with_fix(
         (OSError(30, "Read-only file system", "/srv/home/clusters"), "/srv/home cannot be used"),
         (OSError(13, "Permission denied", "/srv"), "/srv/home cannot be used"),
         (OSError(13, "Permission denied", "/etc/kubeconfig"), "/etc/kubeconfig cannot be used"),
-        (OSError(28, "No space left on device"), "something cannot be written on this machine"),
-        (operator_files.NoHomeError("~: this user has no home folder"), "there is no place to keep anything"),
+        (OSError(28, "No space left on device"), "cannot write to the local disk"),
+        (operator_files.NoHomeError("~: this user has no home directory"), "cannot determine the state directory"),
         (OSError(2, "No such file or directory", "/srv/home/x"), ""),
         (OSError(9, "Bad file descriptor"), ""),
     ],

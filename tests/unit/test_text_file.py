@@ -31,7 +31,7 @@ def test_common_encodings_and_line_endings_decode_equally(ends: str, mark: bytes
 @pytest.mark.parametrize(
     ("data", "said"),
     [
-        ("a\r\nb\nGrüße".encode("latin-1"), r"line 3: byte 0xfc is no UTF-8; save the file as UTF-8"),
+        ("a\r\nb\nGrüße".encode("latin-1"), r"line 3: byte 0xfc is not valid UTF-8; save the file as UTF-8"),
         ("name: a\n".encode("utf-16-le"), r"line 1: there is a zero byte, as in UTF-16 without .*; save .* as UTF-8"),
         (codecs.BOM_UTF16_LE + "a\nbc".encode("utf-16-le")[:-1], r"line 2: the file is UTF-16 and ends in the middle"),
         (b"a\rb\x1a", r"line 2: control character 0x1a; delete it"),

@@ -236,7 +236,7 @@ class Database:
         self.compacted = revision
         return Purge(0, (revision + 1) << _SHIFT)
 
-    def forget_history(self) -> Purge:
+    def compact_all(self) -> Purge:
         """Compact up to the current revision. If already done, purge again: the disk may have been full last time."""
         if self.revision > self.compacted:
             return self.compact(self.revision)

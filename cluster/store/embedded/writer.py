@@ -199,7 +199,7 @@ class Writer:
         """Free space by compacting the history."""
         if now - self._compacted_for_space >= _COMPACT_PAUSE:
             self._compacted_for_space = now
-            self._jobs.put(Job(Database.forget_history))
+            self._jobs.put(Job(Database.compact_all))
 
     def _in_loop(self, call: Callable[..., None], *args: Any) -> None:
         loop = self._loop

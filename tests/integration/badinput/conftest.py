@@ -64,7 +64,7 @@ class ServerUnderTest:
         """
         process, memory, revision, told = self.plane.apiserver, self.plane.resident(), self.revision(), self.plane.log()
         yield
-        assert process.poll() is None, f"the apiserver ended with {process.returncode}: {self.plane.log()[-2000:]}"
+        assert process.poll() is None, f"the API server exited with {process.returncode}: {self.plane.log()[-2000:]}"
         if not stored:
             assert self.changed_since(revision) == []
         news = self.plane.log()[len(told) :]
@@ -101,8 +101,8 @@ def check_rejection(answer: Response, what: str, *, within: float = 1) -> None:
 
 
 @pytest.fixture(scope="package")
-def fire(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerUnderTest]:
-    with running(tmp_path_factory.mktemp("fire")) as plane, Connection(plane) as talk:
+def under_test(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ServerUnderTest]:
+    with running(tmp_path_factory.mktemp("badinput")) as plane, Connection(plane) as talk:
         account = {"metadata": {"name": "default"}}  # Pods need it and no controller is running
         assert talk.ask("POST", "/api/v1/namespaces/default/serviceaccounts", account).status == 201
         yield ServerUnderTest(plane)

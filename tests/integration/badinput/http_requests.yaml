@@ -1,6 +1,6 @@
-# Requests as they go over the wire, one a connection. `{head}` stands for Host and a valid Authorization line.
-# `want` lists the statuses that are right; 0 means that the server may hang up without a word.
-# Characters are bytes (Latin-1). No answer may be a 5xx, take a second, or show the token.
+# Requests as they go over the wire, one per connection. `{head}` stands for Host and a valid Authorization line.
+# `want` lists the acceptable statuses; 0 means that the server may close the connection without a response.
+# Characters are bytes (Latin-1). No response may be a 5xx, take a second or longer, or contain the token.
 - {name: unknown method, send: "FROB /api HTTP/1.1\r\n{head}\r\n", want: [400, 405]}
 - {name: method in small letters, send: "get /api HTTP/1.1\r\n{head}\r\n", want: [400, 405]}
 - {name: method with a space, send: "GE T /api HTTP/1.1\r\n{head}\r\n", want: [400]}
@@ -56,7 +56,7 @@
 - {name: target of 70 kB, send: "GET /api/v1/namespaces/{a*70000} HTTP/1.1\r\n{head}\r\n", want: [400, 404, 414, 431]}
 - {name: path of 3000 segments, send: "GET /api{/a*3000} HTTP/1.1\r\n{head}\r\n", want: [400, 404, 414]}
 - {name: query of 2000 parameters, send: "GET /api/v1/namespaces?{a=1&*2000} HTTP/1.1\r\n{head}\r\n", want: [200, 400, 414]}
-- {name: query that is no UTF-8, send: "GET /api/v1/namespaces?labelSelector=%ff HTTP/1.1\r\n{head}\r\n", want: [400]}
+- {name: query that is not UTF-8, send: "GET /api/v1/namespaces?labelSelector=%ff HTTP/1.1\r\n{head}\r\n", want: [400]}
 - {name: query with a NUL, send: "GET /api/v1/namespaces?labelSelector=a%00b HTTP/1.1\r\n{head}\r\n", want: [400]}
 - {name: query with semicolons, send: "GET /api/v1/namespaces?limit=1;continue=x HTTP/1.1\r\n{head}\r\n", want: [200, 400]}
 - {name: limit that is no number, send: "GET /api/v1/namespaces?limit=many HTTP/1.1\r\n{head}\r\n", want: [400]}
@@ -114,7 +114,7 @@
 - {name: authorization of 50 kB, send: "GET /api HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {a.*16000}\r\n\r\n", want: [400, 401, 431]}
 - {name: token that looks signed, send: "GET /api HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer e30.e30.e30\r\n\r\n", want: [401]}
 - {name: token of 2000 brackets, send: "GET /api HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer {W1tb*2000}.e30.e30\r\n\r\n", want: [401]}
-- {name: impersonation of nobody, send: "GET /api/v1/namespaces HTTP/1.1\r\n{head}Impersonate-Group: g\r\n\r\n", want: [400, 403, 500]}
+- {name: impersonation without a user, send: "GET /api/v1/namespaces HTTP/1.1\r\n{head}Impersonate-Group: g\r\n\r\n", want: [400, 403, 500]}
 - {name: impersonation with high bytes, send: "GET /api/v1/namespaces HTTP/1.1\r\n{head}Impersonate-User: \xff\r\n\r\n", want: [400, 403]}
 - {name: impersonated extra with bad escapes, send: "GET /api/v1/namespaces HTTP/1.1\r\n{head}Impersonate-User: u\r\nImpersonate-Extra-%zz: v\r\n\r\n", want: [400, 403]}
 - {name: two lengths that differ, send: "POST /api/v1/namespaces HTTP/1.1\r\n{head}Content-Length: 2\r\nContent-Length: 3\r\n\r\n{}x", want: [400]}

@@ -47,6 +47,6 @@ def collection(obj: Object) -> str:
         return f"/apis/{_REVIEWS[kind]}"
     resource = resources.by_kind(version, kind)
     if resource is None:
-        raise LookupError(f"nobody serves {version} {kind}")
+        raise LookupError(f"no resource for {version} {kind}")
     prefix = f"/apis/{version}" if "/" in version else f"/api/{version}"
     return prefix + ("/namespaces/default/" if resource.namespaced else "/") + resource.plural

@@ -1,4 +1,4 @@
-# Patches of a ConfigMap and a Deployment. `start` is data of the ConfigMap, `want` what it is then, or the code.
+# Patches of a ConfigMap and a Deployment. `start` is the initial data; `want` is the result or the status code.
 # The first part follows RFC 6902, section 4 and appendix A, and RFC 6901 for pointers.
 json_patches:
   - {name: add a member, start: {a: "1"}, patch: [{op: add, path: /data/b, value: "2"}], want: {a: "1", b: "2"}}
@@ -28,7 +28,7 @@ json_patches:
   - {name: tilde one zero, start: {a: "1"}, patch: [{op: add, path: /metadata/annotations, value: {}}, {op: test, path: /metadata/annotations/~01, value: null}], want: [200, 422]}
   - {name: tilde of nothing, start: {a: "1"}, patch: [{op: test, path: /data/~2, value: x}], want: 422}
   - {name: pointer without a slash, start: {a: "1"}, patch: [{op: add, path: data, value: {}}], want: 422}
-  - {name: pointer to the whole, start: {a: "1"}, patch: [{op: replace, path: "", value: {}}], want: 422}
+  - {name: pointer to the root, start: {a: "1"}, patch: [{op: replace, path: "", value: {}}], want: 422}
   - {name: pointer to the empty key, start: {a: "1"}, patch: [{op: add, path: /data/, value: v}], want: 422}
   - {name: pointer through a text, start: {a: "1"}, patch: [{op: add, path: /data/a/b/c, value: v}], want: 422}
   - {name: no path, start: {a: "1"}, patch: [{op: add, value: v}], want: 422}
@@ -56,13 +56,13 @@ json_patches:
   - {name: nesting that doubles each time, start: {a: "1"}, patch: [{op: copy, from: /metadata, path: /metadata/x}], repeat: 40, want: [413, 422]}
   - {name: copies of a large text, start: {a: "{x*300000}"}, patch: [{op: copy, from: /data/a, path: /data/b}], repeat: 20, want: [413, 422]}
 
-# Of a Deployment with the containers `one` and `two`; `want` is names of containers, or the code.
+# Patches of a Deployment with the containers `one` and `two`. `want` is the container names or the status code.
 strategic:
   - {name: another container, patch: {spec: {template: {spec: {containers: [{name: three, image: x}]}}}}, want: [three, one, two]}
   - {name: one container less, patch: {spec: {template: {spec: {containers: [{name: one, $patch: delete}]}}}}, want: [two]}
   - {name: all containers replaced, patch: {spec: {template: {spec: {containers: [{$patch: replace}, {name: new, image: x}]}}}}, want: [new]}
   - {name: another order, patch: {spec: {template: {spec: {$setElementOrder/containers: [{name: two}, {name: one}]}}}}, want: [two, one]}
-  - {name: an order of nobody, patch: {spec: {template: {spec: {$setElementOrder/containers: [{name: nobody}]}}}}, want: [200, 400, 422, 500]}
+  - {name: an order of an unknown item, patch: {spec: {template: {spec: {$setElementOrder/containers: [{name: unknown}]}}}}, want: [200, 400, 422, 500]}
   - {name: an order without keys, patch: {spec: {template: {spec: {$setElementOrder/containers: [{image: x}]}}}}, want: [200, 400, 422, 500]}
   - {name: an order that is a text, patch: {spec: {template: {spec: {$setElementOrder/containers: x}}}}, want: [400, 422, 500]}
   - {name: an item without its key, patch: {spec: {template: {spec: {containers: [{image: x}]}}}}, want: [400, 422, 500]}
@@ -74,12 +74,12 @@ strategic:
   - {name: a directive unknown, patch: {spec: {$patch: sideways}}, want: [400, 422, 500]}
   - {name: a directive that is a list, patch: {spec: {$patch: [replace]}}, want: [400, 422, 500]}
   - {name: a directive unknown in a list, patch: {spec: {template: {spec: {containers: [{name: one, $patch: sideways}]}}}}, want: [400, 422, 500]}
-  - {name: the whole deleted, patch: {$patch: delete}, want: [400, 422, 500]}
+  - {name: the root deleted, patch: {$patch: delete}, want: [400, 422, 500]}
   - {name: the spec deleted, patch: {spec: {$patch: delete}}, want: [400, 422, 500]}
   - {name: keys to retain that are a text, patch: {spec: {strategy: {$retainKeys: type}}}, want: [400, 422, 500]}
   - {name: keys to retain that are not there, patch: {spec: {strategy: {$retainKeys: [nothing], type: Recreate}}}, want: [400, 422, 500]}
   - {name: keys to retain, patch: {spec: {strategy: {$retainKeys: [type], type: Recreate}}}, want: [one, two]}
-  - {name: deletion from what is no list of values, patch: {spec: {$deleteFromPrimitiveList/replicas: [1]}}, want: [200, 400, 422, 500]}
+  - {name: deletion from a field that is not a primitive list, patch: {spec: {$deleteFromPrimitiveList/replicas: [1]}}, want: [200, 400, 422, 500]}
   - {name: deletion of a finalizer that is not there, patch: {metadata: {$deleteFromPrimitiveList/finalizers: [x.y/z]}}, want: [one, two]}
   - {name: deletion that is a text, patch: {metadata: {$deleteFromPrimitiveList/finalizers: x}}, want: [400, 422, 500]}
   - {name: null for what is required, patch: {spec: {selector: null}}, want: [400, 422]}

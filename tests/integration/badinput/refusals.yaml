@@ -1,5 +1,5 @@
-# What upstream refuses, a field at a time: at creation (`new`) and of an object that is stored (`changed`).
-# `at` is the field of the valid object, `to` what it becomes (absent when not given), `says` what the answer holds.
+# Single-field changes that upstream rejects, on create (`new`) and on update (`changed`).
+# `at` is the field of the valid object, `to` its new value (removed if omitted), `says` the expected message.
 new:
   - {kind: Namespace, at: metadata.name, to: Upper, says: "metadata.name: Invalid value: \"Upper\": a lowercase RFC 1123 label"}
   - {kind: ConfigMap, at: data, to: {"a/b": c}, says: "data[a/b]: Invalid value: \"a/b\": a valid config key"}

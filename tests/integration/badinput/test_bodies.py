@@ -10,9 +10,9 @@ from tests.integration.badinput.raw_http import HEAD, Response, exchange
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 
-def send(fire: ServerUnderTest, method: str, path: str, content_type: str, data: bytes) -> Response:
+def send(under_test: ServerUnderTest, method: str, path: str, content_type: str, data: bytes) -> Response:
     head = f"{method} {path} HTTP/1.1\r\n{HEAD}Content-Type: {content_type}\r\nContent-Length: {len(data)}\r\n\r\n"
-    return exchange(fire.plane, head.encode() + data)
+    return exchange(under_test.plane, head.encode() + data)
 
 
 def check(answer: Response, body: Body, what: str) -> None:
@@ -20,19 +20,19 @@ def check(answer: Response, body: Body, what: str) -> None:
     check_rejection(answer, what, within=5 if len(body.data) > 1 << 20 else 1)
 
 
-def stored_map(fire: ServerUnderTest, name: str, **data: str) -> str:
+def stored_map(under_test: ServerUnderTest, name: str, **data: str) -> str:
     """Create a ConfigMap and return its path."""
     body: dict[str, Any] = {"metadata": {"name": name}, "data": data}
-    made = send(fire, "POST", MAPS, "application/json", json.dumps(body).encode())
+    made = send(under_test, "POST", MAPS, "application/json", json.dumps(body).encode())
     assert made.status in (201, 409), made
     return f"{MAPS}/{name}"
 
 
-def test_hostile_bodies_get_expected_status(fire: ServerUnderTest) -> None:
+def test_hostile_bodies_get_expected_status(under_test: ServerUnderTest) -> None:
     wrong, seen = [], 0
-    with fire.stays_healthy():
+    with under_test.stays_healthy():
         for body in all_bodies():
-            answer = send(fire, "POST", f"{MAPS}?dryRun=All&fieldValidation=Strict", body.content_type, body.data)
+            answer = send(under_test, "POST", f"{MAPS}?dryRun=All&fieldValidation=Strict", body.content_type, body.data)
             check(answer, body, body.name)
             seen += 1
             if answer.status not in body.want:
@@ -42,26 +42,26 @@ def test_hostile_bodies_get_expected_status(fire: ServerUnderTest) -> None:
     assert seen >= 140
 
 
-def test_hostile_bodies_as_patches(fire: ServerUnderTest) -> None:
-    path = stored_map(fire, "patched", a="b")
+def test_hostile_bodies_as_patches(under_test: ServerUnderTest) -> None:
+    path = stored_map(under_test, "patched", a="b")
     media = ("json-patch+json", "merge-patch+json", "strategic-merge-patch+json")
-    with fire.stays_healthy():
+    with under_test.stays_healthy():
         for kind in media:
             for body in json_bodies():
-                answer = send(fire, "PATCH", f"{path}?dryRun=All", f"application/{kind}", body.data)
+                answer = send(under_test, "PATCH", f"{path}?dryRun=All", f"application/{kind}", body.data)
                 check(answer, body, f"{body.name} as {kind}")
                 assert answer.status in (200, 400, 409, 413, 422), f"{body.name} as {kind}: {answer}"
         for body in yaml_bodies():
             target = f"{path}?dryRun=All&fieldManager=fire"
-            answer = send(fire, "PATCH", target, "application/apply-patch+yaml", body.data)
+            answer = send(under_test, "PATCH", target, "application/apply-patch+yaml", body.data)
             check(answer, body, f"{body.name} applied")
             # As upstream, an apply that violates the schema gets a 500.
             no_schema = answer.status == 500 and b"failed to create typed patch object" in answer.body
             assert no_schema or answer.status in (200, 400, 409, 413, 422), f"{body.name} applied: {answer}"
 
 
-def test_hostile_bodies_as_options_reviews_and_scales(fire: ServerUnderTest) -> None:
-    stored_map(fire, "kept")
+def test_hostile_bodies_as_options_reviews_and_scales(under_test: ServerUnderTest) -> None:
+    stored_map(under_test, "kept")
     targets = [
         ("DELETE", f"{MAPS}/kept?dryRun=All"),
         ("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"),
@@ -70,18 +70,18 @@ def test_hostile_bodies_as_options_reviews_and_scales(fire: ServerUnderTest) -> 
         ("PUT", "/apis/apps/v1/namespaces/default/deployments/none/scale"),
         ("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions?dryRun=All"),
     ]
-    with fire.stays_healthy():
+    with under_test.stays_healthy():
         for method, path in targets:
             for body in json_bodies():
                 if len(body.data) > 1 << 20:
                     continue  # the size limit is the same everywhere, and these are slow
-                answer = send(fire, method, path, body.content_type, body.data)
+                answer = send(under_test, method, path, body.content_type, body.data)
                 check(answer, body, f"{body.name} to {path}")
                 assert answer.status < 500, f"{body.name} to {path}: {answer}"
 
 
-def test_delete_options_are_type_checked(fire: ServerUnderTest) -> None:
-    path = stored_map(fire, "held")
+def test_delete_options_are_type_checked(under_test: ServerUnderTest) -> None:
+    path = stored_map(under_test, "held")
     wrong = [
         {"gracePeriodSeconds": "5"}, {"gracePeriodSeconds": 1.5}, {"dryRun": "All"}, {"dryRun": 7}, {"dryRun": [7]},
         {"preconditions": 5}, {"preconditions": {"uid": 5}}, {"propagationPolicy": {}}, {"orphanDependents": "yes"},
@@ -89,18 +89,18 @@ def test_delete_options_are_type_checked(fire: ServerUnderTest) -> None:
         {"orphanDependents": True, "propagationPolicy": "Orphan"}, {"preconditions": {"uid": "other"}},
         {"preconditions": {"resourceVersion": "1"}}, {"gracePeriodSeconds": 1 << 63},
     ]  # fmt: skip
-    with fire.stays_healthy():
+    with under_test.stays_healthy():
         for options in wrong:
-            answer = send(fire, "DELETE", path, "application/json", json.dumps(options).encode())
+            answer = send(under_test, "DELETE", path, "application/json", json.dumps(options).encode())
             check_rejection(answer, str(options))
             assert answer.status in (400, 409, 422), f"{options}: {answer}"
 
 
-def test_object_over_store_size_limit_is_rejected(fire: ServerUnderTest) -> None:
+def test_object_over_store_size_limit_is_rejected(under_test: ServerUnderTest) -> None:
     keys = {f"key-{number}": "" for number in range(100_000)}
     body = json.dumps({"metadata": {"name": "beyond"}, "data": keys}).encode()
     assert len(body) < 3 << 20
-    with fire.stays_healthy():
-        answer = send(fire, "POST", MAPS, "application/json", body)
+    with under_test.stays_healthy():
+        answer = send(under_test, "POST", MAPS, "application/json", body)
 
     assert answer.status == 413, answer.body[:300]

@@ -66,9 +66,9 @@ def send(talk: Connection, case: Any) -> None:
     assert answer.status < 500, f"{what}: {answer}"
 
 
-def test_documented_operations_handle_generated_requests(fire: ServerUnderTest) -> None:
+def test_documented_operations_handle_generated_requests(under_test: ServerUnderTest) -> None:
     asked = 0
-    with fire.stays_healthy(), Connection(fire.plane) as talk:
+    with under_test.stays_healthy(), Connection(under_test.plane) as talk:
         paths = json.loads(talk.ask("GET", "/openapi/v3").body)["paths"]
         assert len(paths) >= 20
         for name in sorted(paths):
@@ -81,9 +81,13 @@ def test_documented_operations_handle_generated_requests(fire: ServerUnderTest) 
     assert asked >= 300
 
 
-def test_documented_operations_reject_anonymous_requests(fire: ServerUnderTest) -> None:
+def test_documented_operations_reject_anonymous_requests(under_test: ServerUnderTest) -> None:
     tried, opened = 0, []
-    with fire.stays_healthy(), Connection(fire.plane) as talk, Connection(fire.plane, token="") as stranger:
+    with (
+        under_test.stays_healthy(),
+        Connection(under_test.plane) as talk,
+        Connection(under_test.plane, token="") as stranger,
+    ):
         for name in json.loads(talk.ask("GET", "/openapi/v3").body)["paths"]:
             for path, known in json.loads(talk.ask("GET", f"/openapi/v3/{name}").body)["paths"].items():
                 for method in known.keys() & {"get", "put", "post", "patch", "delete"}:

@@ -12,17 +12,17 @@ EACH = int(os.environ.get("HANSE_CORPUS_SIZE", "40"))
 """Mutations per kind. `make soak` tests all of them."""
 
 
-def test_valid_object_of_every_kind_is_accepted(fire: ServerUnderTest) -> None:
-    with fire.stays_healthy(), Connection(fire.plane) as talk:
+def test_valid_object_of_every_kind_is_accepted(under_test: ServerUnderTest) -> None:
+    with under_test.stays_healthy(), Connection(under_test.plane) as talk:
         for obj in valid_objects():
             answer = talk.ask("POST", f"{collection(obj)}?dryRun=All&fieldValidation=Strict", obj)
             assert answer.status == 201, f"{obj['apiVersion']} {obj['kind']}: {answer.body[:500]!r}"
     assert len({(obj["apiVersion"], obj["kind"]) for obj in valid_objects()}) >= 60
 
 
-def test_mutated_objects_get_well_formed_response(fire: ServerUnderTest) -> None:
+def test_mutated_objects_get_well_formed_response(under_test: ServerUnderTest) -> None:
     choice = random.Random(EACH)
-    with fire.stays_healthy(), Connection(fire.plane) as talk:
+    with under_test.stays_healthy(), Connection(under_test.plane) as talk:
         for obj in valid_objects():
             path = f"{collection(obj)}?dryRun=All&fieldValidation=Strict"
             cases = list(mutations(obj))

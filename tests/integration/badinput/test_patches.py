@@ -33,8 +33,8 @@ def verdict(case: dict[str, Any], answer: Response, found: Any) -> str:
     return "" if found(json.loads(answer.body)) == want else f"{case['name']}: {answer.body[:500]!r}"
 
 
-def test_json_patches_follow_the_rfc(fire: ServerUnderTest) -> None:
-    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
+def test_json_patches_follow_the_rfc(under_test: ServerUnderTest) -> None:
+    with under_test.stays_healthy(stored=True), Connection(under_test.plane) as talk:
         wrong = []
         for number, case in enumerate(CASES["json_patches"]):
             start = {"metadata": {"name": f"jp-{number}"}, "data": filled(case["start"])}
@@ -46,14 +46,14 @@ def test_json_patches_follow_the_rfc(fire: ServerUnderTest) -> None:
     assert [fault for fault in wrong if fault] == []
 
 
-def test_strategic_merge_patches_match_upstream(fire: ServerUnderTest) -> None:
+def test_strategic_merge_patches_match_upstream(under_test: ServerUnderTest) -> None:
     container = {"image": "x"}
     pod = {
         "metadata": {"labels": {"a": "b"}},
         "spec": {"containers": [{**container, "name": n} for n in ("one", "two")]},
     }
     spec = {"selector": {"matchLabels": {"a": "b"}}, "template": pod}
-    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
+    with under_test.stays_healthy(stored=True), Connection(under_test.plane) as talk:
         assert talk.ask("POST", DEPLOYMENTS, {"metadata": {"name": "sp"}, "spec": spec}).status == 201
         wrong = []
         for case in CASES["strategic"]:
@@ -81,8 +81,10 @@ def test_strategic_merge_patches_match_upstream(fire: ServerUnderTest) -> None:
         ),
     ],
 )
-def test_duplicate_fields_in_patch_are_reported(fire: ServerUnderTest, media: str, patch: bytes, fault: str) -> None:
-    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
+def test_duplicate_fields_in_patch_are_reported(
+    under_test: ServerUnderTest, media: str, patch: bytes, fault: str
+) -> None:
+    with under_test.stays_healthy(stored=True), Connection(under_test.plane) as talk:
         assert talk.ask("POST", MAPS, {"metadata": {"name": "repeated"}, "data": {"a": "0"}}).status in (201, 409)
         strict = talk.ask("PATCH", f"{MAPS}/repeated?{STRICT}", patch, f"application/{media}")
         warned = talk.ask("PATCH", f"{MAPS}/repeated?dryRun=All", patch, f"application/{media}")
@@ -93,18 +95,18 @@ def test_duplicate_fields_in_patch_are_reported(fire: ServerUnderTest, media: st
     assert fault.split(",")[0].replace('"', '\\"') in warned.headers["warning"]
 
 
-def test_conflicting_applies_fail_until_forced(fire: ServerUnderTest) -> None:
+def test_conflicting_applies_fail_until_forced(under_test: ServerUnderTest) -> None:
     def applied(manager: str, **data: str) -> dict[str, Any]:
         return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "shared"}, "data": data}
 
     media = "application/apply-patch+yaml"
-    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
+    with under_test.stays_healthy(stored=True), Connection(under_test.plane) as talk:
         for manager, data in (("one", {"a": "1", "b": "1"}), ("two", {"b": "1", "c": "1"})):
             made = talk.ask("PATCH", f"{MAPS}/shared?fieldManager={manager}", applied(manager, **data), media)
             assert made.status in (200, 201)
-        before = fire.revision()
+        before = under_test.revision()
         refused = talk.ask("PATCH", f"{MAPS}/shared?fieldManager=three", applied("three", a="2", b="2", c="2"), media)
-        assert fire.changed_since(before) == []
+        assert under_test.changed_since(before) == []
         forced = talk.ask(
             "PATCH", f"{MAPS}/shared?fieldManager=three&force=true", applied("three", a="2", b="2"), media
         )

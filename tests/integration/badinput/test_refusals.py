@@ -32,9 +32,9 @@ def changed(obj: dict[str, Any], case: dict[str, Any]) -> dict[str, Any]:
     return obj
 
 
-def test_invalid_objects_are_rejected_on_create(fire: ServerUnderTest) -> None:
+def test_invalid_objects_are_rejected_on_create(under_test: ServerUnderTest) -> None:
     wrong = []
-    with fire.stays_healthy(), Connection(fire.plane) as talk:
+    with under_test.stays_healthy(), Connection(under_test.plane) as talk:
         for case in TABLE["new"]:
             obj = changed(valid(case["kind"]), case)
             answer = talk.ask("POST", f"{collection(obj)}?dryRun=All", obj)
@@ -45,9 +45,9 @@ def test_invalid_objects_are_rejected_on_create(fire: ServerUnderTest) -> None:
     assert not wrong, "\n".join(wrong)
 
 
-def test_immutable_fields_are_rejected_on_update(fire: ServerUnderTest) -> None:
+def test_immutable_fields_are_rejected_on_update(under_test: ServerUnderTest) -> None:
     wrong = []
-    with fire.stays_healthy(stored=True), Connection(fire.plane) as talk:
+    with under_test.stays_healthy(stored=True), Connection(under_test.plane) as talk:
         for case in TABLE["changed"]:
             obj = valid(case["kind"])
             if case["kind"] == "CustomResourceDefinition":

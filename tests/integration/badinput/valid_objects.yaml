@@ -1,4 +1,4 @@
-# One valid object of every kind, with most of its fields: what the corpus breaks in one place at a time.
+# One valid object of every kind, with most fields set. The tests mutate one field at a time.
 - {apiVersion: v1, kind: Namespace, metadata: {name: valid, labels: {a: b}, annotations: {c: d}}}
 - {apiVersion: v1, kind: ConfigMap, metadata: {name: valid}, data: {a: b}, binaryData: {c: AAAA}, immutable: false}
 - {apiVersion: v1, kind: Secret, metadata: {name: valid}, type: Opaque, data: {a: Yg==}, stringData: {c: d}, immutable: false}

@@ -1,4 +1,4 @@
-# What the operator of greenhouse_operator.py looks after.
+# The CRD that greenhouse_operator.py manages.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: greenhouses.kopf.hanse.test}

@@ -62,10 +62,10 @@ class Members:
         for name in names:
             shutil.rmtree(self._folder / name, ignore_errors=True)
 
-    async def healthy(self, name: str, patience: float) -> bool:
+    async def healthy(self, name: str, seconds: float) -> bool:
         """Return whether the member serves a quorum read before the timeout or its exit."""
         async with aiohttp.ClientSession() as session:
-            for _ in range(int(patience / 0.1)):
+            for _ in range(int(seconds / 0.1)):
                 if self.running[name].returncode is not None:
                     return False
                 try:

@@ -24,7 +24,7 @@ from tests.integration.conftest import etcd_program
 from tests.integration.etcd.older import older_etcd
 from tests.ports import free_ports
 
-PATIENCE = 20.0  # seconds
+TIMEOUT = 20.0  # seconds
 
 
 class Members:
@@ -68,7 +68,7 @@ class Members:
         return subprocess.run(argv, capture_output=True, text=True, check=True).stdout
 
     def wait_healthy(self, *numbers: int) -> None:
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         for number in numbers:
             while True:
                 try:
@@ -142,12 +142,12 @@ def test_older_version_rejects_newer_data_without_damaging_it(one: Members) -> N
     one.run(0, newer)
     one.wait_healthy(0)
     one.ctl(0, "put", "key", "value")
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while one.cluster_version() != "3.5.0":
         assert time.monotonic() < deadline
         time.sleep(0.2)
 
-    assert one.run(0, older).wait(PATIENCE) != 0
+    assert one.run(0, older).wait(TIMEOUT) != 0
     one.run(0, newer)
     one.wait_healthy(0)
 

@@ -67,8 +67,8 @@ class Etcd:
 
     @staticmethod
     async def _status(session: aiohttp.ClientSession, member: Member) -> dict[str, Any]:
-        url, patience = member.url + "/v3/maintenance/status", aiohttp.ClientTimeout(total=1)
-        async with session.post(url, data=b"{}", timeout=patience) as answer:
+        url, timeout = member.url + "/v3/maintenance/status", aiohttp.ClientTimeout(total=1)
+        async with session.post(url, data=b"{}", timeout=timeout) as answer:
             found: dict[str, Any] = json.loads(await answer.read())
             return found
 

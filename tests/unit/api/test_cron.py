@@ -10,7 +10,7 @@ from cluster.machinery.cron_schedule import CronError, Schedule
 @pytest.mark.parametrize(
     "schedule", ["* * * * *", "*/15 0-6/2 1,15 jan-mar ?", "@hourly", "@every 5m", "59 23 31 12 6", "5/10 * * * sun"]
 )
-def test_a_schedule_that_can_be_kept(schedule: str) -> None:
+def test_valid_schedule_is_accepted(schedule: str) -> None:
     Schedule.parse(schedule)
 
 
@@ -34,7 +34,7 @@ def test_a_schedule_that_can_be_kept(schedule: str) -> None:
         ("@fortnightly", "unrecognized descriptor: @fortnightly"),
     ],
 )
-def test_a_schedule_nobody_can_keep(schedule: str, fault: str) -> None:
+def test_invalid_schedule_is_rejected(schedule: str, fault: str) -> None:
     with pytest.raises(CronError) as raised:
         Schedule.parse(schedule)
     assert str(raised.value) == fault
@@ -50,7 +50,7 @@ def host_without_zones() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("host_without_zones")
-def test_time_zones_are_known_on_a_host_that_has_none() -> None:
+def test_time_zones_work_without_system_tzdata() -> None:
     faults = [error.field for error in validate_cron_job({"spec": {"timeZone": "Europe/Hamburg"}})]
     assert "spec.timeZone" in faults
     faults = [error.field for error in validate_cron_job({"spec": {"timeZone": "Europe/Berlin"}})]

@@ -35,7 +35,7 @@ DASHBOARDS = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("board", DASHBOARDS)
-async def test_dashboard_metrics_are_exported(board: str) -> None:
+@pytest.mark.parametrize("dashboard", DASHBOARDS)
+async def test_dashboard_metrics_are_exported(dashboard: str) -> None:
     told = {line.split()[2] for line in exposition().splitlines() if line.startswith("# TYPE")}
-    assert not DASHBOARDS[board] - told
+    assert not DASHBOARDS[dashboard] - told

@@ -19,9 +19,9 @@ def event(message: str, name: str = "e") -> dict[str, Any]:
 
 def test_repeated_event_increments_count_of_first() -> None:
     correlator = Correlator(lambda: 0.0)
-    correlator.correlate(event("no room", "first"))
+    correlator.correlate(event("disk full", "first"))
 
-    again = correlator.correlate(event("no room", "second"))
+    again = correlator.correlate(event("disk full", "second"))
 
     assert again is not None
     assert (again[1].name, again[1].count) == ("first", 2)

@@ -206,7 +206,7 @@ async def test_plugin_can_return_and_rotate_client_certificate(server: Server, p
     [
         (
             {"command": "absent", "installHint": "Run \x1b[1mapt-get"},
-            r"absent, which is not here\. Run U\+001B\[1mapt-get",
+            r"absent was not found\. Run U\+001B\[1mapt-get",
         ),
         ({"command": "absent"}, "Install it, or"),
         ({"interactiveMode": "Always"}, "not a terminal"),
@@ -221,10 +221,10 @@ async def test_unrunnable_plugin_error_includes_fix(how: dict[str, Any], said: s
     ("answer", "said"),
     [
         ({"code": 3}, "exit code 3"),
-        ({"version": V1}, "wanted is client.authentication.k8s.io/v1beta1"),
+        ({"version": V1}, "expected client.authentication.k8s.io/v1beta1"),
         ({"other": "x"}, "neither a token nor a certificate"),
-        ({"clientKeyData": "x"}, "without its key"),
-        ({"token": "hidden", "expirationTimestamp": "soon"}, "no ExecCredential"),
+        ({"clientKeyData": "x"}, "without a key"),
+        ({"token": "hidden", "expirationTimestamp": "soon"}, "invalid ExecCredential"),
     ],
 )
 async def test_plugin_failure_is_reported(answer: dict[str, Any], said: str, url: str, plugin: Plugin) -> None:
@@ -239,9 +239,9 @@ async def test_plugin_failure_is_reported(answer: dict[str, Any], said: str, url
     [
         ({"apiVersion": BETA}, "no command"),
         ({"command": "x"}, "apiVersion is missing"),
-        ({"command": "x", "apiVersion": "client.authentication.k8s.io/v1alpha1"}, "Update the program"),
+        ({"command": "x", "apiVersion": "client.authentication.k8s.io/v1alpha1"}, "Update the tool"),
         ({"command": "x", "apiVersion": V1}, "interactiveMode is missing"),
-        ({"command": "x", "apiVersion": BETA, "env": [{"value": "y"}]}, "env is no list"),
+        ({"command": "x", "apiVersion": BETA, "env": [{"value": "y"}]}, "env is not a list"),
     ],
 )
 def test_invalid_exec_config_is_rejected(how: dict[str, Any], said: str, tmp_path: Path) -> None:
@@ -252,5 +252,5 @@ def test_invalid_exec_config_is_rejected(how: dict[str, Any], said: str, tmp_pat
 def test_untrusted_kubeconfig_cannot_run_plugin(tmp_path: Path) -> None:
     config = {"apiVersion": BETA, "command": "touch", "args": [str(tmp_path / "run")]}
     kubeconfig(tmp_path, "https://m", config)
-    with pytest.raises(KubeconfigError, match="not run here"):
+    with pytest.raises(KubeconfigError, match="exec plugins are not allowed"):
         parse_kubeconfig((tmp_path / "kubeconfig").read_bytes(), source="a Secret", base=tmp_path)

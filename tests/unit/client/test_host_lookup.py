@@ -71,5 +71,5 @@ async def test_results_include_ipv6_scope_id(monkeypatch: pytest.MonkeyPatch) ->
 
 
 async def test_invalid_host_name_raises_os_error() -> None:
-    with pytest.raises(OSError, match="is no name of a host"):
+    with pytest.raises(OSError, match="is not a valid host name"):
         await NameLookup().resolve("a" * 64 + ".test", 443)

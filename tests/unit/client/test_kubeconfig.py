@@ -71,7 +71,7 @@ def test_another_context_can_be_chosen_and_secrets_are_not_shown() -> None:
         (FULL_KUBECONFIG.replace(b"a2V5", b"!!"), "not base64|not YAML"),
         (with_user(b"exec: {command: x, apiVersion: client.authentication.k8s.io/v1beta1}"), "plugin"),
         (with_user(b"auth-provider: {name: gcp}"), "auth-provider gcp"),
-        (with_user(b"x: 1").replace(b"clusters:\n", b"clusters: 5\nothers:\n"), "clusters is no list"),
+        (with_user(b"x: 1").replace(b"clusters:\n", b"clusters: 5\nothers:\n"), "clusters is not a list"),
     ],
 )
 def test_invalid_kubeconfig_is_reported(text: bytes, fault: str) -> None:

@@ -1,4 +1,4 @@
-"""When schedules strike."""
+"""The run times of cron schedules."""
 
 import datetime
 
@@ -10,7 +10,7 @@ UTC = datetime.UTC
 
 
 @pytest.mark.parametrize(
-    ("schedule", "after", "strike"),
+    ("schedule", "after", "expected"),
     [
         ("* * * * *", "2026-01-01T00:00:30", "2026-01-01T00:01:00"),
         ("*/15 * * * *", "2026-01-01T00:15:00", "2026-01-01T00:30:00"),
@@ -27,19 +27,19 @@ UTC = datetime.UTC
         ("5/20 * * * *", "2026-01-01T00:26:00", "2026-01-01T00:45:00"),
     ],
 )
-def test_next_strike(schedule: str, after: str, strike: str) -> None:
+def test_next_run_time(schedule: str, after: str, expected: str) -> None:
     moment = datetime.datetime.fromisoformat(after).replace(tzinfo=UTC)
 
-    assert Schedule.parse(schedule).next_after(moment, UTC) == datetime.datetime.fromisoformat(strike).replace(
+    assert Schedule.parse(schedule).next_after(moment, UTC) == datetime.datetime.fromisoformat(expected).replace(
         tzinfo=UTC
     )
 
 
-def test_a_date_that_never_comes_never_strikes() -> None:
+def test_impossible_date_never_runs() -> None:
     assert Schedule.parse("0 0 31 2 *").next_after(datetime.datetime(2026, 1, 1, tzinfo=UTC), UTC) is None
 
 
-def test_a_schedule_follows_its_own_zone_through_summer_time() -> None:
+def test_schedule_follows_its_time_zone_across_dst() -> None:
     berlin = zone_of("Europe/Berlin")
     daily = Schedule.parse("0 9 * * *")
     before = daily.next_after(datetime.datetime(2026, 3, 27, 12, tzinfo=UTC), berlin)
@@ -49,7 +49,7 @@ def test_a_schedule_follows_its_own_zone_through_summer_time() -> None:
     assert after == datetime.datetime(2026, 3, 30, 7, tzinfo=UTC)
 
 
-def test_only_the_last_of_missed_strikes_counts_even_after_a_year() -> None:
+def test_only_last_missed_run_counts_even_after_a_year() -> None:
     now = datetime.datetime(2026, 1, 1, 0, 7, 30, tzinfo=UTC)
     every_minute = Schedule.parse("* * * * *")
 

@@ -27,16 +27,16 @@ def test_url_specifies_type_transport_servers_and_path(
 @pytest.mark.parametrize(
     ("address", "said"),
     [
-        ("syslog://x", "no kind of receiver"),
-        ("x", "no kind of receiver"),
-        ("loki+udp://x", "not reached by udp"),
+        ("syslog://x", "unknown receiver type"),
+        ("x", "unknown receiver type"),
+        ("loki+udp://x", "does not support the transport udp"),
         ("kafka://b1:9092", "needs a topic"),
-        ("opensearch://s", "needs a name of an index"),
+        ("opensearch://s", "needs an index name"),
         ("http://a,b/x", "one server"),
-        ("loki://user:secret@x", "credentials do not belong"),
-        ("loki://x:port", "no server"),
+        ("loki://user:secret@x", "must not contain credentials"),
+        ("loki://x:port", "not a valid server address"),
         ("loki://", "needs a server"),
-        ("opensearch://s/index?pipeline=x", "nothing after a question mark"),
+        ("opensearch://s/index?pipeline=x", "does not accept query parameters"),
     ],
 )
 def test_invalid_url_is_rejected_with_reason(address: str, said: str) -> None:

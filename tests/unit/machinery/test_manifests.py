@@ -8,7 +8,7 @@ ROLE = "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {
 
 
 def test_documents_and_lists_are_read_in_their_order() -> None:
-    text = f"""# a comment alone is no object
+    text = f"""# a document with only a comment is skipped
 ---
 {ROLE}---
 apiVersion: v1
@@ -30,12 +30,12 @@ items:
     [
         ("a: [", "line"),
         ("a: 1\na: 2", 'key "a" already set'),
-        ("- 1", "a list where an object belongs"),
+        ("- 1", "expected an object, got a list"),
         ("metadata: {name: a}", "lacks its kind"),
         ("apiVersion: v1\nkind: Pod", "lacks metadata.name"),
         ("apiVersion: v1\nkind: Pod\nmetadata: {generateName: a-}", "lacks metadata.name"),
-        ("apiVersion: v1\nkind: Pod\nmetadata: {name: ../../x}", "is no name"),
-        ("apiVersion: v1\nkind: Pod\nmetadata: {name: a, namespace: a/b}", "the namespace of Pod a"),
+        ("apiVersion: v1\nkind: Pod\nmetadata: {name: ../../x}", "is not a valid name"),
+        ("apiVersion: v1\nkind: Pod\nmetadata: {name: a, namespace: a/b}", "Pod a: 'a/b' is not a valid namespace"),
         (
             f"apiVersion: v1\nkind: Pod\nmetadata: {{name: a, labels: {{{MODE_LABEL}: Sometimes}}}}",
             "Reconcile or Ensure",

@@ -45,8 +45,8 @@ def test_malformed_quantity_is_refused(text: str) -> None:
 
 
 @given(st.integers(-(10**12), 10**12), st.integers(0, 999), st.sampled_from(SUFFIXES))
-def test_canonical_form_preserves_amount(whole: int, fraction: int, suffix: str) -> None:
-    parsed = Quantity.parse(f"{whole}.{fraction:03d}{suffix}")
+def test_canonical_form_preserves_amount(integer_part: int, fraction: int, suffix: str) -> None:
+    parsed = Quantity.parse(f"{integer_part}.{fraction:03d}{suffix}")
 
     assert Quantity.parse(str(parsed)) == parsed
     assert str(Quantity.parse(str(parsed))) == str(parsed)

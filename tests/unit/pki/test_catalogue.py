@@ -59,7 +59,7 @@ def test_only_masters_get_cluster_ca_key_and_no_host_gets_others() -> None:
     assert authority_named("ca").key_hosts(MASTER)
     assert not authority_named("ca").key_hosts(NODE)
     assert not authority_named("etcd-ca").key_hosts(MASTER)
-    with pytest.raises(KeyError, match="no CA is called"):
+    with pytest.raises(KeyError, match="unknown CA"):
         authority_named("other")
 
 
@@ -103,9 +103,9 @@ def test_kubelet_certificate_has_node_name_and_group() -> None:
         (59, {}, ""),
         (61, {}, "29.0 days are left"),
         (91, {}, "it expired at"),
-        (0, {"dns_names": ("n1", "n1.example")}, "its names are n1, wanted are n1, n1.example"),
-        (0, {"organizations": ()}, "its groups are system:nodes, wanted are none"),
-        (0, {"usages": (Usage.CLIENT,)}, "its usages are server auth, wanted are client auth"),
+        (0, {"dns_names": ("n1", "n1.example")}, "its names are n1, expected n1, n1.example"),
+        (0, {"organizations": ()}, "its groups are system:nodes, expected none"),
+        (0, {"usages": (Usage.CLIENT,)}, "its usages are server auth, expected client auth"),
     ],
 )
 def test_renewal_is_due(authority: Authority, days: int, change: dict[str, tuple[str, ...]], why: str) -> None:
@@ -128,7 +128,7 @@ def test_certificate_of_another_ca_with_the_same_name_needs_renewal(authority: A
     assert needs_renewal(pair.certificate_pem, content, authority.certificate_pem, now=NOW) == (
         "it is not signed by kubernetes"
     )
-    assert "no PEM certificate" in needs_renewal(b"junk", content, authority.certificate_pem, now=NOW)
+    assert "not a PEM certificate" in needs_renewal(b"junk", content, authority.certificate_pem, now=NOW)
 
 
 def test_a_leaf_never_outlives_its_ca() -> None:
@@ -154,7 +154,7 @@ def test_mismatched_key_or_non_ca_certificate_is_rejected(authority: Authority) 
 
     with pytest.raises(PkiError, match="belongs to another certificate"):
         load_authority(authority.certificate_pem, other.key_pem)
-    with pytest.raises(PkiError, match="is no CA"):
+    with pytest.raises(PkiError, match="is not a CA"):
         load_authority(leaf.certificate_pem, leaf.key_pem)
     with pytest.raises(PkiError, match="cannot be read"):
         load_authority(b"", b"")

@@ -14,9 +14,9 @@ TRUSTED, OTHER = (make_authority("kubernetes", now=NOW).certificate_pem for _ in
 def test_only_pinned_certificates_of_bundle_are_trusted() -> None:
     [pin] = pins_of(TRUSTED)
     assert pinned(OTHER + TRUSTED, [pin]) == TRUSTED
-    with pytest.raises(PkiError, match="none of the CAs that were shown is pinned"):
+    with pytest.raises(PkiError, match="none of the presented CAs matches a pin"):
         pinned(OTHER, [pin])
-    with pytest.raises(PkiError, match="none of the CAs"):
+    with pytest.raises(PkiError, match="none of the presented CAs"):
         pinned(TRUSTED, [])
     with pytest.raises(PkiError, match="no PEM"):
         pinned(b"<html>", [pin])
@@ -26,5 +26,5 @@ def test_a_pin_is_a_sha256_in_hexadecimal() -> None:
     [pin] = pins_of(TRUSTED)
     assert check_pin(f" {pin.upper()}\n") == pin
     for wrong in ("", "sha256:", "sha1:" + "0" * 64, "sha256:" + "0" * 63, "sha256:" + "g" * 64):
-        with pytest.raises(PkiError, match="no pin of a CA"):
+        with pytest.raises(PkiError, match="not a valid CA pin"):
             check_pin(wrong)

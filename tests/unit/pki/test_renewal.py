@@ -47,7 +47,7 @@ def test_corrupt_certificate_raises_value_error(authority: Authority, cut: int) 
 
     with pytest.raises(ValueError, match="damaged"):
         read_validity(short.encode())
-    with pytest.raises(ValueError, match="no PEM certificate"):
+    with pytest.raises(ValueError, match="not a PEM certificate"):
         read_validity(b"junk")
 
 

@@ -33,7 +33,7 @@ def test_invalid_port_error_names_flag(program: str, number: str, capsys: pytest
     with pytest.raises(SystemExit):
         parse([flag.format(number)])
 
-    assert f"argument {flag.partition('=')[0]}: {number!r} is no port" in capsys.readouterr().err
+    assert f"argument {flag.partition('=')[0]}: {number!r} is not a valid port" in capsys.readouterr().err
 
 
 def test_component_flags_and_kubelet_config_validate_ports(capsys: pytest.CaptureFixture[str]) -> None:
@@ -53,7 +53,7 @@ def test_host_name_as_bind_address_is_rejected(capsys: pytest.CaptureFixture[str
     with pytest.raises(SystemExit):
         single_process.parse(["--bind-address", "localhost"])
 
-    said = "argument --bind-address: 'localhost' is no IP address; give one such as 127.0.0.1"
+    said = "argument --bind-address: 'localhost' is not a valid IP address; use one such as 127.0.0.1"
     assert said in capsys.readouterr().err
 
 

@@ -10,10 +10,10 @@ STUCK_SERVICE = """
 import asyncio, sys, threading
 from cluster.process import service, stopping
 
-stopping.insist_on_end.__kwdefaults__["patience"] = 0.1
-stopping.AGAIN = stopping.LAST_PATIENCE = 0.3
+stopping.enforce_shutdown.__kwdefaults__["grace_period"] = 0.1
+stopping.CANCEL_INTERVAL = stopping.FORCED_EXIT_DELAY = 0.3
 
-async def lose_the_first_word():
+async def ignore_first_cancellation():
     print("ready", flush=True)
     try:
         await asyncio.sleep(60)
@@ -25,13 +25,13 @@ async def wait_in_a_thread():
     await asyncio.to_thread(threading.Event().wait, 60)
 
 service.start_logging(0)
-service.run_service(service.work_until_told_to_stop({}(), "work"))
+service.run_service(service.run_until_signal({}(), "work"))
 """
 
 
 @pytest.mark.parametrize(
     ("work", "code", "said"),
-    [("lose_the_first_word", 0, "still there: work at"), ("wait_in_a_thread", 1, "Thread 0x")],
+    [("ignore_first_cancellation", 0, "after shutdown was requested: work at"), ("wait_in_a_thread", 1, "Thread 0x")],
 )
 def test_stuck_task_is_cancelled_again_and_reported(work: str, code: int, said: str) -> None:
     process = subprocess.Popen(

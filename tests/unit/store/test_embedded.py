@@ -77,7 +77,7 @@ async def test_only_the_owner_may_read_the_files(path: Path) -> None:
 
 def test_non_sqlite_file_is_rejected_and_kept(path: Path) -> None:
     path.write_bytes(b"these are notes, no database\n" * 100)
-    with pytest.raises(StoreFileError, match="is no SQLite file"):
+    with pytest.raises(StoreFileError, match="is not an SQLite file"):
         EmbeddedStore(Address(path))
     assert path.read_bytes().startswith(b"these are notes")
 
@@ -85,7 +85,7 @@ def test_non_sqlite_file_is_rejected_and_kept(path: Path) -> None:
 def test_another_programs_database_is_refused_and_kept(path: Path) -> None:
     with contextlib.closing(sqlite3.connect(path)) as other:
         other.execute("CREATE TABLE bookmarks (url TEXT)")
-    with pytest.raises(StoreFileError, match="SQLite file of something else"):
+    with pytest.raises(StoreFileError, match="SQLite file of another application"):
         EmbeddedStore(Address(path))
     with contextlib.closing(sqlite3.connect(path)) as other:
         assert other.execute("SELECT name FROM sqlite_master").fetchall() == [("bookmarks",)]
@@ -119,21 +119,21 @@ async def test_a_damaged_file_is_refused(path: Path, where: float) -> None:
 
 
 def test_missing_directory_is_reported(tmp_path: Path) -> None:
-    with pytest.raises(StoreFileError, match="the folder must exist"):
+    with pytest.raises(StoreFileError, match="the directory must exist"):
         EmbeddedStore(Address(tmp_path / "missing" / "store.db"))
-    with pytest.raises(StoreFileError, match="is no file"):
+    with pytest.raises(StoreFileError, match="is not a regular file"):
         EmbeddedStore(Address(tmp_path))
 
 
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("embedded://relative.db", "no absolute path"),
-        ("embedded:///folder/", "no absolute path"),
-        ("embedded://", "no absolute path"),
+        ("embedded://relative.db", "not specify an absolute file path"),
+        ("embedded:///folder/", "not specify an absolute file path"),
+        ("embedded://", "not specify an absolute file path"),
         ("embedded:///a.db?synchronous=off", "synchronous is 'off'"),
         ("embedded:///a.db?quota=2G", "quota is '2G'"),
-        ("embedded:///a.db?speed=1", "speed is no setting"),
+        ("embedded:///a.db?speed=1", "unknown setting speed"),
     ],
 )
 def test_invalid_url_is_explained(text: str, complaint: str) -> None:
@@ -149,7 +149,7 @@ def test_url_specifies_path_and_options() -> None:
 
 
 def test_an_embedded_store_has_no_members() -> None:
-    with pytest.raises(ValueError, match="an embedded store is alone"):
+    with pytest.raises(ValueError, match="an embedded store must be the only entry"):
         open_backend(["embedded://:memory:", "http://127.0.0.1:2379"])
 
 

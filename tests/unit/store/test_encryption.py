@@ -35,7 +35,7 @@ def sealing(*providers: str, resources: str = "[secrets]") -> Sealing:
 @pytest.mark.parametrize("size", [0, 1, 15, 16, 17, 5000])
 def test_encrypted_value_round_trips_and_has_key_prefix(kind: str, size: int) -> None:
     box = sealing(provider(kind, ("k1", secret(1))))
-    sealed = box.seal("secrets", KEY, b"x" * size)
+    sealed = box.encrypt("secrets", KEY, b"x" * size)
     assert sealed.startswith(f"k8s:enc:{kind}:v1:k1:".encode())
     assert b"xxxx" not in sealed
     opened = box.open("secrets", KEY, sealed)
@@ -59,19 +59,19 @@ def test_a_secretbox_value_has_the_form_of_the_published_test_vector() -> None:
 
 def test_aesgcm_value_does_not_decrypt_under_other_etcd_key() -> None:
     box = sealing(provider("aesgcm", ("k", secret(1))))
-    sealed = box.seal("secrets", KEY, PLAIN)
+    sealed = box.encrypt("secrets", KEY, PLAIN)
     with pytest.raises(UnreadableError, match="message authentication failed"):
         box.open("secrets", b"/registry/secrets/shop/other", sealed)
 
 
 def test_value_not_written_by_first_key_is_stale() -> None:
     old, new = ("old", secret(1)), ("new", secret(2))
-    written = sealing(provider("secretbox", old)).seal("secrets", KEY, PLAIN)
+    written = sealing(provider("secretbox", old)).encrypt("secrets", KEY, PLAIN)
     second = sealing(provider("secretbox", old, new))
     assert not second.open("secrets", KEY, written).stale
     first = sealing(provider("secretbox", new, old))
     assert first.open("secrets", KEY, written).stale
-    assert first.seal("secrets", KEY, PLAIN).startswith(b"k8s:enc:secretbox:v1:new:")
+    assert first.encrypt("secrets", KEY, PLAIN).startswith(b"k8s:enc:secretbox:v1:new:")
 
 
 def test_plain_values_are_read_and_stale_when_identity_comes_last() -> None:
@@ -82,10 +82,10 @@ def test_plain_values_are_read_and_stale_when_identity_comes_last() -> None:
 
 def test_identity_first_decrypts_and_writes_plain() -> None:
     key = provider("aescbc", ("k", secret(1)))
-    sealed = sealing(key).seal("secrets", KEY, PLAIN)
+    sealed = sealing(key).encrypt("secrets", KEY, PLAIN)
     box = sealing("identity: {}", key)
     assert box.open("secrets", KEY, sealed).stale
-    assert box.seal("secrets", KEY, PLAIN) == PLAIN
+    assert box.encrypt("secrets", KEY, PLAIN) == PLAIN
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ def test_undecryptable_value_error_names_object_and_cause(providers: list[str], 
 
 def test_unconfigured_kind_stays_plain_and_rejects_encrypted_values() -> None:
     box = sealing(provider("secretbox", ("k", secret(1))))
-    assert box.seal("configmaps", KEY, PLAIN) == PLAIN
+    assert box.encrypt("configmaps", KEY, PLAIN) == PLAIN
     with pytest.raises(UnreadableError, match="no matching prefix found"):
         box.open("configmaps", KEY, b"k8s:enc:secretbox:v1:k:xxx")
 
@@ -154,14 +154,14 @@ def test_unconfigured_kind_stays_plain_and_rejects_encrypted_values() -> None:
 )
 def test_resources_are_named_as_upstream_names_them(resources: str, place: str, *, covered: bool) -> None:
     box = sealing(provider("secretbox", ("k", secret(1))), resources=resources)
-    assert box.seal(place, KEY, PLAIN).startswith(b"k8s:enc:") is covered
+    assert box.encrypt(place, KEY, PLAIN).startswith(b"k8s:enc:") is covered
 
 
 @pytest.mark.parametrize(
     ("data", "told"),
     [
-        (b"", "holds no object"),
-        (b"[", "is no YAML"),
+        (b"", "does not contain an object"),
+        (b"[", "is not valid YAML"),
         (b"kind: Other\napiVersion: v1\n", "no kind 'Other' is registered"),
         (b"kind: EncryptionConfiguration\napiVersion: v1\n", "resources: Required value"),
         (config("secretbox: {keys: []}"), "resources[0].providers[0].secretbox.keys: Required value"),

@@ -132,7 +132,7 @@ async def test_undecodable_response_makes_write_ambiguous(tmp_path: Path) -> Non
         await peer.until(frames.DATA)
         peer.send(answer(1, b"\xff\xff\xff"))
 
-        with pytest.raises(EtcdError, match="no message") as raised:
+        with pytest.raises(EtcdError, match="cannot decode the response") as raised:
             await write
         assert raised.value.ambiguous
         await client.close()

@@ -57,7 +57,7 @@ def _check_resources(path: str, resources: Sequence[str]) -> Errors:
     errors = [] if resources else [field_errors.required(path)]
     any_subresource: set[str] = set()
     any_resource: set[str] = set()
-    whole = False
+    has_resource_without_subresource = False
     for index, name in enumerate(resources):
         place = f"{path}[{index}]"
         if not name:
@@ -65,7 +65,7 @@ def _check_resources(path: str, resources: Sequence[str]) -> Errors:
             continue
         resource, slash, subresource = name.partition("/")
         if not slash:
-            whole = name != "*"
+            has_resource_without_subresource = name != "*"
             continue
         if resource in any_subresource:
             detail = f"if '{resource}/*' is present, must not specify {name}"
@@ -80,7 +80,7 @@ def _check_resources(path: str, resources: Sequence[str]) -> Errors:
     if len(resources) > 1 and "*/*" in resources:
         detail = "if '*/*' is present, must not specify other resources"
         errors.append(field_errors.invalid(path, list(resources), detail))
-    if "*" in resources and whole:
+    if "*" in resources and has_resource_without_subresource:
         detail = "if '*' is present, must not specify other resources without subresources"
         errors.append(field_errors.invalid(path, list(resources), detail))
     return errors

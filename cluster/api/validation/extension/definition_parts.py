@@ -50,9 +50,9 @@ def check_names(path: str, wanted: Object) -> Errors:
 
 
 def _check_each(path: str, values: Sequence[str]) -> Errors:
-    judged = [(index, value, names.dns_1035_label(value)) for index, value in enumerate(values)]
+    results = [(index, value, names.dns_1035_label(value)) for index, value in enumerate(values)]
     return [
-        field_errors.invalid(f"{path}[{index}]", value, ",".join(faults)) for index, value, faults in judged if faults
+        field_errors.invalid(f"{path}[{index}]", value, ",".join(faults)) for index, value, faults in results if faults
     ]
 
 

@@ -104,11 +104,11 @@ class _StatusValidator:
         most, indexed = self._spec.get("completions"), self._spec.get("completionMode") == "Indexed"
         per_index = self._spec.get("backoffLimitPerIndex") is not None
         parsed = {}
-        for key, given, judged in (("completedIndexes", completed, True), ("failedIndexes", failed, per_index)):
+        for key, given, applies in (("completedIndexes", completed, True), ("failedIndexes", failed, per_index)):
             try:
                 parsed[key] = parse_indexes(given or "", most if most is not None else 2**31)
             except ValueError as error:
-                if judged and most is not None and self._changed(key):
+                if applies and most is not None and self._changed(key):
                     self._refuse(key, given, f"error parsing {key}: {error}")
         if self._changed("completedIndexes") and completed and not indexed:
             detail = "cannot set non-empty completedIndexes when non-indexed completion mode"
