@@ -9,6 +9,8 @@ from cluster.cli_support.errors import CommandError
 class FederateError(CommandError):
     """Base class. Exit code 1 means that the cause is not the input, this host or the network."""
 
+    exit_code = 1
+
 
 class WrongInputError(FederateError):
     """The input is invalid. Nothing was changed."""

@@ -11,6 +11,8 @@ from cluster.cli_support.errors import CommandError
 class ProvisionError(CommandError):
     """Base class. Exit code 1 means that the cause is not the inventory, a host or the network."""
 
+    exit_code = 1
+
     def __init__(self, what: str, *, why: str, next_step: str, host: str = "") -> None:
         super().__init__(what, why=why, next_step=next_step)
         self.host = host

@@ -1,7 +1,7 @@
 """
-A CSI driver for tests, with grpc's own library: its volumes are directories, or files behind loop devices.
+A CSI driver for tests, built on grpcio. Its volumes are directories or loop devices.
 
-It is strict where real ones are: it bears a call that is repeated, and refuses one that comes out of turn.
+Like real drivers, it accepts repeated calls and rejects calls in the wrong order.
 """
 
 import asyncio
@@ -31,29 +31,29 @@ async def _nothing(_: str) -> None:
 @dataclass
 class DirectoryDriver:
     root: Path
-    """The kubelet's directory."""
+    """The kubelet's root directory."""
     abilities: tuple[NodeCapability, ...] = (NodeCapability.STAGE, NodeCapability.EXPAND)
     mounts: bool = True
-    """False only notes what it would mount: for tests that are not root."""
+    """If False, mounts are only recorded, so tests need no root."""
     hook: Hook = _nothing
-    """Told `before METHOD` and `after METHOD`."""
+    """Called with `before METHOD` and `after METHOD`."""
     failures: dict[str, grpc.StatusCode] = field(default_factory=dict)
-    """Methods that end with that status."""
+    """The status code that each of these methods fails with."""
     place: str = "rack"
-    """What it says of the node's place."""
+    """The topology key that the driver reports for the node."""
     node: str = "node-1"
-    """What it calls the node."""
+    """The node ID that the driver reports."""
     most: int = 7
-    """Volumes that the node takes; 0 for any number."""
+    """The maximum number of volumes per node; 0 means unlimited."""
     calls: list[str] = field(default_factory=list)
     requests: list[Any] = field(default_factory=list)
     staged: dict[str, str] = field(default_factory=dict)
-    """Handle by path."""
+    """Volume handles by staging path."""
     published: dict[str, str] = field(default_factory=dict)
     refusals: list[str] = field(default_factory=list)
-    """Calls out of turn: a kubelet makes none."""
+    """Calls that came in the wrong order. A correct kubelet makes none."""
     told: list[str] = field(default_factory=list)
-    """What the kubelet answered to the registration."""
+    """The error of each registration status that the kubelet sent; empty on success."""
 
     @property
     def socket(self) -> Path:
@@ -75,7 +75,7 @@ class DirectoryDriver:
             "NodeUnpublishVolume": unary(self._handler("NodeUnpublishVolume", csi.UnpublishRequest, self._unpublish)),
             "NodeExpandVolume": unary(self._handler("NodeExpandVolume", csi.ExpandRequest, self._expand)),
         }
-        known = {"GetInfo": unary(self._plugin), "NotifyRegistrationStatus": unary(self._hear)}
+        known = {"GetInfo": unary(self._plugin), "NotifyRegistrationStatus": unary(self._registration_status)}
         servers = []
         for socket, service, methods in (
             (self.socket, "csi.v1.Node", node),
@@ -103,7 +103,7 @@ class DirectoryDriver:
         )
         return info.SerializeToString()
 
-    async def _hear(self, request: bytes, _: object) -> bytes:
+    async def _registration_status(self, request: bytes, _: object) -> bytes:
         self.told.append(registration.RegistrationStatus.FromString(request).error)
         return b""
 
@@ -188,7 +188,7 @@ class DirectoryDriver:
         return "" if request.volume_path in self.published else f"{request.volume_path} is not published"
 
     def _directory(self, handle: str) -> Path:
-        """Where the data of a volume is."""
+        """Return the directory that holds a volume's data."""
         found = self.root.parent / "volumes-of-driver" / handle
         found.mkdir(parents=True, exist_ok=True)
         return found

@@ -1,4 +1,4 @@
-"""The definitions of Gateway API, as clusters with an ingress get them."""
+"""The Gateway API CRDs that are installed in clusters with ingress."""
 
 import functools
 from pathlib import Path
@@ -12,12 +12,12 @@ FILE = Path(__file__).parents[1] / "playbooks/addons/gateway-api.yaml"
 
 @functools.cache
 def definitions() -> tuple[Object, ...]:
-    """The CustomResourceDefinitions; copy before changing."""
+    """Return the CustomResourceDefinitions. They are cached, so copy one before changing it."""
     return tuple(one for one in read_manifests(FILE.read_bytes()) if one["kind"] == "CustomResourceDefinition")
 
 
 def undescribed(definition: Any) -> Any:
-    """A tenth of it, which says the same to a server."""
+    """Remove the descriptions. The result is a tenth of the size and validates the same objects."""
     if isinstance(definition, list):
         return [undescribed(one) for one in definition]
     if not isinstance(definition, dict):

@@ -1,8 +1,8 @@
 """
-A project at Hetzner with nothing in it: a small server on loopback that answers as the API's reference says.
+A simulation of the Hetzner Cloud API on loopback, starting with an empty project.
 
-Names are unique in a project, what is in use is not deleted, an address is given once. Public addresses are those of
-documentation.
+As in the real API, names are unique, resources in use cannot be deleted, and each address is assigned once. Public
+addresses come from the documentation ranges.
 Source: docs.hetzner.cloud, "Servers", "Networks", "Firewalls", "Primary IPs", "Load Balancers", "Errors".
 """
 
@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 SCARCE = "cx-scarce"
-"""A type of server that is never to be had."""
+"""A server type that is always out of stock."""
 
 LOCATIONS = [
     {"id": number, "name": name, "network_zone": "eu-central"} for number, name in enumerate(("a1", "b1", "c1"), 1)
@@ -39,7 +39,7 @@ def _type(number: int, name: str, price: str) -> dict[str, Any]:
 
 
 class Project:
-    """What is in it, by kind and id."""
+    """The resources of a project, by kind and ID."""
 
     def __init__(self) -> None:
         self.things: dict[str, dict[int, dict[str, Any]]] = {
@@ -49,14 +49,14 @@ class Project:
         }
         self.lock = threading.Lock()
         self.calls: list[str] = []
-        """Those that change something."""
+        """The requests that changed a resource."""
         self._numbers, self._addresses = itertools.count(100), ipaddress.ip_network("203.0.113.0/24").hosts()
 
     def of(self, kind: str) -> dict[int, dict[str, Any]]:
         return self.things.setdefault(kind, {})
 
     def made(self) -> dict[str, list[str]]:
-        """Names of all that somebody made."""
+        """Return the names of the resources that clients created, by kind."""
         given = ("server_types", "locations", "images")
         return {kind: sorted(o["name"] for o in found.values()) for kind, found in self.things.items()
                 if kind not in given and found}  # fmt: skip
@@ -82,11 +82,11 @@ class Project:
         one["rules"] = [{"destination_ips": [], "description": None, **rule} for rule in one.get("rules", ())]
 
     def _new_load_balancers(self, one: dict[str, Any]) -> None:
-        one.pop("services"), one.pop("targets")  # they come back with more than was sent, and nobody reads them
+        one.pop("services"), one.pop("targets")  # the real API adds fields to them, and no client reads them
         address = {"ip": self._address(), "dns_ptr": None}
         one["public_net"] = {"enabled": one.pop("public_interface"), "ipv4": address, "ipv6": {"ip": "", "dns_ptr": ""}}
         network = self.find("networks", one.pop("network"))
-        # The router has it, where a test puts somebody who passes connections on.
+        # Use the router's address, where a test can run a TCP proxy.
         router = str(ipaddress.ip_network(network["ip_range"])[1])
         one["private_net"] = [{"network": network["id"], "ip": router}]
         one["load_balancer_type"] = None
@@ -189,7 +189,7 @@ def _answer(project: Project, method: str, path: str, query: dict[str, str], bod
 def _handler(project: Project) -> type[http.server.BaseHTTPRequestHandler]:
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
-        disable_nagle_algorithm = True  # the head and the body are sent one by one
+        disable_nagle_algorithm = True  # headers and body are written separately
 
         def _serve(self) -> None:
             url = urllib.parse.urlsplit(self.path)
@@ -217,7 +217,7 @@ def _handler(project: Project) -> type[http.server.BaseHTTPRequestHandler]:
 
 @contextlib.contextmanager
 def hetzner_server() -> Iterator[tuple[str, Project]]:
-    """Its endpoint, and what is in the project."""
+    """Run the server and yield its endpoint and its project."""
     project = Project()
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), _handler(project)) as server:
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.1})

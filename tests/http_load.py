@@ -1,4 +1,4 @@
-"""Clients that ask one page all the time: some keep their connection, and others come anew."""
+"""Continuous HTTP load on one URL, over both keep-alive and new connections."""
 
 import asyncio
 from collections import Counter
@@ -8,22 +8,22 @@ from contextlib import asynccontextmanager
 import aiohttp
 
 KEPT, NEW = 50, 200
-"""Clients that keep their connection, and new connections a second."""
+"""The number of keep-alive clients, and of new connections per second."""
 
 
 @asynccontextmanager
 async def load(url: str, *, host: str = "", every: float = 0.1) -> AsyncIterator[Counter[str]]:
     """
-    What became of all requests, until the block ends: `new 200`, `kept 503`.
+    Send requests until the block exits. Yields the count of each outcome, such as `new 200` or `kept 503`.
 
     Args:
-        host: Whom they ask for, where the URL does not say it.
-        every: Seconds between two requests of who keeps its connection.
+        host: The Host header, if it differs from the URL.
+        every: Seconds between two requests of a keep-alive client.
     """
     results: Counter[str] = Counter()
     headers = {"Host": host} if host else {}
 
-    async def ask(session: aiohttp.ClientSession, kind: str) -> None:
+    async def send_request(session: aiohttp.ClientSession, kind: str) -> None:
         try:
             async with session.get(url, headers=headers) as response:
                 await response.read()
@@ -34,14 +34,14 @@ async def load(url: str, *, host: str = "", every: float = 0.1) -> AsyncIterator
     async def keep() -> None:
         async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=1)) as session:
             while True:
-                await ask(session, "kept")
+                await send_request(session, "kept")
                 await asyncio.sleep(every)
 
     async def renew() -> None:
         connector = aiohttp.TCPConnector(limit=0, force_close=True)
         async with aiohttp.ClientSession(connector=connector) as session, asyncio.TaskGroup() as tasks:
             while True:
-                tasks.create_task(ask(session, "new"))
+                tasks.create_task(send_request(session, "new"))
                 await asyncio.sleep(1 / NEW)
 
     clients = [asyncio.create_task(keep()) for _ in range(KEPT)] + [asyncio.create_task(renew())]

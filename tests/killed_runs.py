@@ -1,7 +1,7 @@
 """
-Runs at a cloud that are killed before and after each of their calls, and run again.
+Kill cloud operations before and after each API call, and check that running them again completes them.
 
-Acts follow each other as a cluster's years do, and the last one leaves what there was before the first.
+The operations follow a cluster's life cycle. The last one must restore the state from before the first.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -15,11 +15,11 @@ Act = Callable[[Reach], None]
 
 
 class KilledError(BaseException):
-    """Nothing of the run goes on."""
+    """Simulates a killed process. It is a BaseException so that no error handler catches it."""
 
 
 def dying_at(number: int) -> Reach:
-    """The run is killed when it has come to so many calls' begins and ends."""
+    """Return a callback that kills the run at its `number`th invocation."""
     reached = 0
 
     def reach(_name: str) -> None:
@@ -35,18 +35,18 @@ def kill_everywhere(
     acts: Mapping[str, Act], state: Callable[[], Any], *, paces: Iterable[int] = (2, 3), apart: Iterable[int] = ()
 ) -> dict[str, int]:
     """
-    Each act ends as it does when nobody disturbs it, wherever its runs are killed.
+    Check that each operation reaches the same state as an uninterrupted run, wherever it is killed.
 
-    They are killed in a row: each run comes one call farther than the one before, and dies after it, or with the next
-    one written down and not made. So every begin and every end of a call is met, in a few runs a call.
+    Runs are killed consecutively. Each gets one call further than the previous one and dies after that call, or after
+    it has journaled the next call. This covers the start and end of every call with a few runs per call.
 
     Args:
-        acts: What is done, by name, in this order.
-        state: All that there is.
-        paces: How many begins and ends of calls a run lives for.
-        apart: At which begins and ends runs are killed as well that begin with nothing.
+        acts: The operations by name, in the order to run them.
+        state: Returns the complete state of the cloud.
+        paces: The numbers of kill points that a run survives.
+        apart: Kill points at which runs that start from scratch are also killed.
 
-    Returns: name of an act -> how many times it was killed.
+    Returns: The number of kills per operation.
     """
     before, kills, ends, points = state(), dict.fromkeys(acts, 0), {}, {}
     for name, act in acts.items():
@@ -71,7 +71,7 @@ def kill_everywhere(
 
 
 def _killed_in_a_row(act: Act, pace: int) -> int:
-    """How many runs it took but the last, which came to its end."""
+    """Return the number of killed runs before the one that completed."""
     runs = longer = 0
     met: set[str] = set()
     while True:
@@ -81,7 +81,7 @@ def _killed_in_a_row(act: Act, pace: int) -> int:
             act(lambda name, reached=reached, reach=reach: (reached.append(name), reach(name))[1])  # type: ignore[misc]
         except KilledError:
             runs += 1
-            # What ends with something else takes no call, and is met again until a run gets past it.
+            # A step that makes no progress is repeated with longer runs until one gets past it.
             longer = longer + 1 if met.issuperset(reached) else 0
             met.update(reached)
         else:

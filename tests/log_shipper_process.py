@@ -1,4 +1,4 @@
-"""A log shipper as a process of its own, on a node whose API is away: it sends all that it finds by HTTP."""
+"""Run a log shipper process without a reachable API server. It sends all logs over HTTP."""
 
 import asyncio
 import sys
@@ -12,7 +12,7 @@ clusters: [{name: a, cluster: {server: "https://127.0.0.1:1"}}]
 
 
 async def start_log_shipper(folder: Path, port: int) -> asyncio.subprocess.Process:
-    """For the logs in `folder`/pods; to /logs on this port of loopback."""
+    """Ship the logs in `folder`/pods to /logs on this loopback port."""
     (folder / "kubeconfig").write_text(KUBECONFIG)
     return await asyncio.create_subprocess_exec(
         sys.executable, "-m", "cluster.log_shipper", f"--to=http://127.0.0.1:{port}/logs",

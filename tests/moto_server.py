@@ -1,7 +1,7 @@
 """
-Moto's server, which answers as AWS does, from an environment of its own: what it needs does not go together with ours.
+Run moto's AWS simulation in a separate virtual environment, because its dependencies conflict with Hanse's.
 
-The environment is made once from pinned packages and kept in the tests' cache.
+The environment is created once from pinned packages and cached.
 """
 
 import contextlib
@@ -26,14 +26,14 @@ STRICT = pathlib.Path(__file__).with_name("moto_strict.py")
 
 
 def _environment() -> pathlib.Path:
-    """Its python. Skips the test when no package index can be reached."""
+    """Return the environment's Python. Skips the test if the installation fails."""
     home = pathlib.Path(os.environ.get("HANSE_HOME", "~/.hanse")).expanduser()
     version = "-".join(one.partition("==")[2] for one in PACKAGES)
     folder = home / "cache" / "tests" / f"moto-{version}-py{sys.version_info.major}.{sys.version_info.minor}"
     folder.parent.mkdir(parents=True, exist_ok=True)
     uv = str(pathlib.Path(sys.executable).with_name("uv"))
     with folder.with_suffix(".lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # two test runs at once make it once
+        fcntl.flock(lock, fcntl.LOCK_EX)  # concurrent test processes create it only once
         if not (folder / "complete").exists():
             shutil.rmtree(folder, ignore_errors=True)
             python = str(folder / "bin" / "python")
@@ -43,14 +43,14 @@ def _environment() -> pathlib.Path:
             ):
                 done = subprocess.run(argv, capture_output=True, text=True, check=False, timeout=300)
                 if done.returncode != 0:
-                    pytest.skip(f"moto cannot be installed: {done.stderr.strip()[-300:]}")
+                    pytest.skip(f"cannot install moto: {done.stderr.strip()[-300:]}")
             (folder / "complete").touch()
     return folder / "bin" / "python"
 
 
 @contextlib.contextmanager
 def moto_server(log: pathlib.Path) -> Iterator[str]:
-    """The URL of an AWS with nothing in it."""
+    """Run moto and yield the URL of an empty AWS account."""
     python, port = _environment(), free_port()
     url = f"http://127.0.0.1:{port}"
     with log.open("wb") as out:
@@ -64,7 +64,7 @@ def moto_server(log: pathlib.Path) -> Iterator[str]:
         try:
             running.wait(END_SECONDS)
         except subprocess.TimeoutExpired:
-            running.kill()  # it keeps nothing
+            running.kill()  # it has no state to save
             running.wait()
 
 

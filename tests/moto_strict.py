@@ -1,9 +1,9 @@
 """
-Moto's server with Route53's own rules, which moto is lax about. Run by moto's python: see moto_server.py.
+Moto's server with Route53 rules that moto does not enforce. It runs in moto's environment (see moto_server.py).
 
-A batch is carried out whole or not at all. CREATE wants that there is no such set, nor a simple one beside others;
-DELETE wants exactly what is there. A PRIMARY has a check. The reference of a health check is used up when the check is
-deleted, and private addresses have none.
+Change batches are atomic. CREATE fails if the record set exists or would mix simple and routed record sets. DELETE must
+match the stored record set exactly. A PRIMARY record needs a health check. The caller reference of a deleted health
+check cannot be reused, and private addresses cannot be checked.
 Source: the Route53 API, ChangeResourceRecordSets, CreateHealthCheck and HealthCheckConfig.
 """
 
@@ -12,7 +12,7 @@ import ipaddress
 import sys
 from typing import Any
 
-import moto_strict_ec2  # noqa: F401 - it changes moto
+import moto_strict_ec2  # noqa: F401 - patches moto
 from moto.route53.exceptions import Route53ClientError
 from moto.route53.models import RecordSet, Route53Backend
 from moto.server import main
@@ -51,7 +51,7 @@ def _key(one: dict[str, Any]) -> tuple[str, str, str]:
 
 
 def _normal(given: dict[str, Any]) -> dict[str, Any]:
-    """As it is compared: no order among values, no empty fields, numbers as numbers."""
+    """Normalize a record set for comparison: sort its values, drop empty fields and convert numbers."""
     one = {key: value for key, value in copy.deepcopy(given).items() if value not in (None, "", [], {})}
     one["Name"] = one["Name"].rstrip(".").lower() + "."
     one["ResourceRecords"] = sorted(each["Value"] for each in one.get("ResourceRecords", ()))
@@ -68,7 +68,7 @@ def _plain(one: RecordSet) -> dict[str, Any]:
 
 _make, _delete = Route53Backend.create_health_check, Route53Backend.delete_health_check
 _used: dict[str, str] = {}
-"""Reference of a health check -> its id, also of those that were deleted."""
+"""Health check IDs by caller reference, including deleted checks."""
 
 
 def make_check(self: Any, caller_reference: str, health_check_args: dict[str, Any]) -> Any:
@@ -84,7 +84,7 @@ def make_check(self: Any, caller_reference: str, health_check_args: dict[str, An
 
 
 def _is_example(arguments: dict[str, Any]) -> bool:
-    """Addresses of documentation stand for public ones."""
+    """Return whether the address is in a documentation range. Tests use those as public addresses."""
     return str(arguments["ip_address"]).startswith(("192.0.2.", "2001:db8:"))
 
 

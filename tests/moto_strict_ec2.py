@@ -1,9 +1,9 @@
 """
-EC2's and the load balancers' own rules, which moto is lax about. Imported by moto_strict.py, in moto's python.
+EC2 and load balancer rules that moto does not enforce. Imported by moto_strict.py.
 
-The same token makes no second instance, and is refused for another one. What is in use is neither deleted nor
-given away. A load balancer that is made again with the same settings is the first one.
-One type of instance is never there. Of those that have ended the last few are shown.
+Repeating a client token returns the first instance, and fails if the parameters differ. Resources in use cannot be
+deleted or reassigned. Creating a load balancer again with the same settings returns the first one. One instance type
+never has capacity. Only the most recently terminated instances are listed.
 Source: the EC2 API, "Ensuring idempotency"; DeleteSubnet, DeleteSecurityGroup, CreateLoadBalancer.
 """
 
@@ -21,12 +21,12 @@ _run, _delete_subnet, _delete_group = (
 )
 _balance, _group_targets = ELBv2Backend.create_load_balancer, ELBv2Backend.create_target_group
 SCARCE = "x1e.xlarge"
-"""A type that is never to be had."""
+"""An instance type that never has capacity."""
 TAKEN = "simulation/taken-back"
 SHOWN = 4
-"""Instances that have ended."""
+"""The number of terminated instances that are still listed."""
 _made: dict[str, tuple[str, Any]] = {}
-"""Token -> what was asked for, and what was made."""
+"""The request and its reservation, by client token."""
 
 
 def run_instances(self: Any, image_id: str, count: int, user_data: Any, groups: Any, **more: Any) -> Any:
@@ -43,36 +43,36 @@ def run_instances(self: Any, image_id: str, count: int, user_data: Any, groups: 
         return reservation
     wanted = {nic.get("PrivateIpAddress") for nic in more.get("nics") or ()}
     subnets = {nic.get("SubnetId") for nic in more.get("nics") or ()}
-    for nic in (nic for one in _living(self) for nic in one.nics.values() if nic.subnet.id in subnets):
+    for nic in (nic for one in _active_instances(self) for nic in one.nics.values() if nic.subnet.id in subnets):
         if nic.private_ip_address in wanted:
             raise EC2ClientError("InvalidIPAddress.InUse", f"Address {nic.private_ip_address} is in use.")
     reservation = _run(self, image_id, count, user_data, groups, **more)
     if token:
         _made[token] = asked, reservation
-    _forget(self)
+    _drop_terminated(self)
     return reservation
 
 
-def _forget(self: Any) -> None:
-    """AWS shows instances for an hour after their end."""
-    every = self.reservations.copy().items()  # other requests are served at the same time
+def _drop_terminated(self: Any) -> None:
+    """Drop old terminated instances, as AWS does after an hour."""
+    every = self.reservations.copy().items()  # copied because other requests run concurrently
     ended = [name for name, one in every if one.instances and all(i.state == "terminated" for i in one.instances)]
     for name in ended[:-SHOWN]:
         self.reservations.pop(name, None)
 
 
-def _living(self: Any) -> list[Any]:
+def _active_instances(self: Any) -> list[Any]:
     return [one for one in self.all_instances() if one.state not in ("terminated", "shutting-down")]
 
 
 def delete_subnet(self: Any, subnet_id: str) -> Any:
-    if any(nic.subnet.id == subnet_id for one in _living(self) for nic in one.nics.values()):
+    if any(nic.subnet.id == subnet_id for one in _active_instances(self) for nic in one.nics.values()):
         raise DependencyViolationError(f"The subnet '{subnet_id}' has dependencies and cannot be deleted.")
     return _delete_subnet(self, subnet_id)
 
 
 def delete_security_group(self: Any, name: str | None = None, group_id: str | None = None) -> Any:
-    for one in _living(self):
+    for one in _active_instances(self):
         if any(group.id == group_id for nic in one.nics.values() for group in nic.group_set):
             raise DependencyViolationError(f"resource {group_id} has a dependent object")
     return _delete_group(self, name, group_id)
@@ -82,8 +82,8 @@ def create_load_balancer(self: Any, name: str, *given: Any, **more: Any) -> Any:
     known = next((one for one in self.load_balancers.values() if one.name == name), None)
     if known is None:
         known = _balance(self, name, *given, **more)
-        # Nobody asks the world for names that do not exist: an API's is the address of its network's router, where
-        # tests may forward connections. A Service has to have a name.
+        # Avoid DNS lookups of made-up names: the API's load balancer is named by the address of its network's router,
+        # where tests can forward connections. A Service's load balancer needs a real DNS name.
         router = str(ipaddress.ip_network(known.subnets[0].cidr_block)[1])
         known.dns_name = router if name.startswith("hanse-") else f"{name}.invalid"
     return known
@@ -95,9 +95,9 @@ def create_target_group(self: Any, name: str, **more: Any) -> Any:
 
 
 def describe_spot_instance_requests(self: Any, filters: Any = None, spot_instance_ids: Any = None) -> list[Any]:
-    """Of spot instances that run; those with the tag TAKEN got their notice."""
+    """Return the requests of running Spot Instances. Instances tagged TAKEN have an interruption notice."""
     found = []
-    for one in (one for one in _living(self) if one.lifecycle == "spot"):
+    for one in (one for one in _active_instances(self) if one.lifecycle == "spot"):
         taken = any(tag["key"] == TAKEN for tag in one.get_tags())
         code = "marked-for-termination" if taken else "fulfilled"
         if code in (filters or {}).get("status-code", (code,)):

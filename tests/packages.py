@@ -1,4 +1,4 @@
-"""Hanse's source as somebody else gets it, and what the ordinary tools make of it."""
+"""Helpers that clone the source tree and install it as a user would."""
 
 import os
 import pathlib
@@ -13,30 +13,32 @@ UV = pathlib.Path(sys.executable).with_name("uv")
 
 
 def call(*argv: str | pathlib.Path, cwd: pathlib.Path | None = None, timeout: float = 300) -> str:
-    """What it printed; fails the test with its last words when it ends with an error."""
+    """Run a program and return its output. Fails the test with the end of the output if the program fails."""
     done = subprocess.run(list(map(str, argv)), cwd=cwd, capture_output=True, text=True, timeout=timeout, check=False)
-    assert done.returncode == 0, f"{argv} ended with {done.returncode}: {(done.stdout + done.stderr)[-3000:]}"
+    assert done.returncode == 0, f"{argv} exited with code {done.returncode}: {(done.stdout + done.stderr)[-3000:]}"
     return done.stdout
 
 
 def cloned(target: pathlib.Path) -> pathlib.Path:
-    """A new git repository with what a commit of this work tree would hold, and no generated file."""
+    """
+    Create a git repository with the files that a commit of this work tree would contain, and none that are generated.
+    """
     if shutil.which("git") is None or not (ROOT / ".git").exists():
-        pytest.skip("a clean clone needs git, and this source to be in it")
+        pytest.skip("requires git and a git checkout")
     listed = call("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", cwd=ROOT).split("\0")
     for name in filter(None, listed):
-        if (ROOT / name).exists():  # else it is deleted and not committed yet
+        if (ROOT / name).exists():  # otherwise it was deleted but not yet committed
             (target / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / name, target / name)
-    who = ("-c", "user.name=Example", "-c", "user.email=test@example.com")
+    identity = ("-c", "user.name=Example", "-c", "user.email=test@example.com")
     call("git", "init", "--quiet", cwd=target)
     call("git", "add", "--all", cwd=target)
-    call("git", *who, "commit", "--quiet", "--no-verify", "--message=All", cwd=target)
+    call("git", *identity, "commit", "--quiet", "--no-verify", "--message=All", cwd=target)
     return target
 
 
 def installed(environment: pathlib.Path, *packages: str | pathlib.Path) -> pathlib.Path:
-    """The programs of a new environment of this Python with these packages."""
+    """Create a virtual environment with these packages and return its bin folder."""
     call(UV, "venv", "--quiet", "--no-project", "--python", sys.executable, environment)
     python = environment / "bin" / "python"
     call(UV, "pip", "install", "--quiet", "--python", python, *packages, timeout=600)
@@ -44,5 +46,5 @@ def installed(environment: pathlib.Path, *packages: str | pathlib.Path) -> pathl
 
 
 def outside() -> dict[str, str]:
-    """An environment for programs that must not find this source tree by accident."""
+    """Return environment variables with which a program cannot import this source tree by accident."""
     return {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "PYTEST", "HANSE"))}

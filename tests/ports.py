@@ -1,4 +1,4 @@
-"""Ports for servers of tests."""
+"""Port allocation for test servers."""
 
 import itertools
 import os
@@ -11,10 +11,10 @@ _given: set[int] = set()
 
 def free_ports(number: int) -> list[int]:
     """
-    Ports of loopback that are free now, for TCP and UDP.
+    Return loopback ports that are free for both TCP and UDP.
 
-    They are below those that the kernel gives to outgoing connections, each process of a run has a range of its own,
-    and none is given twice: nobody else takes one before its server is up.
+    The ports are below the kernel's ephemeral range, each test process has its own range, and no port is returned
+    twice. So no other socket takes a port before its server starts.
     """
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", f"gw{os.getpid()}")[2:])
     first = _FIRST_PORT + _PORTS_A_WORKER * (worker % 4)

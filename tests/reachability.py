@@ -1,4 +1,4 @@
-"""Who reaches whom in each step of scenarios/kube_proxy/network_policies.yaml, for the compiler and for the kernel."""
+"""The expected connectivity at each step of scenarios/kube_proxy/network_policies.yaml, for unit and kernel tests."""
 
 import json
 from collections.abc import Iterator
@@ -23,22 +23,22 @@ ADDRESSES = {IPV4: PODS, IPV6: PODS_BY_IPV6}
 RANGES = {IPV4: "10.244.1.0/24", IPV6: "fd00:10:244:1::/64"}
 PORTS = ("80/tcp", "81/tcp", "80/udp", "81/udp")
 Reached = frozenset[tuple[str, str, str]]
-"""Client, server, port."""
+"""The allowed (client, server, port) combinations."""
 
 
 @dataclass(frozen=True)
 class Step:
-    """All that is there by then, not only what changed."""
+    """The complete state after a step, including objects from earlier steps."""
 
     policies: dict[str, Any]
     pods: dict[str, dict[str, str]]
-    """Labels."""
+    """Labels by Pod name."""
     namespaces: dict[str, dict[str, str]]
     open: Reached
 
 
 def steps(scenario: dict[str, Any], family: Family = IPV4) -> Iterator[Step]:
-    """Scenarios are written for IPv4; for the other family their addresses and networks are its own."""
+    """Yield the steps of a scenario. Scenarios are written for IPv4; their addresses are translated for IPv6."""
     policies: dict[str, Any] = {}
     pods = {name: {"pod": name[2:]} for name in PODS}
     namespaces = {name: {"ns": name, "kubernetes.io/metadata.name": name} for name in "xyz"}
@@ -61,7 +61,7 @@ def policy(name: str, spec: dict[str, Any]) -> dict[str, Any]:
 
 
 def pod(name: str, labels: dict[str, str]) -> dict[str, Any]:
-    """As it runs on the node n1."""
+    """Return a Pod that runs on node n1."""
     namespace, _, own = name.partition("/")
     ports = [
         {"name": f"serve-{number}-{protocol}", "containerPort": int(number), "protocol": protocol.upper()}
@@ -77,7 +77,7 @@ def pod(name: str, labels: dict[str, str]) -> dict[str, Any]:
 
 
 def put_step(rules: PolicyRules, before: Step | None, step: Step) -> None:
-    """What a step is made of, in the order that is hardest: the Pods come last."""
+    """Apply a step's objects in the most difficult order, with the Pods last."""
     for name in {**(before.policies if before else {}), **step.policies}:
         rules.put_policy(_key(name), policy(name, step.policies[name]) if name in step.policies else None)
     for name, labels in step.namespaces.items():

@@ -1,4 +1,4 @@
-"""The tables of tests, read by libyaml: every process of a run reads all of them before its first test."""
+"""Load scenario files with libyaml. Speed matters, because every test process loads all of them during collection."""
 
 from pathlib import Path
 from typing import Any
@@ -9,5 +9,5 @@ _LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
 def read_yaml(path: Path) -> Any:
-    """What the file's one document says."""
+    """Return the file's single document."""
     return yaml.load(path.read_text(), Loader=_LOADER)

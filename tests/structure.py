@@ -1,7 +1,7 @@
 """
-`python -m tests.structure`, a part of `make lint`: no modules import each other in a circle, and no folder is too full.
+Check for import cycles and overfull folders: `python -m tests.structure`, run by `make lint`.
 
-Imports inside functions and those for types alone count: who reads a module has to read them, too.
+Imports inside functions and under TYPE_CHECKING count too, because a reader has to follow them as well.
 """
 
 import ast
@@ -11,12 +11,12 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 PACKAGES = ("cluster", "federation", "inventory", "provisioner")
-FULL = 25
-"""Modules of a folder, those below it left out."""
+MAX_MODULES = 25
+"""The limit per folder, not counting subfolders."""
 
 
 def modules(root: Path) -> dict[str, Path]:
-    """By dotted name; what builds generate is left out."""
+    """Return the source files by module name, without generated modules."""
     found = {}
     for path in sorted(path for room in PACKAGES for path in (root / room).rglob("*.py")):
         if "generated" not in path.parts:
@@ -25,7 +25,7 @@ def modules(root: Path) -> dict[str, Path]:
 
 
 def imports(source: str, known: Collection[str]) -> Iterator[str]:
-    """Which of the known modules a module takes something from."""
+    """Yield the known modules that this source imports."""
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Import):
             yield from (name.name for name in node.names if name.name in known)
@@ -35,8 +35,8 @@ def imports(source: str, known: Collection[str]) -> Iterator[str]:
                 yield from (found,) if found in known else (node.module,) if node.module in known else ()
 
 
-def circles(graph: Mapping[str, set[str]]) -> list[list[str]]:
-    """Modules that lead back to themselves: whoever imports nothing that is left, or is imported by nobody, is none."""
+def cycles(graph: Mapping[str, set[str]]) -> list[list[str]]:
+    """Return the modules on import cycles, by repeatedly removing modules that import nothing or are not imported."""
     left = {name: set(to) for name, to in graph.items()}
     while True:
         imported = {name for to in left.values() for name in to}
@@ -50,11 +50,15 @@ def circles(graph: Mapping[str, set[str]]) -> list[list[str]]:
 def main() -> int:
     found = modules(Path(__file__).parents[1])
     graph = {name: set(imports(path.read_text(), found.keys())) - {name} for name, path in found.items()}
-    faults = [f"{name} is in a circle of imports, by {', '.join(to)}" for name, *to in circles(graph)]
+    problems = [f"{name} is on an import cycle through {', '.join(to)}" for name, *to in cycles(graph)]
     sizes = Counter(path.parent for path in found.values() if path.name != "__init__.py")
-    faults += [f"{folder} has {size} modules, {FULL} at most" for folder, size in sorted(sizes.items()) if size > FULL]
-    print(*faults, sep="\n", end="\n" if faults else "")
-    return 1 if faults else 0
+    problems += [
+        f"{folder} has {size} modules; the limit is {MAX_MODULES}"
+        for folder, size in sorted(sizes.items())
+        if size > MAX_MODULES
+    ]
+    print(*problems, sep="\n", end="\n" if problems else "")
+    return 1 if problems else 0
 
 
 if __name__ == "__main__":

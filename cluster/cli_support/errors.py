@@ -8,7 +8,7 @@ class CommandError(Exception):
     The command line prints the message and exits with `exit_code`.
     """
 
-    exit_code = 1
+    exit_code: int
 
     def __init__(self, what: str, *, why: str, next_step: str) -> None:
         super().__init__(what)

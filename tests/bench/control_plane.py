@@ -179,7 +179,7 @@ def put(etcd_url: str, objects: Mapping[str, Any]) -> None:
 
 
 @contextlib.contextmanager
-def apiserver(etcd_url: str, profile: Path | None = None) -> Iterator[Server]:
+def apiserver(etcd_url: str, profile: Path | None = None, module: str = "cluster.apiserver") -> Iterator[Server]:
     """Run an API server process and wait until it is ready. With `profile`, write cProfile data there on exit."""
     with TemporaryDirectory(prefix="hanse-bench-") as name:
         directory = Path(name)
@@ -188,7 +188,7 @@ def apiserver(etcd_url: str, profile: Path | None = None) -> Iterator[Server]:
         port = free_port()
         profiled = ["-m", "cProfile", "-o", str(profile)] if profile else []
         argv = [
-            sys.executable, *profiled, "-m", "cluster.apiserver", f"--etcd-servers={etcd_url}",
+            sys.executable, *profiled, "-m", module, f"--etcd-servers={etcd_url}",
             f"--secure-port={port}", "--bind-address=127.0.0.1", f"--cert-dir={directory}",
             f"--token-auth-file={tokens}", "--authorization-mode=Node,RBAC", "--endpoint-reconciler-type=none",
         ]  # fmt: skip
