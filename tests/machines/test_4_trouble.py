@@ -360,7 +360,7 @@ def test_hosts_of_ones_own_become_a_cluster_once(
     assert run([*kubectl, "get", "nodes"]).out.count(" Ready ") == 2
 
     again = person.provision("cluster", OTHER, "--provider", "static")
-    assert (again.code, again.out) == (0, f"Nothing to do: cluster {OTHER} is as described.\n"), again.err
+    assert (again.code, again.out) == (0, f"Nothing to do: cluster {OTHER} is up to date.\n"), again.err
 
     # Something that lives on the hosts when the cluster is taken away.
     run([*kubectl, "create", "deployment", "web", "--image=hanse.local/web:1", "--replicas=2"])
@@ -428,7 +428,7 @@ def test_destroy_cleans_the_living_and_names_the_dead(person: Operator, hosts: H
 
     done = person.provision("destroy", OTHER)
 
-    assert_told(done, 4, "1 of 2 hosts are not cleaned", "plain-1: no answer", "--forget-unreachable")
+    assert_told(done, 4, "1 of 2 hosts were not cleaned", "plain-1: no answer", "--forget-unreachable")
     assert "plain-2" not in done.err.rpartition("Error:")[2]
     assert left_on(hosts, 1, bare) == []
 
@@ -439,7 +439,7 @@ def test_a_host_that_was_let_go_is_byte_for_byte_as_it_was(hosts: Hosts, manifes
 
 def test_the_dead_host_is_cleaned_when_it_is_back(person: Operator, hosts: Hosts, bare: list[list[str]]) -> None:
     refused = person.provision("cluster", OTHER, "--provider", "static")
-    assert_told(refused, 1, f"cluster {OTHER} is half removed", f"provision destroy {OTHER}")
+    assert_told(refused, 1, f"cluster {OTHER} is partially destroyed", f"provision destroy {OTHER}")
     hosts.machines.start("plain-1")
     hosts.await_boot(0)
 

@@ -86,7 +86,7 @@ def story(operator: Operator, listeners: Listeners) -> Iterator[Story]:
 @pytest.mark.parametrize(
     ("phase", "seconds"),
     [
-        pytest.param("Issue certificates", 0.1, id="while machines are made", marks=long_run),
+        pytest.param("Issue certificates", 0.1, id="while machines are created", marks=long_run),
         pytest.param("Check the hosts", 1.5, id="while Ansible runs"),
     ],
 )
@@ -100,7 +100,7 @@ def test_ctrl_c_ends_a_run_with_a_sentence(story: Story, phase: str, seconds: fl
     code = story.end(process)
 
     assert code == 130, "".join(story.said[-10:])
-    assert story.said[-1] == "Stopped. The same command goes on where it was.\n"
+    assert story.said[-1] == "Interrupted. Run the same command to resume.\n"
     assert time.monotonic() - asked < 15
 
 
@@ -113,10 +113,10 @@ def test_ctrl_c_removed_nothing_that_the_next_run_needs(story: Story) -> None:
 @pytest.mark.parametrize(
     ("phase", "seconds"),
     [
-        pytest.param("Issue certificates", 0.15, id="while machines are made", marks=long_run),
+        pytest.param("Issue certificates", 0.15, id="while machines are created", marks=long_run),
         pytest.param("Issue certificates", 0.4, id="while the release is unpacked"),
-        pytest.param("Check the hosts", 1.5, id="while files are laid down", marks=long_run),
-        pytest.param("Lay down files", 0.1, id="while etcd starts"),
+        pytest.param("Check the hosts", 1.5, id="while files are installed", marks=long_run),
+        pytest.param("Install files", 0.1, id="while etcd starts"),
         pytest.param("Start etcd", 0.2, id="while the control plane starts", marks=long_run),
     ],
 )
@@ -132,7 +132,7 @@ def test_a_killed_run_is_gone_on_with(story: Story, phase: str, seconds: float) 
 
 def test_the_last_run_makes_the_cluster_and_lets_nobody_in_between(story: Story) -> None:
     process = story.start()
-    story.hear(process, "Look at what is there")
+    story.hear(process, "Inspect the current state")
 
     process.send_signal(signal.SIGSTOP)  # so that it cannot be done before the other one has looked
     try:
@@ -142,13 +142,13 @@ def test_the_last_run_makes_the_cluster_and_lets_nobody_in_between(story: Story)
     code = story.end(process)
 
     assert (second.code, "is being changed by another run" in second.err) == (1, True), second.err
-    assert "Wait until it ends, then run again." in second.err
+    assert "Wait until it finishes, then run again." in second.err
     assert code == 0, "".join(story.said[-20:])
     kubeconfig = story.person.home / "clusters" / NAME / "kubeconfig"
     nodes = run([story.person.kubectl_binary, f"--kubeconfig={kubeconfig}", "get", "nodes"])
     assert nodes.out.count(" Ready ") == 1, nodes.out + nodes.err
     again = story.person.provision("cluster", NAME)
-    assert (again.code, again.out) == (0, f"Nothing to do: cluster {NAME} is as described.\n"), again.err
+    assert (again.code, again.out) == (0, f"Nothing to do: cluster {NAME} is up to date.\n"), again.err
 
 
 def planned(text: str) -> list[str]:
@@ -177,7 +177,7 @@ def test_a_dry_run_says_what_the_run_then_does_and_touches_nothing(story: Story)
         "change /etc/systemd/system/kubelet.service",
         "restart kubelet",
     } <= set(planned(plan.out))
-    assert "restart kube-proxy" not in planned(plan.out), "it runs from what the mended file says"
+    assert "restart kube-proxy" not in planned(plan.out), "it already runs with the repaired file's content"
     assert edited.read_text().endswith("# by hand\n")
     assert unit.read_text() != wanted
     done = story.person.provision(*command)
@@ -220,7 +220,7 @@ def test_no_key_is_in_any_file_output_or_argument(story: Story, listeners: Liste
     said = "".join(story.said)
     assert [secret for secret in secrets if secret in said] == []
     heard = b"\n".join(listeners.heard)
-    assert b"start_ansible.py" in heard, "the runs were overheard"
+    assert b"start_ansible.py" in heard, "the runs' command lines were captured"
     assert [secret for secret in secrets if secret.encode() in heard] == []
 
 

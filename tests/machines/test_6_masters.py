@@ -102,7 +102,7 @@ def test_the_first_master_is_dead_and_replaced(masters: Masters) -> None:
     first = masters.names()[0]
     masters.die(first)
     refused = masters.runbook("replace_master", f"{NAME}-4")
-    assert f"Node {NAME}-4 is no master" in refused.err
+    assert f"Node {NAME}-4 is not a master" in refused.err
 
     with writing(masters.kubeconfig) as writes:
         done = masters.runbook("replace_first_master", first)
@@ -177,6 +177,6 @@ def test_a_removal_that_would_cost_the_quorum_is_refused(masters: Masters) -> No
     finally:
         assert masters.provision("machines", "start", NAME, dead).code == 0
 
-    assert f"etcd takes nobody in while {dead} is a member and does not answer" in done.err
+    assert f"etcd accepts no new member while member {dead} is down" in done.err
     eventually(lambda: masters.provision("status", NAME).code == 0, "all is healthy", timeout=90)
     masters.is_as_described()

@@ -116,7 +116,7 @@ def test_a_kernel_that_refuses_the_rules_of_services_is_told(cluster: Operator) 
         for _ in ("it is started", "it runs already"):
             done = cluster.provision("cluster", NAME)
             assert done.code == 1
-            assert "kube-proxy runs, and cannot do its work" in done.err
+            assert "kube-proxy is running but reports an error" in done.err
             assert "nftables refused the ruleset" in done.err
         status = cluster.provision("status", NAME)
         assert status.code == 1

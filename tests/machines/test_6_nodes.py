@@ -50,7 +50,7 @@ def test_a_plan_is_printed_and_another_one_refused(cluster: Operator) -> None:
     refused = cluster.provision("nodes", "add", NAME, "--count", "2", "--plan", plan["digest"])
 
     assert refused.code == 2
-    assert "is not what would be done now" in refused.err
+    assert "is out of date" in refused.err
     assert len(cluster.get("nodes")["items"]) == 5
 
 
@@ -72,7 +72,7 @@ def test_a_worker_is_half_added(cluster: Operator, place: str) -> None:
 def test_a_worker_is_added_by_the_same_command(cluster: Operator) -> None:
     before = starts(cluster)
     other = cluster.provision("nodes", "add", NAME, "--count", "2")
-    assert f"{NAME}-6 came to {NAME} half way" in other.err
+    assert f"{NAME}-6 did not finish joining {NAME}" in other.err
     visited = logins(cluster)
 
     done = cluster.provision("nodes", "add", NAME)

@@ -217,7 +217,7 @@ def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(perso
     with booted(hosts), balanced(router):
         wanted = ["--nodes=5", "--spot-workers", *Aws.options, *options(hosts)]
         told = must("cluster", NAME, *wanted, "--dry-run").out
-        assert "USD a month" in told
+        assert "USD per month" in told
         assert not look()
         must("cluster", NAME, *wanted)
         must("verify", NAME)
@@ -287,7 +287,7 @@ def test_a_cluster_over_three_zones_outlives_one_and_follows_its_instances(perso
             assert not file.is_file() or not [one for one in secrets if one.encode() in file.read_bytes()], file
 
         done = must("destroy", NAME, "--purge")
-        assert f"volume {disk} stays: 1 GiB" in done.err + done.out
+        assert f"volume {disk} is kept: 1 GiB" in done.err + done.out
         assert left(REGION) == ([], [disk])
         assert not boto3.client("elbv2").describe_load_balancers()["LoadBalancers"]
 

@@ -93,7 +93,7 @@ def test_one_host_gets_another_release_and_goes_back(one: Federation, other: Cal
     assert [host["release"] for host in one.hosts()] == [before["release"]]
     assert one.kubectl("get", "namespace", "kept")["metadata"]["name"] == "kept"
     refused = one.operator.provision("federation", "etcd", "snapshot", one.name)
-    assert (refused.code, "its one host keeps the store in a file" in refused.err) == (2, True)
+    assert (refused.code, "its single host stores its data in a file" in refused.err) == (2, True)
 
 
 class Asking:

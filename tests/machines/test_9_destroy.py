@@ -12,7 +12,7 @@ def test_destroy_leaves_nothing_behind(cluster: Operator) -> None:
     assert done.code == 0, done.err
     assert traces.found() == {"links": [], "nft": [], "mounts": [], "processes": []}
     left = cluster.home / "clusters" / NAME
-    assert f"snapshots and their keys stay in {left}" in done.out
+    assert f"snapshots and their keys remain in {left}" in done.out
     assert {path.name for path in left.iterdir()} <= {"snapshots", "pki", "highest-revision"}
 
 
