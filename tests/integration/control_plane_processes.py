@@ -1,7 +1,7 @@
 """
-An etcd, an apiserver and, if wanted, controllers: processes of their own, as a cluster has them, for foreign clients.
+Run etcd, an API server and optionally controllers as separate processes, as in a real cluster.
 
-Used by   tests/integration/clients and tests/integration/badinput, which look at the processes from outside.
+For tests with third-party clients and tests that observe the processes from outside.
 """
 
 import contextlib
@@ -36,7 +36,7 @@ users: [{{name: test, user: {{token: {token}}}}}]
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class ControlPlane:
-    """What a client needs to know, and what a test wants to watch."""
+    """The connection details and processes of a running control plane."""
 
     home: pathlib.Path
     port: int
@@ -50,11 +50,11 @@ class ControlPlane:
         return f"https://127.0.0.1:{self.port}"
 
     def resident(self) -> int:
-        """Bytes of memory the apiserver holds."""
+        """Return the API server's resident memory in bytes."""
         return int(psutil.Process(self.apiserver.pid).memory_info().rss)
 
     def cpu_seconds(self) -> float:
-        """What the apiserver has worked so far; unlike a clock on the wall it does not count what others work."""
+        """Return the API server's CPU time, which unlike wall time is not affected by other processes."""
         times = psutil.Process(self.apiserver.pid).cpu_times()
         return float(times.user + times.system)
 
@@ -64,7 +64,7 @@ class ControlPlane:
 
 @contextlib.contextmanager
 def running(home: pathlib.Path, *services: str) -> Iterator[ControlPlane]:
-    """Runs while the block runs. `services`: modules of `cluster` besides the apiserver, such as controller_manager."""
+    """Run a control plane. `services` are additional modules of `cluster`, such as controller_manager."""
     client, peer, port = free_ports(3)
     etcd, peer_url = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
     _write_keys(home)
@@ -132,7 +132,7 @@ def _write_keys(home: pathlib.Path) -> None:
 
 
 def wait_ready(home: pathlib.Path, port: int, apiserver: "subprocess.Popen[bytes]") -> None:
-    """Fails the test when the apiserver ends, or takes a minute."""
+    """Wait for the API server to be ready. Fails the test if it exits or times out."""
 
     def log() -> str:
         return (home / "apiserver.log").read_text(errors="replace")[-2000:]

@@ -1,4 +1,4 @@
-"""A real sshd on loopback, with keys of its own, for as long as a test wants it."""
+"""Run a real sshd on loopback with its own keys."""
 
 import contextlib
 import pathlib
@@ -38,13 +38,13 @@ class Sshd:
         return SshAccess(known_hosts=path, accept_new_host_keys=accept)
 
     def sessions(self) -> list[psutil.Process]:
-        """The processes that serve connections: one each, since it is root who logs in."""
+        """Return the sshd processes that serve connections: one each, because root logs in."""
         return psutil.Process(self.process).children()
 
 
 @contextlib.contextmanager
 def running_sshd(folder: pathlib.Path, *more: str) -> Iterator[Sshd]:
-    """`more` are settings as in sshd_config, `Name=value`."""
+    """Run an sshd. `more` are sshd_config settings as `Name=value`."""
     host_key = ensure_key(folder / "host")
     (folder / "authorized").write_text(ensure_key(folder / "client") + "\n")
     ensure_key(folder / "stranger")

@@ -1,4 +1,4 @@
-# A namespace with something of every kind that has a page of its own, and with a fault in most.
+# One object of every kind that has its own page in the web UI, most of them with a problem.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: certificates.hanse.test}

@@ -1,4 +1,4 @@
-"""The folder of addons is kept applied: by the real controller, on a real apiserver."""
+"""The addon manager keeps a directory of manifests applied, against a real API server."""
 
 import asyncio
 from pathlib import Path
@@ -62,8 +62,8 @@ class World:
 
 
 @pytest.mark.timeout(300)
-async def test_a_folder_is_kept_applied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("LOOK_EVERY", "CHECK_EVERY", "TRY_AGAIN"):
+async def test_addons_directory_is_kept_applied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("SCAN_INTERVAL", "RESYNC_INTERVAL", "RETRY_DELAY"):
         monkeypatch.setattr(manager, name, 0.05)
     folder = tmp_path / "addons"
     folder.mkdir()
@@ -89,7 +89,7 @@ async def _story(world: World) -> None:
     await until(world.events, "the broken file is told", timeout=60)
     assert "broken.yaml: yaml: line" in (await world.events())[0]["message"]
 
-    # What somebody changes is put back, but for what is only made.
+    # Manual changes are reverted, except on EnsureExists objects.
     for name in ("made", "kept"):
         await world.client.patch(resources.CONFIG_MAPS, name, {"data": {"a": "theirs"}}, namespace="default")
     await until(lambda: reads("kept", "one"), "it is put back", timeout=60)
@@ -103,7 +103,7 @@ async def _story(world: World) -> None:
 
     await until(has_things, "a kind and its object come together", timeout=60)
 
-    # A file that breaks takes nothing with it; one that goes does, what was only made aside.
+    # An invalid file prunes nothing. A removed file prunes its objects, except EnsureExists ones.
     (world.folder / "kept.yaml").write_text("a: [")
     (world.folder / "made.yaml").unlink()
     (world.folder / "things.yaml").unlink()

@@ -1,4 +1,4 @@
-"""Every alert of the cluster's Prometheus fires once and stays silent once, judged by Prometheus' own promtool."""
+"""Check with promtool that each Prometheus alert fires in one scenario and not in another."""
 
 import os
 import pathlib
@@ -17,8 +17,8 @@ STATE = 'job="kube-state-metrics"'
 MINUTES = 90
 
 
-class Story(NamedTuple):
-    """Series -> its value in each minute, in promtool's notation: when the alert fires, and when it does not."""
+class AlertCase(NamedTuple):
+    """An alert's firing and non-firing inputs: per-minute series values in promtool's notation."""
 
     loud: dict[str, str]
     silent: dict[str, str]
@@ -35,7 +35,7 @@ def growing(step: float) -> str:
 
 
 def pod(name: str, value: float, **more: str) -> dict[str, str]:
-    """A series about the Pod `a/b`."""
+    """Return a series for the Pod `a/b`."""
     labels = ",".join([STATE, 'namespace="a"', 'pod="b"', *(f'{key}="{text}"' for key, text in more.items())])
     return {f"{name}{{{labels}}}": always(value)}
 
@@ -47,7 +47,7 @@ def autoscaler(current: int) -> dict[str, str]:
 
 
 def requests(failed: int) -> dict[str, str]:
-    """A thousand a minute, of which some fail."""
+    """Return series for 1,000 requests per minute, of which `failed` fail."""
     codes = {"500": failed, "200": 1000 - failed}
     return {f'apiserver_request_total{{job="apiserver",code="{code}"}}': growing(n) for code, n in codes.items()}
 
@@ -81,84 +81,84 @@ OF_STATE = {"job": "kube-state-metrics"}
 OF_POD = {"namespace": "a", "pod": "b"}
 
 STORIES = {
-    "TargetDown": Story(
+    "TargetDown": AlertCase(
         {'up{job="etcd",instance="m1"}': always(0), 'up{job="etcd",instance="m2"}': always(1)},
         {'up{job="etcd",instance="m1"}': always(1)},
         "50 % of etcd do not tell their metrics",
         {"job": "etcd"},
     ),
-    "KubeAPIErrorBudgetBurn": Story(requests(200), requests(5), "20% of requests to the API fail", {}),
-    "CertificateExpiration": Story(
+    "KubeAPIErrorBudgetBurn": AlertCase(requests(200), requests(5), "20% of requests to the API fail", {}),
+    "CertificateExpiration": AlertCase(
         {CERTIFICATE: always(6 * 86400)},
         {CERTIFICATE: always(30 * 86400)},
         "certificate kubelet-server of n1 ends in less than a week",
         {"certificate": "kubelet-server", "instance": "n1"},
     ),
-    "etcdNoLeader": Story(
+    "etcdNoLeader": AlertCase(
         {LEADER: always(0)},
         {LEADER: always(1)},
         "member m1 of etcd has no leader",
         {"job": "etcd", "instance": "m1"},
     ),
-    "etcdDatabaseQuotaLowSpace": Story(
+    "etcdDatabaseQuotaLowSpace": AlertCase(
         share(*DATABASE, 96),
         share(*DATABASE, 50),
         "the database of m1 is full to 96%",
         {"job": "etcd", "instance": "m1"},
     ),
-    "etcdHighFsyncDurations": Story(
+    "etcdHighFsyncDurations": AlertCase(
         fsyncs(100), fsyncs(0), "the disk below etcd on m1 takes 992.5ms for a write", {"instance": "m1"}
     ),
-    "LogLinesLost": Story(
+    "LogLinesLost": AlertCase(
         {'hanse_log_lines_lost_total{job="log-shipper",instance="n1"}': growing(2)},
         {'hanse_log_lines_lost_total{job="log-shipper",instance="n1"}': always(7)},
         "30 lines of logs were lost on n1",
         {"instance": "n1"},
     ),
-    "KubeNodeNotReady": Story(
+    "KubeNodeNotReady": AlertCase(
         {NODE: always(0)},
         {NODE: always(1)},
         "node n1 is not Ready",
         {**OF_STATE, "node": "n1", "condition": "Ready", "status": "true"},
     ),
-    "NodeFilesystemAlmostOutOfSpace": Story(
+    "NodeFilesystemAlmostOutOfSpace": AlertCase(
         filesystem(4),
         filesystem(60),
         "/ of n1 has 4% left",
         {"job": "node-exporter", "instance": "n1", "fstype": "ext4", "mountpoint": "/"},
     ),
-    "KubePodCrashLooping": Story(
+    "KubePodCrashLooping": AlertCase(
         pod("kube_pod_container_status_waiting_reason", 1, container="c", reason="CrashLoopBackOff"),
         pod("kube_pod_container_status_waiting_reason", 1, container="c", reason="ContainerCreating"),
         "container c of a/b ends again and again",
         {**OF_STATE, **OF_POD, "container": "c", "reason": "CrashLoopBackOff"},
     ),
-    "KubePodNotReady": Story(
+    "KubePodNotReady": AlertCase(
         pod("kube_pod_status_phase", 1, phase="Pending"),
-        # Of a Job that has succeeded since.
+        # A Pod of a Job that has since succeeded.
         {**pod("kube_pod_status_phase", 1, phase="Failed"), **pod("kube_pod_owner", 1, owner_kind="Job")},
         "Pod a/b does not run",
         OF_POD,
     ),
-    "KubeDeploymentRolloutStuck": Story(
+    "KubeDeploymentRolloutStuck": AlertCase(
         {f"kube_deployment_status_condition{{{ROLLOUT}}}": always(1)},
         {f"kube_deployment_status_condition{{{ROLLOUT}}}": always(0)},
         "the rollout of a/b is stuck",
         {**OF_STATE, "namespace": "a", "deployment": "b", "condition": "Progressing", "status": "false"},
     ),
-    "KubeHpaMaxedOut": Story(
+    "KubeHpaMaxedOut": AlertCase(
         autoscaler(5),
         autoscaler(4),
         "a/b may add no more Pods",
         {**OF_STATE, "namespace": "a", "horizontalpodautoscaler": "b"},
     ),
-    "KubeJobFailed": Story(
+    "KubeJobFailed": AlertCase(
         {JOB: always(1)},
         {JOB: always(0)},
         "Job a/b has failed",
         {**OF_STATE, "namespace": "a", "job_name": "b", "condition": "true"},
     ),
-    "KubePersistentVolumeFillingUp": Story(
+    "KubePersistentVolumeFillingUp": AlertCase(
         share(*VOLUME, 2),
         share(*VOLUME, 50),
         "claim a/b has 2% left",
@@ -169,7 +169,7 @@ STORIES = {
 
 @pytest.fixture(scope="module")
 def promtool(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """Debian's, unpacked for these tests alone: releases bring Prometheus without it."""
+    """Unpack Debian's promtool, which releases do not include."""
     home = pathlib.Path(os.environ.get("HANSE_TEST_HOME", "/var/tmp/hanse-test-home"))
     folder = home / "cache" / "promtool"
     if not (folder / "usr/bin/promtool").exists():
@@ -182,7 +182,7 @@ def rules() -> dict[str, Any]:
 
 
 def group(given: Iterable[dict[str, str]], expected: dict[str, list[dict[str, Any]]]) -> dict[str, Any]:
-    """One world with all these series, as promtool reads it: it makes a database for each, which takes a while."""
+    """Return one promtool test group with all these series. Each group creates a database, which is slow."""
     series = [{"series": name, "values": values} for one in given for name, values in one.items()]
     alerts = [
         {"eval_time": f"{MINUTES - 5}m", "alertname": name, "exp_alerts": fired} for name, fired in expected.items()
@@ -190,7 +190,7 @@ def group(given: Iterable[dict[str, str]], expected: dict[str, list[dict[str, An
     return {"interval": "1m", "input_series": series, "alert_rule_test": alerts}
 
 
-def test_every_alert_fires_when_it_should_and_only_then(promtool: str, tmp_path: pathlib.Path) -> None:
+def test_every_alert_fires_only_when_it_should(promtool: str, tmp_path: pathlib.Path) -> None:
     found = rules()
     assert found.keys() == STORIES.keys()
     fired = {

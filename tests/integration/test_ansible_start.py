@@ -1,4 +1,4 @@
-"""Ansible really runs: started before its hosts are known, it takes them when they are, or ends without a trace."""
+"""Real Ansible runs that start before their hosts are known, and then either receive them or exit cleanly."""
 
 import asyncio
 import re
@@ -18,7 +18,7 @@ from provisioner.polling import still_pending
 HERE: dict[str, Any] = {"ansible_connection": "local", "ansible_python_interpreter": sys.executable}
 PATIENCE = 25.0
 
-# Starts Ansible, says where, and goes on for ever.
+# A script that starts Ansible, prints its directory, and sleeps forever.
 OPERATOR = """
 import asyncio
 from provisioner.ansible_runs import start_ansible
@@ -33,12 +33,12 @@ asyncio.run(main())
 
 
 def processes(folder: Path) -> dict[int, str]:
-    """Process id -> arguments and environment of those that were told of the folder."""
+    """Return the arguments and environment, by PID, of the processes that mention the directory."""
     found = {}
     for process in Path("/proc").glob("[0-9]*"):
         try:
             told = (process / "cmdline").read_text() + (process / "environ").read_text()
-        except OSError:  # it has ended
+        except OSError:  # the process exited
             continue
         if str(folder) in told:
             found[int(process.name)] = told
@@ -65,7 +65,7 @@ async def run_late(ansible: Ansible, *hosts: str) -> dict[str, HostResult]:
     return await ansible.run({"all": {"hosts": dict.fromkeys(hosts, HERE)}})
 
 
-async def test_a_playbook_runs_on_the_hosts_that_it_is_told_late() -> None:
+async def test_playbook_runs_on_hosts_provided_after_start() -> None:
     async with start_ansible("reset.yml", check=True) as ansible:
         assert await run_late(ansible, "here", "there") == {
             "here": HostResult(visited=True),
@@ -75,7 +75,7 @@ async def test_a_playbook_runs_on_the_hosts_that_it_is_told_late() -> None:
     assert not ansible.folder.exists()
 
 
-async def test_a_password_reaches_ansible_and_no_argument_environment_or_file() -> None:
+async def test_password_reaches_ansible_without_arguments_environment_or_files() -> None:
     async with start_ansible("reset.yml", check=True, become_password="open sesame") as ansible:
         await wait_started(ansible.folder)
         files = [path for path in ansible.folder.rglob("*") if path.is_file()]
@@ -83,13 +83,13 @@ async def test_a_password_reaches_ansible_and_no_argument_environment_or_file() 
         assert await run_late(ansible, "here") == {"here": HostResult(visited=True)}
 
 
-async def test_an_inventory_that_ansible_cannot_read_is_an_error() -> None:
+async def test_unreadable_inventory_is_an_error() -> None:
     async with start_ansible("reset.yml", check=True) as ansible:
         with pytest.raises(ProvisionError, match=r"could not run reset.yml.* without here"):
             await ansible.run({"all": {"hosts": {"here": HERE}, "children": {"x": {"hosts": ["there"]}}}})
 
 
-async def test_one_that_is_not_needed_leaves_nothing() -> None:
+async def test_unused_ansible_process_leaves_nothing_behind() -> None:
     async with start_ansible("site.yml", become_password="open sesame") as ansible:
         await wait_started(ansible.folder)
 
@@ -97,7 +97,7 @@ async def test_one_that_is_not_needed_leaves_nothing() -> None:
     assert not processes(ansible.folder)
 
 
-async def test_being_cancelled_ends_what_it_does_on_hosts(tmp_path: Path) -> None:
+async def test_cancellation_stops_commands_on_hosts(tmp_path: Path) -> None:
     slow = tmp_path / "python"
     slow.write_text("#!/bin/sh\nexec sleep 300\n")
     slow.chmod(0o755)
@@ -112,7 +112,7 @@ async def test_being_cancelled_ends_what_it_does_on_hosts(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("inventory", [None, '{"all": {}}'], ids=["waits for hosts", "reads the password"])
-async def test_it_ends_with_an_operator_that_is_killed(inventory: str | None) -> None:
+async def test_ansible_exits_when_its_parent_is_killed(inventory: str | None) -> None:
     operator = await asyncio.create_subprocess_exec(sys.executable, "-c", OPERATOR, stdout=subprocess.PIPE)
     assert operator.stdout is not None
     folder = Path((await operator.stdout.readline()).decode().strip())
@@ -124,11 +124,11 @@ async def test_it_ends_with_an_operator_that_is_killed(inventory: str | None) ->
 
     await wait_ended(folder)
     async with start_ansible("site.yml") as following:
-        assert folder not in following.folder.parent.iterdir(), "whoever comes next clears up"
+        assert folder not in following.folder.parent.iterdir(), "the next run cleans up"
 
 
 ODD = """it's a "home" of 100% ${HOME} $(id), {{ 7*7 }}: Grüße\n,;#\\ """
-"""Each of these letters means something to OpenSSH, to a template, to a shell or to a list of paths."""
+"""Each of these characters is special to OpenSSH, a template, a shell or a path list."""
 
 
 @pytest.mark.parametrize(
@@ -144,7 +144,7 @@ ODD = """it's a "home" of 100% ${HOME} $(id), {{ 7*7 }}: Grüße\n,;#\\ """
     ],
     ids=["no UTF-8", "no such locale"],
 )
-async def test_whatever_shell_the_operator_has_ansible_runs(shell: dict[str, str], monkeypatch: Any) -> None:
+async def test_ansible_runs_with_any_user_shell(shell: dict[str, str], monkeypatch: Any) -> None:
     for name, value in shell.items():
         monkeypatch.setenv(name, value)
 
@@ -152,7 +152,7 @@ async def test_whatever_shell_the_operator_has_ansible_runs(shell: dict[str, str
         assert await run_late(ansible, "here") == {"here": HostResult(visited=True)}
 
 
-async def test_a_file_has_a_plain_name_while_ansible_runs_whatever_its_folder_is_called(tmp_path: Path) -> None:
+async def test_files_get_safe_paths_while_ansible_runs(tmp_path: Path) -> None:
     async with start_ansible("reset.yml", check=True) as ansible:
         names = [ansible.plain_name(tmp_path / ODD / "id_ed25519") for _ in "12"]
         certificate = Path(f"{names[0]}-cert.pub").readlink()  # noqa: ASYNC240
@@ -162,7 +162,7 @@ async def test_a_file_has_a_plain_name_while_ansible_runs_whatever_its_folder_is
     assert certificate == tmp_path / ODD / "id_ed25519-cert.pub"
 
 
-async def test_hanse_may_lie_in_a_folder_with_any_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_hanse_can_be_installed_under_any_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     odd = tmp_path / "my check'out of 100% ${HOME} {{ 7 }} Grüße"
     shutil.copytree(ansible_runs.PLAYBOOKS, odd)
     monkeypatch.setattr(ansible_runs, "PLAYBOOKS", odd)

@@ -1,4 +1,4 @@
-"""`kubectl top` and HorizontalPodAutoscalers, with real servers and nodes that say what a test wants."""
+"""`kubectl top` and HorizontalPodAutoscalers, with real servers and fake kubelet metrics."""
 
 import asyncio
 import contextlib
@@ -32,7 +32,7 @@ class Plane:
     kubeconfig: Path
     kubelet: FakeKubelet
     load: dict[str, float] = field(default_factory=dict)
-    """Cores that all Pods of an app use together."""
+    """The total CPU cores that each app's Pods use."""
 
     async def kubectl(self, *arguments: str) -> str:
         assert KUBECTL is not None
@@ -49,7 +49,7 @@ class Plane:
 
 @contextlib.asynccontextmanager
 async def measured(directory: Path, settings: ManagerSettings) -> AsyncIterator[Plane]:
-    """A control plane with one hollow node that says what its containers use, and the controllers of a Deployment."""
+    """Run a control plane with the Deployment controllers and one hollow node that reports metrics."""
     async with contextlib.AsyncExitStack() as stack:
         plane = await stack.enter_async_context(running(Settings(secure_port=0, hollow_nodes=1)))
         client = await stack.enter_async_context(ApiClient(load_kubeconfig(plane.kubeconfig)))
@@ -89,7 +89,7 @@ def deployment(name: str, replicas: int) -> dict[str, Any]:
 
 
 def quick(monkeypatch: pytest.MonkeyPatch) -> ManagerSettings:
-    """Nobody has to wait for the periods of a real cluster."""
+    """Return settings with short sync and scrape periods."""
     monkeypatch.setattr(scraper, "PERIOD_SECONDS", 1.0)
     return ManagerSettings(
         horizontal_pod_autoscaler_sync_period=0.5,

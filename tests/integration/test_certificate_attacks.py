@@ -1,4 +1,4 @@
-"""Client certificates and proxies' headers that must not get in, over real TLS."""
+"""Client certificates and proxy headers that the API server must reject, over real TLS."""
 
 import datetime as dt
 import ssl
@@ -119,10 +119,10 @@ def write(directory: Path, stem: str, *pairs: Pair) -> Path:
 
 
 async def status_of(api: Api, directory: Path, pair: Pair | None, headers: dict[str, str]) -> int:
-    """HTTP status of reading Secrets; 0 when TLS refuses the certificate."""
+    """Return the HTTP status of listing Secrets, or 0 if the TLS handshake fails."""
     context = ssl.create_default_context(cafile=api.server.serving[0])
     if pair is not None:
-        context.set_ciphers("DEFAULT:@SECLEVEL=0")  # that the client would send it all the same
+        context.set_ciphers("DEFAULT:@SECLEVEL=0")  # so that the client sends a weak certificate
         context.load_cert_chain(write(directory, "client", pair))
     connector = aiohttp.TCPConnector(ssl=context)
     try:
@@ -135,7 +135,7 @@ async def status_of(api: Api, directory: Path, pair: Pair | None, headers: dict[
         return 0
 
 
-async def test_no_false_certificate_gets_in(etcd_url: str, tmp_path: Path) -> None:
+async def test_invalid_certificates_are_rejected(etcd_url: str, tmp_path: Path) -> None:
     flags = [
         f"--client-ca-file={write(tmp_path, 'clients', CLIENTS)}",
         f"--requestheader-client-ca-file={write(tmp_path, 'proxies', PROXIES)}",

@@ -1,4 +1,4 @@
-"""A node's certificates: renewed under requests that never fail, and nothing else is to be had with them."""
+"""A node's certificates renew without failed requests, and cannot be used to obtain other certificates."""
 
 import asyncio
 import contextlib
@@ -32,8 +32,9 @@ from tests.long_runs import LONG
 
 LIFE, AGE, SEEN = (20, 0, 4) if LONG else (3600, 3420, 2)
 """
-Seconds that a certificate is good here, how old those are that are laid down, how many of each are waited for. Old ones
-are renewed at once, long before they end: no clock is waited for, and a slow machine is in time.
+The certificate lifetime and the age of the initial certificates, in seconds, and the number of renewals to wait for.
+
+Old certificates are renewed immediately, long before they expire, so the test does not depend on timing.
 """
 ADDRESS = "192.0.2.21"
 NAMES = ("kubelet-client", "kubelet-server", "kube-proxy", "cluster-dns")
@@ -55,8 +56,8 @@ def write_pair(pki: Path, name: str, content: CertificateContent, seconds: float
     (pki / f"{name}.key").write_bytes(pair.key_pem)
 
 
-def lay_down_node(pki: Path, seconds: float, age: float = 0) -> None:
-    """What the provisioner brings to the host n1."""
+def install_node_certificates(pki: Path, seconds: float, age: float = 0) -> None:
+    """Write the certificates that the provisioner installs on host n1."""
     host = HostFacts("n1", (ADDRESS,))
     for entry in certificates_for(host):
         write_pair(pki, entry.path, entry.content(host, ClusterFacts()), seconds, age)
@@ -70,10 +71,10 @@ def config(api: Api, pki: Path, name: str, user: str) -> str:
 
 @contextlib.asynccontextmanager
 async def cluster(home: Path) -> AsyncIterator[tuple[Api, Path]]:
-    """An apiserver, a controller manager that signs, and the Node n1 that the operator vouches for."""
+    """Run an API server and a signing controller manager, with Node n1 and its recorded addresses."""
     pki = home / "pki"
     pki.mkdir()
-    # No certificate is older than the authority's.
+    # No certificate may predate the CA.
     authority = make_authority("kubernetes", now=dt.datetime.now(dt.UTC) - dt.timedelta(hours=1))
     (pki / "ca.crt").write_bytes(authority.certificate_pem)
     (pki / "ca.key").write_bytes(authority.key_pem)
@@ -103,13 +104,13 @@ async def cluster(home: Path) -> AsyncIterator[tuple[Api, Path]]:
             yield api, pki
 
 
-async def test_all_four_are_renewed_again_and_again_and_no_request_fails(
+async def test_all_certificates_renew_repeatedly_without_failed_requests(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(credential_files, "CHECK_INTERVAL", 0.2)
     monkeypatch.setattr(certificates, "FIRST_PAUSE", 0.5)
     async with cluster(tmp_path) as (api, pki):
-        lay_down_node(pki, LIFE, AGE)
+        install_node_certificates(pki, LIFE, AGE)
         clients = {
             name: ApiClient(
                 load_kubeconfig(
@@ -140,7 +141,7 @@ async def test_all_four_are_renewed_again_and_again_and_no_request_fails(
             async with asyncio.timeout(150):
                 while min(map(len, seen.values())) < SEEN or requests <= 50:
                     assert not keeping.done(), keeping.exception()
-                    for client in clients.values():  # each raises when it is refused
+                    for client in clients.values():  # each raises if it is rejected
                         await client.list(resources.SERVICES)
                         requests += 1
                     look()
@@ -156,7 +157,7 @@ async def test_all_four_are_renewed_again_and_again_and_no_request_fails(
         )
 
 
-async def test_nothing_else_is_to_be_had_with_a_nodes_certificate(tmp_path: Path) -> None:
+async def test_node_certificate_cannot_obtain_other_certificates(tmp_path: Path) -> None:
     name, group = "system:node:n1", ("system:nodes",)
     client_auth, server_auth = ("client auth", "digital signature"), ("server auth", "digital signature")
     refused = {
@@ -174,7 +175,7 @@ async def test_nothing_else_is_to_be_had_with_a_nodes_certificate(tmp_path: Path
         ),
     }  # fmt: skip
     async with cluster(tmp_path) as (api, pki):
-        lay_down_node(pki, 3600)
+        install_node_certificates(pki, 3600)
         user = f"{{client-certificate: {pki}/kubelet-client.crt, client-key: {pki}/kubelet-client.key}}"
         async with ApiClient(load_kubeconfig(config(api, pki, "thief", user))) as thief:
             asked = (
@@ -185,4 +186,4 @@ async def test_nothing_else_is_to_be_had_with_a_nodes_certificate(tmp_path: Path
 
     for what, answer in zip(refused, answers, strict=True):
         assert isinstance(answer, DeniedError), (what, answer)
-        assert "Host n1 renews what it has, and this is something else" in str(answer)
+        assert "Host n1 may only renew its own certificates" in str(answer)

@@ -1,4 +1,4 @@
-"""Services of type LoadBalancer at a simulated AWS, as a master asks for them."""
+"""Load balancers for Services against a simulated AWS."""
 
 import dataclasses
 import pathlib
@@ -20,7 +20,7 @@ SAFE = Port(port=443, node_port=30443, protocol="TCP")
 
 @pytest.fixture
 def account(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
-    """Two instances in a group that controllers may change. Yields their providerIDs."""
+    """Create two instances in a security group that controllers may modify, and yield their providerIDs."""
     with moto_server(tmp_path / "log") as url:
         given = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "made-up", "AWS_SECRET_ACCESS_KEY": "made-up"}
         for name, value in (given | {"AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": "eu-west-1"}).items():
@@ -40,7 +40,7 @@ def account(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
         yield [f"aws:///eu-west-1a/{one['InstanceId']}" for one in made["Instances"]]
 
 
-def test_spot_instances_that_are_taken_back_are_known_while_they_run(account: list[str]) -> None:
+def test_spot_interruptions_are_detected_while_instances_run(account: list[str]) -> None:
     ec2, cloud = boto3.client("ec2"), AwsCloud("prod", "one")
     spot = {"MarketType": "spot"}
     made = ec2.run_instances(ImageId="ami-1ecc1e67", MinCount=2, MaxCount=2, InstanceMarketOptions=spot)["Instances"]
@@ -69,7 +69,7 @@ def state() -> dict[str, Any]:
     }
 
 
-def test_a_service_gets_a_load_balancer_that_follows_it_and_leaves_nothing(account: list[str]) -> None:
+def test_load_balancer_is_created_updated_and_fully_deleted(account: list[str]) -> None:
     cloud = AwsCloud("prod", "one")
     calls: list[str] = []
     for client, service in ((cloud._ec2, "ec2"), (cloud._elb, "elasticloadbalancing")):

@@ -1,4 +1,7 @@
-"""A cluster's machines at a simulated AWS: made once whatever kills the run, and taken away whole, alone."""
+"""
+A cluster's machines on a simulated AWS: created exactly once despite interruptions, and deleted without affecting
+others.
+"""
 
 import asyncio
 import dataclasses
@@ -38,7 +41,7 @@ pytestmark = pytest.mark.timeout(7200 if LONG else 300)
 REGION = "eu-central-1"
 IMAGE = "ami-1ecc1e67"  # one that moto knows
 CLAIM = {"namespace": "default", "name": "data"}
-SCARCE = "x1e.xlarge"  # of which the simulation has none
+SCARCE = "x1e.xlarge"  # an instance type with no capacity in the simulation
 NAMING = ("ChangeResourceRecordSets", "ListHostedZonesByName", "ListResourceRecordSets")
 HIDING = (
     "AssociateRouteTable",
@@ -49,14 +52,14 @@ HIDING = (
     "DescribeNatGateways",
     "DisassociateRouteTable",
 )
-"""For NAMING and this there are options, and tests below."""
-BEHIND = 0.3  # seconds that a late cloud is
+"""Calls that, like NAMING, are needed only with certain options and have their own tests."""
+BEHIND = 0.3  # seconds of simulated eventual consistency
 ALIVE = ("pending", "running", "stopping", "stopped")
 
 
 @pytest.fixture(scope="module")
 def aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """An account with nothing in it, and credentials that are good nowhere else."""
+    """Provide an empty simulated account with fake credentials."""
     before = dict(os.environ)
     with moto_server(tmp_path_factory.mktemp("moto") / "log") as url:
         os.environ |= {
@@ -110,14 +113,14 @@ class Cluster:
 
 
 @functools.cache
-def looking() -> Session:
-    """A session costs more than all that it is asked."""
+def shared_session() -> Session:
+    """Return a cached session, because creating one is slower than using it."""
     return Session(REGION)
 
 
-def whole_account() -> dict[str, Any]:
-    """All that somebody would pay or wonder for."""
-    session = looking()
+def account_resources() -> dict[str, Any]:
+    """Return all billable or otherwise visible resources in the account."""
+    session = shared_session()
     ec2, elb = session.ec2, session.elb
     instances = [one for found in ec2.describe_instances()["Reservations"] for one in found["Instances"]]
     default = [{"Name": "is-default", "Values": ["false"]}]
@@ -146,7 +149,7 @@ def whole_account() -> dict[str, Any]:
 
 
 def leave_behind(cluster: Cluster) -> str:
-    """What controllers made for a claim and a Service. Returns the claim's disk."""
+    """Create the resources that controllers would for a claim and a Service. Return the claim's disk."""
     session, name = Session(REGION), cluster.spec.name
     there = cluster.machines().observe_all()
     owned = [{"Key": f"kubernetes.io/cluster/{name}", "Value": "owned"}]
@@ -160,11 +163,11 @@ def leave_behind(cluster: Cluster) -> str:
 
 
 def counts() -> dict[str, int]:
-    return {kind: len(found) for kind, found in whole_account().items()}
+    return {kind: len(found) for kind, found in account_resources().items()}
 
 
 def calls_of(session: Session) -> set[str]:
-    """Filled with the permissions that its calls from here on need."""
+    """Return a set that collects the IAM permissions that the session's calls need."""
     found: set[str] = set()
     services = {"ec2": "ec2", "elbv2": "elasticloadbalancing", "iam": "iam"}
     for client in (session.ec2, session.ec2_once, session.elb, session.iam):
@@ -175,10 +178,10 @@ def calls_of(session: Session) -> set[str]:
     return found
 
 
-def test_all_that_was_made_goes_and_its_calls_are_those_of_the_policy(aws: None, tmp_path: pathlib.Path) -> None:
+def test_destroy_deletes_everything_and_calls_match_the_iam_policy(aws: None, tmp_path: pathlib.Path) -> None:
     neighbour = Cluster(tmp_path, "neighbour")
     neighbour.create()
-    before = whole_account()
+    before = account_resources()
     tried = Cluster(tmp_path, "tried")
     asked = calls_of(tried.session)
     tried.create()
@@ -188,32 +191,30 @@ def test_all_that_was_made_goes_and_its_calls_are_those_of_the_policy(aws: None,
     tried.destroy()
     assert [one.claim for one in tried.machines().volumes([])] == ["default/data"]
     tried.machines().delete_volume(disk, lambda _: None)
-    assert whole_account() == before
+    assert account_resources() == before
     policy = json.loads((pathlib.Path(aws_package.__file__).parent / "policy.json").read_text())
     naming = {f"route53:{call}" for call in NAMING} | {f"ec2:{call}" for call in HIDING}
     choosing = {
         "ec2:DescribeNetworkInterfaces",
         "servicequotas:GetServiceQuota",
-        "ec2:StartInstances",  # of one that somebody stopped
+        "ec2:StartInstances",  # for a manually stopped instance
         "ec2:DescribeInstanceTypeOfferings",
         "ec2:DescribeInstanceTypes",
         "ec2:DescribeAvailabilityZones",
     }
     tagging = {"ec2:CreateTags", "elasticloadbalancing:AddTags", "iam:TagRole", "iam:TagInstanceProfile"}
-    passing = {"iam:PassRole"}  # both are needed by calls that make things
+    passing = {"iam:PassRole"}  # both are needed by create calls
     asking, own, starting = policy["Statement"]
     assert asked | choosing | tagging | passing | naming == {*asking["Action"], *own["Action"]}
-    # Who may write any role, or pass any on, may do everything.
+    # Permission to write or pass any role would amount to full access.
     assert not [action for action in asking["Action"] if action.startswith("iam:")]
     assert own["Resource"] == ["arn:aws:iam::*:role/hanse-*", "arn:aws:iam::*:instance-profile/hanse-*"]
-    # AWS asks for it in accounts that never had a load balancer, or a spot instance.
+    # AWS requires this in accounts that never had a load balancer or a Spot Instance.
     assert starting["Action"] == ["iam:CreateServiceLinkedRole"]
 
 
-def test_what_is_done_was_said_before_and_what_is_said_holds_no_secret(
-    aws: None, tmp_path: pathlib.Path, dialled: set[str]
-) -> None:
-    before = whole_account()
+def test_plan_matches_the_actions_and_contains_no_secrets(aws: None, tmp_path: pathlib.Path, dialled: set[str]) -> None:
+    before = account_resources()
     cluster = Cluster(tmp_path, "told")
     prices = json.loads((pathlib.Path(cloud_package.__file__).parent / "prices.json").read_text())
     asked, said = calls_of(cluster.session), list[str]()
@@ -228,8 +229,8 @@ def test_what_is_done_was_said_before_and_what_is_said_holds_no_secret(
     cluster.create()
     assert only_reads(asked), "a second run changes nothing"
 
-    made = {kind: len(found) - len(before[kind]) for kind, found in whole_account().items()}
-    volumes = {one["VolumeId"]: one["Size"] for one in looking().ec2.describe_volumes()["Volumes"]}
+    made = {kind: len(found) - len(before[kind]) for kind, found in account_resources().items()}
+    volumes = {one["VolumeId"]: one["Size"] for one in shared_session().ec2.describe_volumes()["Volumes"]}
     hourly = made["instances"] * prices["machine_an_hour"]["t3.medium"]
     hourly += (made["instances"] + len(cluster.settings.zones)) * prices["public_address_an_hour"]
     hourly += made["balancers"] * prices["load_balancer_an_hour"]
@@ -237,14 +238,14 @@ def test_what_is_done_was_said_before_and_what_is_said_holds_no_secret(
     total = hourly * prices["hours_a_month"] + disks * prices["disk_a_gib_month"]
     assert cost.startswith(f"about {total:.0f} USD a month")
 
-    tags = [one["Value"] for one in looking().ec2.describe_tags()["Tags"]]
+    tags = [one["Value"] for one in shared_session().ec2.describe_tags()["Tags"]]
     told = "\n".join([*said, *planned, *tags, cluster.home.journal.read_text()])
     files = [one for one in cluster.home.path.rglob("*ed25519*") if one.suffix != ".pub"]
     keys = [line for one in files for line in one.read_text().splitlines()]
     assert len(keys) > 5 * 5
     assert not [line for line in (*keys, os.environ["AWS_SECRET_ACCESS_KEY"]) if line in told]
     cluster.destroy()
-    assert whole_account() == before
+    assert account_resources() == before
     assert dialled == {urlsplit(os.environ["AWS_ENDPOINT_URL"]).netloc}
 
 
@@ -253,14 +254,14 @@ def only_reads(asked: set[str]) -> bool:
 
 
 class Refusal(io.BytesIO):
-    """What botocore reads an answer from."""
+    """A raw response body for botocore."""
 
     def stream(self, **_: Any) -> Iterator[bytes]:
         yield self.read()
 
 
-def test_calls_that_are_refused_for_being_too_many_are_made_once_in_the_end(aws: None, tmp_path: pathlib.Path) -> None:
-    before = whole_account()
+def test_throttled_calls_are_retried_and_take_effect_once(aws: None, tmp_path: pathlib.Path) -> None:
+    before = account_resources()
     cluster = Cluster(tmp_path, "throttled")
     refused: set[str] = set()
 
@@ -280,36 +281,42 @@ def test_calls_that_are_refused_for_being_too_many_are_made_once_in_the_end(aws:
     asyncio.run(machines.create(cluster.spec.hosts, lambda _: None))
 
     assert {"RunInstances", "CreateVpc", "AllocateAddress"} <= refused
-    assert {len(whole_account()[kind]) - len(before[kind]) for kind in ("instances", "addresses", "vpcs")} == {4, 3, 1}
+    assert {len(account_resources()[kind]) - len(before[kind]) for kind in ("instances", "addresses", "vpcs")} == {
+        4,
+        3,
+        1,
+    }
     cluster.destroy()
-    assert whole_account() == before
+    assert account_resources() == before
 
 
-def test_all_quotas_that_are_short_are_said_before_anything_is_made(aws: None, tmp_path: pathlib.Path) -> None:
-    before, cluster = whole_account(), Cluster(tmp_path, "poor")
+def test_all_insufficient_quotas_are_reported_before_creating_anything(aws: None, tmp_path: pathlib.Path) -> None:
+    before, cluster = account_resources(), Cluster(tmp_path, "poor")
     cluster.session.quotas = mock.Mock(get_service_quota=lambda **_: {"Quota": {"Value": 1.0}})
 
     with pytest.raises(CloudError, match=r"VPCs: .*; Elastic IP addresses: .*; vCPUs") as failure:
         cluster.machines().require_quota(cluster.spec.hosts)
 
     assert "Service Quotas" in failure.value.next_step
-    assert whole_account() == before
+    assert account_resources() == before
 
 
-def test_what_is_written_down_and_has_lost_its_tag_stays(aws: None, tmp_path: pathlib.Path) -> None:
-    before, cluster = whole_account(), Cluster(tmp_path, "untagged")
+def test_recorded_resource_without_its_tag_is_not_deleted(aws: None, tmp_path: pathlib.Path) -> None:
+    before, cluster = account_resources(), Cluster(tmp_path, "untagged")
     cluster.create()
     ec2, address = cluster.session.ec2, cluster.machines().observe_all()["address/untagged-1"].id
     ec2.delete_tags(Resources=[address], Tags=[{"Key": "hanse/cluster-id"}])
 
     cluster.destroy()
 
-    assert whole_account() == before | {"addresses": sorted([*before["addresses"], address])}
+    assert account_resources() == before | {"addresses": sorted([*before["addresses"], address])}
     ec2.release_address(AllocationId=address)
 
 
-def years_of(tried: Cluster, machines: Callable[..., CloudMachines]) -> dict[str, Act]:
-    """Hosts come, a master and a worker are replaced, and all of it goes. `machines`: as Cluster.machines."""
+def lifecycle_of(tried: Cluster, machines: Callable[..., CloudMachines]) -> dict[str, Act]:
+    """
+    Return the lifecycle steps: add hosts, replace a master and a worker, destroy. `machines`: as Cluster.machines.
+    """
     grown = cloud_cluster(tried.spec.name, 6, tried.settings, "/key", masters=3)
     *_, worker, guest = grown.hosts
     roles = {host.name: host.roles for host in grown.hosts} | {guest.name: grown.hosts[0].roles}
@@ -328,25 +335,25 @@ def years_of(tried: Cluster, machines: Callable[..., CloudMachines]) -> dict[str
     }
 
 
-def test_a_killed_run_ends_when_it_is_run_again_with_one_of_each_thing(aws: None, tmp_path: pathlib.Path) -> None:
+def test_killed_run_resumes_without_duplicating_resources(aws: None, tmp_path: pathlib.Path) -> None:
     neighbour = Cluster(tmp_path, "near")
     neighbour.create()
-    before = whole_account()
+    before = account_resources()
     tried = Cluster(tmp_path, "killed")
     paces, apart = ((2, 3), range(1, 80)) if LONG else ((2,), ())
-    kills = kill_everywhere(years_of(tried, tried.machines), counts, paces=paces, apart=apart)
+    kills = kill_everywhere(lifecycle_of(tried, tried.machines), counts, paces=paces, apart=apart)
 
     assert kills["create"] > 30
     assert kills["destroy"] > 30
-    assert whole_account() == before
+    assert account_resources() == before
     neighbour.destroy()
 
 
 class LateDriver:
-    """Its cloud tells what there was a while ago."""
+    """A driver whose observations are stale, to simulate eventual consistency."""
 
     def __init__(self, driver: Any, told: list[tuple[float, Any]]) -> None:
-        """`told`: kept from one run to the next."""
+        """`told` holds the past observations, and persists across runs."""
         self._driver, self._told = driver, told
 
     def __getattr__(self, name: str) -> Any:
@@ -358,8 +365,8 @@ class LateDriver:
         return next((found for when, found in reversed(self._told) if now - when >= BEHIND), self._told[0][1]).copy()
 
 
-def test_runs_are_killed_while_the_cloud_tells_late_what_it_has(aws: None, tmp_path: pathlib.Path) -> None:
-    before = whole_account()
+def test_killed_runs_resume_under_eventual_consistency(aws: None, tmp_path: pathlib.Path) -> None:
+    before = account_resources()
     tried = Cluster(tmp_path, "late")
     told: list[tuple[float, Any]] = []
 
@@ -369,16 +376,16 @@ def test_runs_are_killed_while_the_cloud_tells_late_what_it_has(aws: None, tmp_p
         machines._visibility_timeout = 5 * BEHIND
         return machines
 
-    acts = years_of(tried, late)
+    acts = lifecycle_of(tried, late)
     if not LONG:
         del acts["grow"], acts["replace"]
     kill_everywhere(acts, counts, paces=(2, 3) if LONG else (15,))
 
-    assert whole_account() == before
+    assert account_resources() == before
 
 
 @pytest.mark.parametrize("late_looks", [1, 2], ids=["until the run has begun", "until its call"])
-def test_a_machine_is_made_once_while_the_cloud_still_shows_the_one_before(
+def test_machine_is_created_once_while_its_predecessor_is_still_listed(
     aws: None, tmp_path: pathlib.Path, late_looks: int
 ) -> None:
     cluster = Cluster(tmp_path, f"twice-{late_looks}")
@@ -401,7 +408,7 @@ def test_a_machine_is_made_once_while_the_cloud_still_shows_the_one_before(
     cluster.destroy()
 
 
-def test_who_may_come_in_is_changed_and_what_others_opened_stays(aws: None, tmp_path: pathlib.Path) -> None:
+def test_admin_cidrs_are_updated_and_foreign_rules_are_kept(aws: None, tmp_path: pathlib.Path) -> None:
     cluster = Cluster(tmp_path, "moved")
     assert cluster.machines().admits(["192.0.2.0/24"]), "there is nothing yet"
     cluster.create()
@@ -423,7 +430,7 @@ def test_who_may_come_in_is_changed_and_what_others_opened_stays(aws: None, tmp_
     cluster.destroy()
 
 
-def test_a_machine_that_was_terminated_is_made_anew_at_its_address(aws: None, tmp_path: pathlib.Path) -> None:
+def test_terminated_machine_is_recreated_with_the_same_address(aws: None, tmp_path: pathlib.Path) -> None:
     cluster = Cluster(tmp_path, "renewed")
     cluster.create()
     there = cluster.machines().observe_all()
@@ -437,7 +444,7 @@ def test_a_machine_that_was_terminated_is_made_anew_at_its_address(aws: None, tm
     cluster.destroy()
 
 
-def test_a_master_takes_the_place_of_another(aws: None, tmp_path: pathlib.Path) -> None:
+def test_master_is_replaced(aws: None, tmp_path: pathlib.Path) -> None:
     cluster = Cluster(tmp_path, "changed")
     cluster.create()
     made = counts()
@@ -464,7 +471,7 @@ def test_a_master_takes_the_place_of_another(aws: None, tmp_path: pathlib.Path) 
     cluster.destroy()
 
 
-def test_where_there_is_no_room_another_type_is_tried(aws: None, tmp_path: pathlib.Path) -> None:
+def test_another_instance_type_is_tried_on_insufficient_capacity(aws: None, tmp_path: pathlib.Path) -> None:
     cluster = Cluster(tmp_path, "crowded")
     cluster.settings = dataclasses.replace(cluster.settings, instance_type=SCARCE, substitutes=("t3.medium",))
     cluster.spec = cloud_cluster("crowded", 2, cluster.settings, "/key")
@@ -484,8 +491,8 @@ def test_where_there_is_no_room_another_type_is_tried(aws: None, tmp_path: pathl
     cluster.destroy()
 
 
-def test_instances_without_addresses_have_one_gateway(aws: None, tmp_path: pathlib.Path) -> None:
-    before = whole_account()
+def test_private_instances_share_one_gateway(aws: None, tmp_path: pathlib.Path) -> None:
+    before = account_resources()
     cluster = Cluster(tmp_path, "hidden")
     cluster.settings = dataclasses.replace(
         cluster.settings, is_public=False, admin_cidrs=(), way_out=InternetAccess.NAT
@@ -494,13 +501,13 @@ def test_instances_without_addresses_have_one_gateway(aws: None, tmp_path: pathl
 
     cluster.create()
 
-    assert len(whole_account()["addresses"]) == len(before["addresses"]) + 1
+    assert len(account_resources()["addresses"]) == len(before["addresses"]) + 1
     cluster.create(lambda name: pytest.fail(f"a second run calls {name}"))
     cluster.destroy()
-    assert whole_account() == before
+    assert account_resources() == before
 
 
-def test_a_network_that_is_given_stays_as_it_was_and_the_api_has_its_name(aws: None, tmp_path: pathlib.Path) -> None:
+def test_existing_network_is_unchanged_and_the_api_gets_a_dns_name(aws: None, tmp_path: pathlib.Path) -> None:
     ec2 = Session(REGION).ec2
     vpc = ec2.create_vpc(CidrBlock="10.7.0.0/16")["Vpc"]["VpcId"]
     subnets = [
@@ -509,7 +516,7 @@ def test_a_network_that_is_given_stays_as_it_was_and_the_api_has_its_name(aws: N
     ]
     ec2.create_network_interface(SubnetId=subnets[0]["SubnetId"], PrivateIpAddress="10.7.0.12")
     ids = [one["SubnetId"] for one in subnets]
-    before = whole_account() | {"whole": ec2.describe_subnets(SubnetIds=ids)["Subnets"]}
+    before = account_resources() | {"whole": ec2.describe_subnets(SubnetIds=ids)["Subnets"]}
     cluster = Cluster(tmp_path, "guest")
     given = read_given(cluster.session, ids)
     cluster.settings = dataclasses.replace(cluster.settings, given=given, dns_name="api.guest.example.com")
@@ -527,16 +534,16 @@ def test_a_network_that_is_given_stays_as_it_was_and_the_api_has_its_name(aws: N
     cluster.destroy()
     told = names.list_resource_record_sets(HostedZoneId=zone)["ResourceRecordSets"]
     assert "CNAME" not in {one["Type"] for one in told}
-    assert whole_account() | {"whole": ec2.describe_subnets(SubnetIds=ids)["Subnets"]} == before
+    assert account_resources() | {"whole": ec2.describe_subnets(SubnetIds=ids)["Subnets"]} == before
 
 
-def test_what_carries_the_tag_and_was_not_made_here_stays(aws: None, tmp_path: pathlib.Path) -> None:
+def test_tagged_resources_created_elsewhere_are_not_deleted(aws: None, tmp_path: pathlib.Path) -> None:
     cluster = Cluster(tmp_path / "one", "shared")
     cluster.create()
-    before = whole_account()
+    before = account_resources()
 
     with pytest.raises(Exception, match="nothing was taken away"):
         Cluster(tmp_path / "other", "shared").destroy()
 
-    assert whole_account() == before
+    assert account_resources() == before
     cluster.destroy()

@@ -1,8 +1,7 @@
 """
-Real apiserver, controller manager and scheduler as processes, on a real etcd and on the embedded store; the nodes are
-objects without a kubelet.
+The API server, controller manager and scheduler as processes, on etcd and on the embedded store, with hollow Nodes.
 
-An etcd of its own, because Nodes and the scheduler's view belong to a whole cluster. It is found as conftest.py does.
+Uses a dedicated etcd, located as in conftest.py, because Nodes and scheduling are cluster-wide.
 """
 
 import asyncio
@@ -55,7 +54,7 @@ async def running(log: pathlib.Path, *argv: str) -> AsyncIterator[None]:
 
 @contextlib.asynccontextmanager
 async def store(home: pathlib.Path, kind: str) -> AsyncIterator[str]:
-    """The address of an empty one."""
+    """Yield the address of an empty store."""
     if kind == "embedded":
         yield f"embedded://{home}/store.db"
         return
@@ -146,7 +145,7 @@ def deployment(namespace: str, replicas: int) -> dict[str, object]:
 
 
 @pytest.mark.parametrize("kind", [pytest.param("etcd", marks=needs_etcd), "embedded"])
-async def test_a_deployment_is_spread_over_nodes_and_leaves_nothing_behind(tmp_path: pathlib.Path, kind: str) -> None:
+async def test_deployment_is_spread_over_nodes_and_fully_deleted(tmp_path: pathlib.Path, kind: str) -> None:
     async with control_plane(tmp_path, kind) as client:
         for number in range(3):
             await add_node(client, f"n{number}")
@@ -184,7 +183,7 @@ async def test_a_deployment_is_spread_over_nodes_and_leaves_nothing_behind(tmp_p
                 await client.get(resources.NAMESPACES, "team")
             except NotFound:
                 return True
-            for pod in (await client.list(resources.PODS, namespace="team"))["items"]:  # what a kubelet would do
+            for pod in (await client.list(resources.PODS, namespace="team"))["items"]:  # as a kubelet would
                 options = {"gracePeriodSeconds": 0}
                 await client.delete(resources.PODS, pod["metadata"]["name"], namespace="team", options=options)
             return False

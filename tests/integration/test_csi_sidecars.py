@@ -1,6 +1,7 @@
 """
-What the sidecars of unmodified CSI drivers send, in their order and form: external-provisioner 6, external-attacher 4
-and external-resizer 2 around one volume, from its claim to its end. What they write decides what the next one does.
+Replay the requests of unmodified CSI sidecars over a volume's lifecycle.
+
+Covers external-provisioner 6, external-attacher 4 and external-resizer 2. Each step depends on the previous writes.
 """
 
 import json
@@ -26,7 +27,7 @@ JSON_PATCH, MERGE, STRATEGIC = (
 
 
 def send(plane: ControlPlane, method: str, path: str, body: Any, kind: str) -> tuple[int, Any]:
-    """As client-go sends it with protobuf as its content type."""
+    """Send a request as client-go does, using protobuf for that content type."""
     data = envelope(body) if kind == PROTOBUF else json.dumps(body).encode()
     headers = {"Authorization": f"Bearer {plane.token}", "Content-Type": kind, "Accept": f"{PROTOBUF},*/*"}
     request = urllib.request.Request(plane.url + path, data, headers, method=method)
@@ -44,7 +45,7 @@ def patch(plane: ControlPlane, path: str, body: Any, kind: str) -> Any:
     return answer
 
 
-def test_a_volume_from_its_claim_to_its_end() -> None:
+def test_csi_volume_lifecycle() -> None:
     with control_plane(hollow_nodes=1) as plane:
         offers_capacity(plane)
         is_provisioned(plane)
@@ -54,7 +55,7 @@ def test_a_volume_from_its_claim_to_its_end() -> None:
 
 
 def offers_capacity(plane: ControlPlane) -> None:
-    """The provisioner finds out whether there are capacities in v1 by one that is invalid."""
+    """The provisioner detects v1 CSIStorageCapacity support by creating an invalid object."""
     wrong = {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "CSIStorageCapacity",
@@ -138,7 +139,7 @@ def is_attached(plane: ControlPlane) -> None:
 
 
 def grows(plane: ControlPlane) -> None:
-    """A driver that does all of it from afar: an annotation, written with the status, tells that to the kubelet."""
+    """Expand with a controller-only driver, which signals this to the kubelet with an annotation in a status write."""
     patch(plane, f"{CLAIMS}/data", {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}, MERGE)
     claim = call(plane, f"{CLAIMS}/data")
     since = {"lastProbeTime": None, "lastTransitionTime": "2026-01-02T03:04:05Z"}

@@ -1,4 +1,4 @@
-"""The embedded store when its process is killed in the middle of writes, and when its disk is full."""
+"""The embedded store when its process is killed during writes, and when its disk is full."""
 
 import asyncio
 import contextlib
@@ -43,7 +43,9 @@ asyncio.run(main())
 
 
 def written_until_killed(path: Path, begin: int, seconds: float) -> dict[int, tuple[int, int]]:
-    """Newest acknowledged number and revision of each writer; the process gets SIGKILL `seconds` after the first."""
+    """
+    Kill a writer process `seconds` after its first write. Return each writer's last acknowledged number and revision.
+    """
     argv = [sys.executable, "-c", WRITER, str(path), str(begin)]
     acknowledged: dict[int, tuple[int, int]] = {}
     with subprocess.Popen(argv, cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
@@ -60,12 +62,12 @@ def written_until_killed(path: Path, begin: int, seconds: float) -> dict[int, tu
     return acknowledged
 
 
-async def test_killed_at_any_moment_it_keeps_every_acknowledged_write(tmp_path: Path) -> None:
+async def test_acknowledged_writes_survive_a_kill(tmp_path: Path) -> None:
     chance = random.Random(7)
     path, last_revision = tmp_path / "store.db", 0
     for turn in range(6):
         acknowledged = await asyncio.to_thread(written_until_killed, path, turn * 1_000_000, chance.uniform(0.01, 0.4))
-        store = EmbeddedStore(Address(path))  # checks the whole file
+        store = EmbeddedStore(Address(path))  # verifies the entire file
         stored = {kv.key: kv for kv in (await store.range(b"/w/", range_end(b"/w/"))).kvs}
         twins = {kv.key: kv.value for kv in (await store.range(b"/twin/", range_end(b"/twin/"))).kvs}
         assert acknowledged
@@ -88,7 +90,7 @@ def _all_events(database: object) -> object:
     return database.changes(everything, 1 << 30)  # type: ignore[attr-defined]
 
 
-async def test_a_full_store_is_told_to_clients_who_may_still_delete(tmp_path: Path) -> None:
+async def test_full_store_rejects_writes_but_allows_deletes(tmp_path: Path) -> None:
     async with serving(f"embedded://{tmp_path}/store.db?quota=4000000", tmp_path) as api:
         maps, taken, status = f"{await api.namespace('t-full')}/configmaps", -1, 201
         while status == 201:
@@ -105,7 +107,7 @@ async def test_a_full_store_is_told_to_clients_who_may_still_delete(tmp_path: Pa
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """24 MB, of which the store keeps 8 in reserve."""
+    """Mount a 24 MB disk, of which the store reserves 8 MB."""
     mount = tmp_path / "disk"
     mount.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=24m", "none", mount], check=True)
@@ -114,14 +116,14 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def fill_up(file: Path) -> None:
-    """Until the disk has nothing left."""
+    """Write to a file until the disk is full."""
     with contextlib.suppress(OSError), file.open("ab", buffering=0) as out:
         while out.write(b"\0" * 4096):
             pass
 
 
 @pytest.mark.needs_root
-async def test_on_a_full_disk_deletes_work_and_make_room(small_disk: Path) -> None:
+async def test_deletes_free_space_on_a_full_disk(small_disk: Path) -> None:
     store = EmbeddedStore(Address(small_disk / "store.db"))
     fill = small_disk / "of-somebody-else"
     taken: list[bytes] = []
@@ -135,9 +137,9 @@ async def test_on_a_full_disk_deletes_work_and_make_room(small_disk: Path) -> No
             refused = error
     assert refused.full
     for at, key in enumerate(taken[1:]):
-        fill_up(fill)  # others take at once whatever is given back
+        fill_up(fill)  # other writers immediately use any freed space
         if at % 30 == 20:
-            await asyncio.sleep(1.1)  # until the store looks for room again
+            await asyncio.sleep(1.1)  # until the store rechecks the free space
         assert (await store.delete(key)).deleted == 1, f"{at} of {len(taken) - 1} were deleted"
     assert (await store.range(b"/", b"0", count_only=True)).count == 1
     fill.unlink()

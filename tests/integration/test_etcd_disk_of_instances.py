@@ -1,4 +1,4 @@
-"""What an instance does with the disk that is etcd's own, at its first boot and at the next ones."""
+"""How an instance prepares its dedicated etcd disk on the first and later boots."""
 
 import os
 import pathlib
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.skipif(
 SCRIPT = pathlib.Path(aws_package.__file__).with_name("etcd_disk.sh")
 
 
-def test_a_blank_disk_becomes_etcds_own_and_what_is_on_others_stays(tmp_path: pathlib.Path) -> None:
+def test_blank_disk_is_formatted_for_etcd_and_used_disks_are_untouched(tmp_path: pathlib.Path) -> None:
     fstab, folder = tmp_path / "fstab", tmp_path / "etcd"
     fstab.touch()
     script = SCRIPT.read_text().replace("/etc/fstab", str(fstab)).replace("/var/lib/etcd", str(folder))
@@ -25,7 +25,7 @@ def test_a_blank_disk_becomes_etcds_own_and_what_is_on_others_stays(tmp_path: pa
             file.truncate(64 << 20)
     subprocess.run(["mkfs.ext4", "-q", str(disks["used"])], check=True)
     before = disks["used"].read_bytes()
-    # No disk of this machine is listed, so none can be taken.
+    # None of this machine's disks is listed, so none can be formatted.
     listed = "\n".join([f"{disks['used']} disk Amazon Elastic Block Store", f"/dev/null disk {'Instance Storage'}",
                         f"{disks['blank']} disk Amazon Elastic Block Store"])  # fmt: skip
     (tmp_path / "lsblk").write_text(f"#!/bin/sh\ncase $1 in -dnpo) echo '{listed}';; *) echo one;; esac\n")
@@ -33,12 +33,12 @@ def test_a_blank_disk_becomes_etcds_own_and_what_is_on_others_stays(tmp_path: pa
     path = f"{tmp_path}:{os.environ['PATH']}"
 
     def boot(then: str) -> str:
-        """In a mount namespace: what is mounted goes with it."""
+        """Run the script in a mount namespace, so that its mounts are discarded."""
         argv = ["unshare", "-m", "sh", "-c", f"{script}\n{then}"]
         return subprocess.run(argv, env={"PATH": path}, capture_output=True, text=True, check=True).stdout
 
     assert boot(f"findmnt -no FSTYPE {folder}; ls -A {folder}; touch {folder}/data").split() == ["ext4"]
     assert fstab.read_text().split()[:3] == ["LABEL=hanse-etcd", str(folder), "ext4"]
-    assert boot(f"findmnt {folder} || echo none").strip() == "none"  # fstab's business from now on
+    assert boot(f"findmnt {folder} || echo none").strip() == "none"  # fstab mounts it from now on
     assert boot(f"mount {disks['blank']} {folder}; ls {folder}").split() == ["data"]
     assert disks["used"].read_bytes() == before

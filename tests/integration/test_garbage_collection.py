@@ -1,4 +1,4 @@
-"""What custom resources own goes with them, also when their kind is a few seconds old."""
+"""Dependents of custom resources are garbage collected, even if the CRD was just created."""
 
 import asyncio
 import contextlib
@@ -30,14 +30,14 @@ DEFINITION = {
 
 
 async def collected_with(client: ApiClient, owner: Resource, body: Object) -> None:
-    """Make an owner and what it owns, delete the owner a little later, and wait for the other one's end."""
+    """Create an owner and a dependent, delete the owner, and wait for the dependent's deletion."""
     there = await made(client, owner, {**body, "metadata": {"name": "south", "namespace": "default"}})
     reference = {
         "apiVersion": owner.api_version, "kind": owner.kind, "name": "south", "uid": there["metadata"]["uid"]
     }  # fmt: skip
     metadata = {"name": "tomatoes", "namespace": "default", "ownerReferences": [reference]}
     await client.create(resources.CONFIG_MAPS, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
-    await asyncio.sleep(3)  # as long as an operator's first object may live
+    await asyncio.sleep(3)  # a short-lived first object of an operator
     await client.delete(owner, "south", namespace="default")
     async with asyncio.timeout(TIMEOUT):
         with contextlib.suppress(NotFound):
@@ -46,7 +46,7 @@ async def collected_with(client: ApiClient, owner: Resource, body: Object) -> No
 
 
 async def made(client: ApiClient, resource: Resource, body: Object) -> Object:
-    """Once its kind is served."""
+    """Create an object, retrying until its kind is served."""
     async with asyncio.timeout(TIMEOUT):
         while True:
             with contextlib.suppress(NotFound):
@@ -54,7 +54,7 @@ async def made(client: ApiClient, resource: Resource, body: Object) -> Object:
             await asyncio.sleep(0.05)
 
 
-async def test_dependents_go_with_their_owner_also_when_its_kind_is_new() -> None:
+async def test_dependents_of_a_new_kind_are_collected() -> None:
     with control_plane() as plane:
         async with ApiClient.from_kubeconfig(plane.kubeconfig) as client:
             await collected_with(client, resources.SECRETS, {"apiVersion": "v1", "kind": "Secret"})

@@ -1,4 +1,4 @@
-"""What Graylog is sent, as Wireshark reads it: over UDP in chunks, over HTTP, and over TCP."""
+"""Verify the GELF output with Wireshark: chunked UDP, HTTP and TCP."""
 
 import contextlib
 import json
@@ -37,14 +37,14 @@ FIELDS = ("json.value.string", "gelf.invalid_header", "gelf.broken_compression",
 
 
 def records() -> list[Record]:
-    """Each ends with its number; every seventh is long."""
+    """Return numbered records, of which every seventh is long."""
     texts = [f"{ODD[number % len(ODD)]} message-{number:04}" for number in range(MESSAGES)]
     return [Record(POD, "2026-12-22T06:00:00.5Z", "stdout", text, f"u1.{at}") for at, text in enumerate(texts)]
 
 
 @contextlib.contextmanager
 def captured(file: Path, port: int) -> Iterator[None]:
-    """What goes over loopback to that port while the block runs."""
+    """Capture the loopback traffic to a port while the block runs."""
     argv = [str(TSHARK), "-Q", "-i", "lo", "-B", "64", "-f", f"port {port}", "-w", str(file)]
     with subprocess.Popen(argv, stderr=subprocess.DEVNULL) as process, socket.socket(type=socket.SOCK_DGRAM) as probe:
         deadline = time.monotonic() + TIMEOUT
@@ -66,7 +66,7 @@ def read(file: Path, *flags: str) -> str:
 
 
 def messages(file: Path, *flags: str) -> tuple[set[str], list[str]]:
-    """The numbers of those that were decoded, and what was said against any."""
+    """Return the numbers of the decoded messages, and any decoding errors."""
     shown = [flag for field in FIELDS for flag in ("-e", field)]
     found, complaints = set(), []
     for line in read(file, *flags, "-T", "fields", "-E", "separator=|", "-E", "occurrence=a", *shown).splitlines():
@@ -94,7 +94,7 @@ def test_udp_in_chunks(tmp_path: Path) -> None:
     assert len(found) == MESSAGES
 
 
-class Taker(BaseHTTPRequestHandler):
+class Receiver(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self) -> None:
@@ -103,12 +103,12 @@ class Taker(BaseHTTPRequestHandler):
         self.send_header("Content-Length", "0")
         self.end_headers()
 
-    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - as it is called there
-        """Quiet."""
+    def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
+        """Suppress request logging."""
 
 
 def test_http(tmp_path: Path) -> None:
-    with ThreadingHTTPServer(("127.0.0.1", 0), Taker) as server:
+    with ThreadingHTTPServer(("127.0.0.1", 0), Receiver) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         with captured(tmp_path / "http.pcap", server.server_port):
             send(HttpOutput(read_receiver(f"gelf+http://127.0.0.1:{server.server_port}/gelf")))

@@ -1,4 +1,4 @@
-"""The second cloud: the same story as at AWS, against a server that answers as Hetzner's API does."""
+"""The cloud provisioning tests for Hetzner, against a fake of its API."""
 
 import asyncio
 import dataclasses
@@ -45,14 +45,14 @@ def project(monkeypatch: pytest.MonkeyPatch) -> Iterator[Project]:
     with hetzner_server() as (endpoint, project):
         monkeypatch.setenv("HCLOUD_ENDPOINT", endpoint)
         monkeypatch.setenv("HCLOUD_TOKEN", "made-up")
-        # This one shows at once what it was asked for.
+        # The fake is immediately consistent.
         monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "unseen_patience", 0.0)
         monkeypatch.setitem(CloudMachines.__init__.__kwdefaults__, "look_again", 0.01)
         yield project
 
 
 def described(home: ClusterHome, nodes: int, **options: object) -> ClusterRecord:
-    """Open to everybody, and so with a load balancer."""
+    """Return a cluster that is open to all addresses and therefore has a load balancer."""
     cloud = CloudOptions(admin_cidrs=("0.0.0.0/0",), **options)  # type: ignore[arg-type]
     given = ClusterOptions(nodes=nodes, masters=min(nodes, 3), provider=Provider.HETZNER, cloud=cloud)
     return describe_options(home, given).record
@@ -80,7 +80,7 @@ class Cluster:
         asyncio.run(self.machines(reach).destroy(lambda _: None))
 
 
-def test_all_that_was_made_goes(project: Project, tmp_path: pathlib.Path, dialled: set[str]) -> None:
+def test_destroy_deletes_everything(project: Project, tmp_path: pathlib.Path, dialled: set[str]) -> None:
     Cluster(tmp_path, "neighbour", 1).create()
     before = project.made()
     tried = Cluster(tmp_path, "tried")
@@ -102,10 +102,8 @@ def test_all_that_was_made_goes(project: Project, tmp_path: pathlib.Path, dialle
     assert dialled == {urlsplit(os.environ["HCLOUD_ENDPOINT"]).netloc}
 
 
-def test_a_killed_run_ends_when_it_is_run_again_with_one_of_each_thing(
-    project: Project, tmp_path: pathlib.Path
-) -> None:
-    """A worker comes, and all of it goes."""
+def test_killed_run_resumes_without_duplicating_resources(project: Project, tmp_path: pathlib.Path) -> None:
+    """Interrupt the runs that add a worker and destroy the cluster."""
     Cluster(tmp_path, "neighbour", 1).create()
     tried = Cluster(tmp_path, "tried")
 
@@ -120,7 +118,7 @@ def test_a_killed_run_ends_when_it_is_run_again_with_one_of_each_thing(
     assert min(kills.values()) >= 1, "each of them was killed"
 
 
-def test_hosts_of_a_federation_serve_its_names_to_the_world_and_all_else_to_those_who_are_named(
+def test_federation_hosts_expose_dns_publicly_and_other_ports_to_admins(
     project: Project, tmp_path: pathlib.Path
 ) -> None:
     home = ClusterHome(tmp_path, "fed", kind=FEDERATION)
@@ -140,7 +138,7 @@ def test_hosts_of_a_federation_serve_its_names_to_the_world_and_all_else_to_thos
     assert asyncio.run(ensure_endpoints(home, ready, PlainProgress(sys.stderr))) is ready
 
 
-def test_operators_move_and_others_are_let_in(project: Project, tmp_path: pathlib.Path) -> None:
+def test_admin_cidrs_can_be_changed(project: Project, tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "moved")
 
     def given(*networks: str) -> ClusterOptions:
@@ -163,9 +161,7 @@ def test_operators_move_and_others_are_let_in(project: Project, tmp_path: pathli
         describe_options(home, given("home"))
 
 
-def test_hosts_that_are_all_lost_are_made_anew_behind_the_same_load_balancer(
-    project: Project, tmp_path: pathlib.Path
-) -> None:
+def test_lost_hosts_are_recreated_behind_the_same_load_balancer(project: Project, tmp_path: pathlib.Path) -> None:
     home, progress = ClusterHome(tmp_path, "lost"), PlainProgress(sys.stderr)
     options = ClusterOptions(nodes=3, masters=3, provider=Provider.HETZNER, cloud=CloudOptions(ssh_via="private"))
     described = asyncio.run(ensure_endpoints(home, describe_options(home, options), progress))
@@ -174,7 +170,7 @@ def test_hosts_that_are_all_lost_are_made_anew_behind_the_same_load_balancer(
     project.of("servers").clear()
 
     move = planned_move(home, described.record, None, pathlib.Path("newest"))
-    for _ in range(2):  # the second run goes on with what the first began
+    for _ in range(2):  # the second run resumes the first
         old = new_run(
             home, DescribedCluster(describe_record(home, move.before), move.before), progress, ConnectionOptions()
         )
@@ -185,14 +181,14 @@ def test_hosts_that_are_all_lost_are_made_anew_behind_the_same_load_balancer(
         move = planned_move(home, after, None, pathlib.Path("newest"))
         assert move.begun
 
-    # They are asked for side by side.
+    # The servers are requested concurrently.
     assert sorted(one["name"] for one in project.of("servers").values()) == ["lost-1", "lost-2", "lost-3"]
     assert before.isdisjoint(project.of("servers"))
     assert project.of("load_balancers") == balancers
     assert spec.api_endpoint == described.spec.api_endpoint
 
 
-def test_names_of_others_and_types_that_are_not_to_be_had_are_refused(project: Project, tmp_path: pathlib.Path) -> None:
+def test_taken_names_and_unavailable_types_are_rejected(project: Project, tmp_path: pathlib.Path) -> None:
     first = Cluster(tmp_path / "one", "shared", 1)
     first.create()
     with pytest.raises(Exception, match="is already used"):

@@ -1,4 +1,4 @@
-"""Snapshots that a host takes of its own member: whole or not there, whatever happens on the way."""
+"""A host's snapshots of its etcd member are either complete or absent, whatever fails."""
 
 import datetime as dt
 import os
@@ -22,7 +22,7 @@ SIZE = 250_000  # bytes of a value
 
 @pytest.fixture(scope="module")
 def filled(etcd_url: str) -> str:
-    """etcd with some megabytes that do not pack, so that a snapshot takes a moment."""
+    """Fill etcd with a few incompressible megabytes, so that a snapshot takes measurable time."""
     for number in range(KEYS):
         value = random.Random(number).randbytes(SIZE // 2).hex()
         etcdctl(etcd_url, "put", f"/registry/configmaps/kept/{number}", stdin=value)
@@ -47,7 +47,7 @@ def taken(url: str, folder: Path, *, keep: int = 5) -> "subprocess.CompletedProc
     return subprocess.run(argv(url, folder, keep=keep), capture_output=True, text=True, check=False, timeout=60)
 
 
-def test_one_is_taken_and_restores_where_its_key_is(filled: str, tmp_path: Path) -> None:
+def test_snapshot_can_be_restored_with_the_private_key(filled: str, tmp_path: Path) -> None:
     folder = tmp_path / "snapshots"
     done = taken(filled, folder)
 
@@ -68,19 +68,19 @@ def test_one_is_taken_and_restores_where_its_key_is(filled: str, tmp_path: Path)
     assert restored.returncode == 0, restored.stderr
 
 
-def test_old_ones_go_only_once_there_is_a_new_one(filled: str, tmp_path: Path) -> None:
+def test_old_snapshots_are_pruned_only_after_a_successful_one(filled: str, tmp_path: Path) -> None:
     folder = tmp_path / "snapshots"
     assert [taken(filled, folder, keep=2).returncode for _ in range(2)] == [0, 0]
     before = snapshots_in(folder)
     assert taken("http://127.0.0.1:1", folder, keep=2).returncode == 1
     assert snapshots_in(folder) == before
 
-    time.sleep(1)  # names have seconds
+    time.sleep(1)  # file names have one-second resolution
     assert taken(filled, folder, keep=2).returncode == 0
     assert [one.name for one in snapshots_in(folder)][:-1] == [before[-1].name]
 
 
-def test_a_clock_that_went_back_does_not_cost_the_new_one(filled: str, tmp_path: Path) -> None:
+def test_new_snapshot_is_kept_when_the_clock_went_back(filled: str, tmp_path: Path) -> None:
     folder = tmp_path / "snapshots"
     folder.mkdir()
     tomorrow = file_name("dev", dt.datetime.now(dt.UTC) + dt.timedelta(days=1), 1)
@@ -91,17 +91,17 @@ def test_a_clock_that_went_back_does_not_cost_the_new_one(filled: str, tmp_path:
 
 
 @pytest.mark.timing_sensitive(reason="the snapshot must fail without a long wait")
-def test_a_member_that_does_not_answer_is_said_soon(tmp_path: Path) -> None:
+def test_unreachable_member_fails_quickly(tmp_path: Path) -> None:
     began = time.monotonic()
     done = taken("http://127.0.0.1:1", tmp_path / "snapshots")
 
     assert done.returncode == 1
-    assert "no snapshot was taken: etcd does not say how it is" in done.stderr
+    assert "no snapshot was taken: cannot get the etcd member's status" in done.stderr
     assert time.monotonic() - began < 20
     assert list((tmp_path / "snapshots").iterdir()) == []
 
 
-def test_a_kill_at_any_moment_leaves_no_half_snapshot(filled: str, tmp_path: Path) -> None:
+def test_killed_run_leaves_no_partial_snapshot(filled: str, tmp_path: Path) -> None:
     folder = tmp_path / "snapshots"
     began = time.monotonic()
     assert taken(filled, folder).returncode == 0
@@ -116,13 +116,13 @@ def test_a_kill_at_any_moment_leaves_no_half_snapshot(filled: str, tmp_path: Pat
             assert label_of(one.path, PRIVATE).revision == one.revision
             assert sum(map(len, opened(one.path, PRIVATE))) > KEYS * SIZE
 
-    # What its children were doing ends soon after: they were told to write where nothing is any more.
+    # Orphaned child processes exit soon, because their output directory was deleted.
     assert taken(filled, folder).returncode == 0
     assert not (folder / UNFINISHED).exists()
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounts a small disk: run as root")
-def test_a_disk_without_room_is_left_as_it_is(filled: str, tmp_path: Path) -> None:
+def test_full_disk_is_left_unchanged(filled: str, tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     disk.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8m", "tmpfs", disk], check=True)
@@ -133,6 +133,6 @@ def test_a_disk_without_room_is_left_as_it_is(filled: str, tmp_path: Path) -> No
         subprocess.run(["umount", disk], check=True)
 
     assert done.returncode == 1
-    assert "has no room" in done.stderr
+    assert "not enough space in" in done.stderr
     assert "snapshots_kept" in done.stderr
     assert left == []

@@ -1,4 +1,4 @@
-"""What a killed run has started on this machine goes with it, and so do its mounts."""
+"""Child processes and their mounts do not outlive a killed run."""
 
 import os
 import subprocess
@@ -20,7 +20,7 @@ run_program(ending_with_us(["sh", "-c", f"mount -t tmpfs none {folder} && touch 
 
 @pytest.mark.needs_root
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounts need root")
-def test_a_program_and_its_mounts_end_with_a_killed_run(tmp_path: Path) -> None:
+def test_child_process_and_its_mounts_end_with_a_killed_run(tmp_path: Path) -> None:
     folder = tmp_path / "mount"
     folder.mkdir()
     run = subprocess.Popen([sys.executable, "-c", MOUNTS_AND_WAITS, str(folder)])
@@ -32,18 +32,18 @@ def test_a_program_and_its_mounts_end_with_a_killed_run(tmp_path: Path) -> None:
     run.kill()
     run.wait()
 
-    while _processes_that_say(str(folder)) and time.monotonic() < deadline:
+    while _processes_matching(str(folder)) and time.monotonic() < deadline:
         time.sleep(0.05)
-    assert _processes_that_say(str(folder)) == set()
+    assert _processes_matching(str(folder)) == set()
     assert str(folder) not in Path("/proc/mounts").read_text()
 
 
-def _processes_that_say(text: str) -> set[int]:
+def _processes_matching(text: str) -> set[int]:
     found = set()
     for entry in Path("/proc").iterdir():
         try:
             if entry.name.isdigit() and text.encode() in (entry / "cmdline").read_bytes():
                 found.add(int(entry.name))
-        except OSError:  # ended meanwhile
+        except OSError:  # the process exited
             continue
     return found

@@ -1,4 +1,4 @@
-"""The shipper as a process, with a real apiserver: killed, with a receiver that fails, it loses no line."""
+"""The log shipper process loses no lines when it is killed or its receiver fails."""
 
 import asyncio
 import contextlib
@@ -20,7 +20,7 @@ LINES = 3000
 
 
 class Receiver:
-    """Takes lines of JSON; now and then it does not."""
+    """Receives JSON lines, and fails intermittently."""
 
     def __init__(self) -> None:
         self.got: list[dict[str, Any]] = []
@@ -28,7 +28,7 @@ class Receiver:
         self.changed = asyncio.Condition()
 
     async def take(self, request: web.Request) -> web.Response:
-        body = await request.read()  # aiohttp unpacks it
+        body = await request.read()  # aiohttp decompresses the body
         self.requests += 1
         if self.requests % 3 == 1:
             return web.Response(status=503)
@@ -65,7 +65,7 @@ async def shipping(*flags: str) -> AsyncIterator[asyncio.subprocess.Process]:
 
 
 @pytest.mark.timeout(300)
-async def test_lines_arrive_with_their_pod_though_the_shipper_is_killed(
+async def test_lines_arrive_with_pod_metadata_after_the_shipper_is_killed(
     receiver: tuple[Receiver, int], tmp_path: Path
 ) -> None:
     found, port = receiver

@@ -1,4 +1,4 @@
-"""Connections to a real sshd that are cut, fall silent or are refused while commands run over them."""
+"""SSH connections that are dropped, stall or are refused while commands run."""
 
 import asyncio
 import pathlib
@@ -48,12 +48,12 @@ async def when_there(path: pathlib.Path) -> None:
 
 
 def slow(folder: pathlib.Path) -> list[str]:
-    """A command that says that it runs, and ends when it may; each run leaves a line."""
+    """Return a command that signals its start, waits for a file, and appends a line per run."""
     script = f"echo x >> {folder}/runs; touch {folder}/begun; until [ -e {folder}/go ]; do sleep 0.05; done; echo well"
     return ["sh", "-c", script]
 
 
-async def test_a_command_whose_connection_is_cut_is_run_again(
+async def test_command_is_rerun_after_a_dropped_connection(
     sshd: Sshd, host: ReconnectingTransport, tmp_path: pathlib.Path
 ) -> None:
     running = asyncio.create_task(host.run(slow(tmp_path)))
@@ -67,7 +67,7 @@ async def test_a_command_whose_connection_is_cut_is_run_again(
     assert (tmp_path / "runs").read_text() == "x\nx\n"
 
 
-async def test_one_that_may_run_once_is_left_to_who_knows_what_it_does(
+async def test_run_once_command_is_not_rerun_after_a_dropped_connection(
     sshd: Sshd, host: ReconnectingTransport, tmp_path: pathlib.Path
 ) -> None:
     running = asyncio.create_task(host.run(slow(tmp_path), once=True))
@@ -81,7 +81,7 @@ async def test_one_that_may_run_once_is_left_to_who_knows_what_it_does(
     assert (await host.run(["cat", f"{tmp_path}/runs"])).stdout == "x\n"
 
 
-async def test_a_stream_that_is_cut_is_no_command_that_failed(
+async def test_interrupted_stream_is_not_reported_as_a_failed_command(
     sshd: Sshd, host: ReconnectingTransport, tmp_path: pathlib.Path
 ) -> None:
     had: list[bytes] = []
@@ -96,10 +96,10 @@ async def test_a_stream_that_is_cut_is_no_command_that_failed(
     (tmp_path / "go").touch()
 
 
-async def test_after_a_silence_the_old_commands_are_ended_and_the_locks_are_held(
+async def test_stalled_connection_kills_old_commands_and_keeps_locks(
     sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A packet filter that drops everything looks like this: no end of the connection, at neither side."""
+    """Simulates a firewall that drops all packets: neither side sees the connection close."""
     monkeypatch.setattr(ssh, "BEAT", 1.0)
     quiet = await reach(sshd)
     silenced = sshd.sessions()
@@ -138,11 +138,11 @@ async def test_after_a_silence_the_old_commands_are_ended_and_the_locks_are_held
     await other.close()
 
 
-async def test_streams_find_their_way_where_a_connection_may_have_one_session(host: ReconnectingTransport) -> None:
+async def test_streams_work_with_max_sessions_1(host: ReconnectingTransport) -> None:
     assert (await host.stream_in(["cat"], iter([b"a" * 100_000]))).stdout == "a" * 100_000
 
 
-async def test_a_host_that_does_not_come_back_is_named_with_what_was_under_way(tmp_path: pathlib.Path) -> None:
+async def test_error_for_a_lost_host_names_the_running_command(tmp_path: pathlib.Path) -> None:
     with running_sshd(tmp_path) as server:
         transport = await reach(server, patience=0.5)
         running = asyncio.create_task(transport.run(slow(tmp_path)))

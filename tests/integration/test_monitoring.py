@@ -1,4 +1,4 @@
-"""A real Prometheus behind a real apiserver: each sees of the other what its certificate allows."""
+"""A real Prometheus behind a real API server, each limited to what its certificate allows."""
 
 import asyncio
 import contextlib
@@ -38,7 +38,7 @@ scrape_configs:
 
 
 def write_pki(pki: pathlib.Path) -> None:
-    """What a master has that monitors."""
+    """Write the certificates of a master with monitoring enabled."""
     now = dt.datetime.now(dt.UTC)
     authorities: dict[str, Authority] = {}
     for name in ("ca", "front-proxy-ca"):
@@ -52,7 +52,7 @@ def write_pki(pki: pathlib.Path) -> None:
 
 
 def flags(pki: pathlib.Path, port: int, prometheus_port: int) -> tuple[str, ...]:
-    """Of the apiserver before it."""
+    """Return the flags for an API server that proxies Prometheus."""
     return (
         f"--secure-port={port}",
         f"--client-ca-file={pki}/ca.crt",
@@ -86,13 +86,13 @@ async def prometheus(home: pathlib.Path, port: int, config: str) -> AsyncIterato
 
 
 async def value_of(api: Api, query: str) -> str:
-    """Of the first series; empty while there is none."""
+    """Return the value of a query's first series, or "" if there is none."""
     status, answer = await api.call("GET", f"/prometheus/api/v1/query?query={quote(query)}")
     found = answer["data"]["result"] if status == 200 else ()
     return str(found[0]["value"][1]) if found else ""
 
 
-async def test_prometheus_reads_the_api_and_is_read_through_it(etcd_url: str, tmp_path: pathlib.Path) -> None:
+async def test_prometheus_scrapes_the_api_server_and_is_proxied_by_it(etcd_url: str, tmp_path: pathlib.Path) -> None:
     release_program("prometheus")
     write_pki(tmp_path)
     port, own = free_ports(2)
@@ -112,7 +112,7 @@ async def test_prometheus_reads_the_api_and_is_read_through_it(etcd_url: str, tm
             others = {"Impersonate-User": "somebody"}
             assert (await api.call("GET", "/prometheus/api/v1/query?query=up", **others))[0] == 403
             assert (await api.call("GET", "/metrics/nodes")) == (200, [])
-            await only_apiservers_come_in(tmp_path, own)
+            await only_apiservers_can_connect(tmp_path, own)
             told = (await api.call("GET", "/apis"))[1]["groups"]
             preferred = {group["name"]: group["preferredVersion"]["version"] for group in told}
             assert preferred["custom.metrics.k8s.io"] == "v1beta2"
@@ -122,7 +122,7 @@ async def test_prometheus_reads_the_api_and_is_read_through_it(etcd_url: str, tm
 
 
 async def autoscalers_read_its_series(api: Api) -> None:
-    """By the very code with which they do."""
+    """Check that the autoscaler's own client can read metrics from Prometheus."""
     shop = await api.namespace("shop")
     for name, app in (("web-1", "web"), ("other", "other")):
         pod = {
@@ -136,7 +136,7 @@ async def autoscalers_read_its_series(api: Api) -> None:
         metric = {"name": "process_resident_memory_bytes"}
         samples = await sources.of_pods(metric, "shop", Selector.parse("app=web"))
         assert samples.keys() == {"web-1"}
-        assert samples["web-1"].value > 1_000_000_000  # thousandths of a byte
+        assert samples["web-1"].value > 1_000_000_000  # millibytes
         with pytest.raises(MetricError, match="could not find the metric process_resident_memory_bytes for pods"):
             await sources.of_pods(metric, "shop", Selector.parse("app=other"))
         service = {"kind": "Service", "name": "web", "apiVersion": "v1"}
@@ -148,7 +148,7 @@ async def autoscalers_read_its_series(api: Api) -> None:
             await sources.external(chosen, "another")
 
 
-async def only_apiservers_come_in(pki: pathlib.Path, port: int) -> None:
+async def only_apiservers_can_connect(pki: pathlib.Path, port: int) -> None:
     for certificate, comes_in in (("front-proxy-client", True), ("apiserver-kubelet-client", False)):
         context = ssl.create_default_context(cafile=pki / "ca.crt")
         context.load_cert_chain(pki / f"{certificate}.crt", pki / f"{certificate}.key")

@@ -1,7 +1,7 @@
 """
-A package that the ordinary tools build from a clean clone is whole, and works outside of any source tree.
+A package built from a clean clone with standard tools is complete and works outside the source tree.
 
-What takes minutes, a cluster of hosts made from such packages on a fresh Debian, is in tests/soak/test_fresh_debian.py.
+The slow test that provisions a cluster from the package on a fresh Debian is tests/soak/test_fresh_debian.py.
 """
 
 import pathlib
@@ -14,7 +14,7 @@ import pytest
 from tests.packages import ROOT, UV, call, cloned, installed, outside
 
 pytestmark = pytest.mark.timeout(600)
-ROOMS = ("inventory", "provisioner", "playbooks", "cluster", "federation")
+PACKAGES = ("inventory", "provisioner", "playbooks", "cluster", "federation")
 SUITE = """
 import ssl, urllib.request
 
@@ -33,7 +33,7 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
 
 @pytest.fixture(scope="module")
 def built(source: pathlib.Path, tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
-    """A folder with the sdist and with the wheel that is made from it."""
+    """Return a directory with the sdist and the wheel built from it."""
     target = tmp_path_factory.mktemp("dist")
     call(UV, "build", "--quiet", "--out-dir", target, source)
     return target
@@ -41,14 +41,14 @@ def built(source: pathlib.Path, tmp_path_factory: pytest.TempPathFactory) -> pat
 
 @pytest.fixture(scope="module")
 def programs(built: pathlib.Path, tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
-    """Of an environment with the package alone, without any extra."""
+    """Return the bin directory of an environment with only the package, without extras."""
     (wheel,) = built.glob("*.whl")
     return installed(tmp_path_factory.mktemp("elsewhere") / "an env", wheel, "pytest")
 
 
 @pytest.fixture
 def folder(tmp_path: pathlib.Path) -> pathlib.Path:
-    """A project of somebody who has a package of the same name as ours."""
+    """Return a user project whose packages have the same names as Hanse's."""
     for name in ("cluster", "inventory"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "__init__.py").write_text("raise RuntimeError('this is somebody else')")
@@ -60,9 +60,9 @@ def contents(wheel: pathlib.Path) -> dict[str, bytes]:
         return {name: archive.read(name) for name in archive.namelist()}
 
 
-def test_wheel_and_sdist_have_every_file_and_what_is_generated(source: pathlib.Path, built: pathlib.Path) -> None:
+def test_wheel_and_sdist_contain_all_source_and_generated_files(source: pathlib.Path, built: pathlib.Path) -> None:
     (wheel,), (sdist,) = built.glob("*.whl"), built.glob("*.tar.gz")
-    committed = set(call("git", "ls-files", *ROOMS, cwd=source).split())
+    committed = set(call("git", "ls-files", *PACKAGES, cwd=source).split())
     packed = contents(wheel)
     with tarfile.open(sdist) as archive:
         carried = {member.name.partition("/")[2] for member in archive if member.isfile()}
@@ -83,18 +83,14 @@ def test_the_sdist_builds_the_same_wheel_as_the_clone(
     assert contents(direct) == contents(by_sdist)
 
 
-def test_the_pytest_fixtures_work_beside_packages_of_the_same_name(
-    programs: pathlib.Path, folder: pathlib.Path
-) -> None:
+def test_pytest_fixtures_work_with_conflicting_package_names(programs: pathlib.Path, folder: pathlib.Path) -> None:
     (folder / "test_own.py").write_text(SUITE)
     argv = [programs / "pytest", "-q", "-p", "no:cacheprovider", "test_own.py"]
     done = subprocess.run(argv, cwd=folder, env=outside(), capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_the_single_process_starts_beside_packages_of_the_same_name(
-    programs: pathlib.Path, folder: pathlib.Path
-) -> None:
+def test_single_process_starts_with_conflicting_package_names(programs: pathlib.Path, folder: pathlib.Path) -> None:
     argv = [programs / "hanse-cluster", "--secure-port=0", "--stop-on-eof"]
     done = subprocess.run(
         argv, cwd=folder, env=outside(), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60
@@ -104,9 +100,7 @@ def test_the_single_process_starts_beside_packages_of_the_same_name(
 
 
 @pytest.mark.parametrize("program", ["provision", "federate"])
-def test_a_program_without_its_extra_says_so_in_one_line(
-    programs: pathlib.Path, folder: pathlib.Path, program: str
-) -> None:
+def test_missing_extra_is_reported_in_one_line(programs: pathlib.Path, folder: pathlib.Path, program: str) -> None:
     argv = [programs / program, "--help"]
     done = subprocess.run(argv, cwd=folder, env=outside(), capture_output=True, text=True, timeout=60)
     assert (done.returncode, done.stdout) == (1, "")

@@ -1,4 +1,4 @@
-"""What a real Prometheus remembers is drawn on the cluster's page."""
+"""The web UI draws usage history from a real Prometheus."""
 
 import asyncio
 import pathlib
@@ -24,7 +24,7 @@ POINTS = "document.querySelector('.chart-line')?.getAttribute('d').split(/[ML]/)
 
 
 def hour(now: float) -> str:
-    """CPU goes from half a core to two, memory stays."""
+    """Return an hour of samples: CPU rises from half a core to two, and memory is constant."""
     lines = []
     for name, value in ((CPU, lambda minute: 0.5 + 1.5 * minute / MINUTES), (MEMORY, lambda _: 310 << 20)):
         lines += [f"# TYPE {name} gauge"]
@@ -33,14 +33,14 @@ def hour(now: float) -> str:
 
 
 @pytest.fixture
-def remembered(promtool: str, tmp_path: pathlib.Path) -> None:
-    """In the folder where Prometheus keeps its series."""
+def stored_samples(promtool: str, tmp_path: pathlib.Path) -> None:
+    """Load the samples into Prometheus's data directory."""
     (tmp_path / "hour").write_text(hour(time.time()))
     make = [promtool, "tsdb", "create-blocks-from", "openmetrics", str(tmp_path / "hour"), str(tmp_path / "data")]
     subprocess.run(make, check=True, capture_output=True)
 
 
-async def test_charts_show_the_last_hour(etcd_url: str, remembered: None, tmp_path: pathlib.Path) -> None:
+async def test_charts_show_the_last_hour(etcd_url: str, stored_samples: None, tmp_path: pathlib.Path) -> None:
     release_program("prometheus")
     write_pki(tmp_path)
     port, own = free_ports(2)

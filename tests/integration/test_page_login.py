@@ -1,4 +1,4 @@
-"""The login that `provision ui` prints, at a control plane that runs."""
+"""The credentials that `provision ui` prints, against a running control plane."""
 
 import shutil
 from pathlib import Path
@@ -14,7 +14,7 @@ from provisioner.actions.cluster.login import page_login
 from provisioner.state import ClusterHome
 
 
-async def test_one_login_may_do_everything_and_the_other_only_look(
+async def test_admin_token_has_full_access_and_viewer_token_cannot_read_secrets(
     hanse_control_plane: ControlPlane, tmp_path: Path
 ) -> None:
     home = ClusterHome(tmp_path, "prod")

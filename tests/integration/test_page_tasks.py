@@ -1,4 +1,4 @@
-"""The rarer tasks on the cluster's page: claims, routes, rights, jobs, autoscalers, quotas, custom kinds and Helm."""
+"""Less common web UI tasks: claims, routes, RBAC, Jobs, autoscalers, quotas, custom resources and Helm."""
 
 import asyncio
 import json
@@ -18,12 +18,12 @@ from tests.integration.web_page import (
     PLACES,
     browser as browser,
     confirm,
-    faulty_words,
     look_at,
     page as page,
     press_button,
     shows,
     sign_in,
+    text_problems,
 )
 
 pytestmark = NEEDS_CHROMIUM
@@ -56,7 +56,7 @@ OBJECTS = (
 )
 
 
-def typed(plane: ControlPlane, program: pathlib.Path, *words: str | pathlib.Path, stdin: str = "") -> str:
+def run_program(plane: ControlPlane, program: pathlib.Path, *words: str | pathlib.Path, stdin: str = "") -> str:
     home = pathlib.Path(plane.kubeconfig).parent
     env = {"PATH": os.environ["PATH"], "HOME": str(home), "KUBECONFIG": str(plane.kubeconfig)}
     argv = [program, *words, "-n", "shop"]
@@ -68,9 +68,9 @@ def typed(plane: ControlPlane, program: pathlib.Path, *words: str | pathlib.Path
 @pytest.fixture(scope="module")
 def plane() -> Iterator[ControlPlane]:
     with control_plane(hollow_nodes=1) as running:
-        typed(running, KUBECTL, "create", "namespace", "shop")
-        typed(running, KUBECTL, "create", "-f", HERE / "page_objects.yaml")
-        typed(
+        run_program(running, KUBECTL, "create", "namespace", "shop")
+        run_program(running, KUBECTL, "create", "-f", HERE / "page_objects.yaml")
+        run_program(
             running,
             KUBECTL,
             "wait",
@@ -78,14 +78,15 @@ def plane() -> Iterator[ControlPlane]:
             "crd/certificates.hanse.test",
             "crd/nodes.hanse.test",
         )
-        typed(running, KUBECTL, "create", "-f", "-", stdin=json.dumps(CERTIFICATE))
-        typed(running, KUBECTL, "rollout", "status", "deployment/web")
-        for number, pod in enumerate(typed(running, KUBECTL, "get", "pods", "-lapp=web", "-oname").split(), 1):
-            status = {"podIP": f"192.0.2.{number}", "podIPs": [{"ip": f"192.0.2.{number}"}]}  # hollow nodes give none
-            typed(running, KUBECTL, "patch", pod, "--subresource=status", "-p", json.dumps({"status": status}))
+        run_program(running, KUBECTL, "create", "-f", "-", stdin=json.dumps(CERTIFICATE))
+        run_program(running, KUBECTL, "rollout", "status", "deployment/web")
+        for number, pod in enumerate(run_program(running, KUBECTL, "get", "pods", "-lapp=web", "-oname").split(), 1):
+            # hollow nodes assign no IPs
+            status = {"podIP": f"192.0.2.{number}", "podIPs": [{"ip": f"192.0.2.{number}"}]}
+            run_program(running, KUBECTL, "patch", pod, "--subresource=status", "-p", json.dumps({"status": status}))
         helm, release = helm_program([*PINS][-1]), ("store", HERE.parent / "charts" / "shop", "--set", "jobs=false")
-        typed(running, helm, "install", *release)
-        typed(running, helm, "upgrade", *release, "--set", "color=green", "--description", HOSTILE)
+        run_program(running, helm, "install", *release)
+        run_program(running, helm, "upgrade", *release, "--set", "color=green", "--description", HOSTILE)
         yield running
 
 
@@ -96,7 +97,7 @@ async def admin(page: Page, plane: ControlPlane) -> Page:
 
 
 async def has_row(page: Page, *words: str) -> None:
-    """One row of a table or a list with all of them."""
+    """Wait for a table or list row that contains all of the strings."""
     rows = "[...document.querySelectorAll('.grid-row, #page li, .gauge')]"
     await page.until(f"{rows}.some((one) => {json.dumps(words)}.every((word) => one.innerText.includes(word)))")
 
@@ -112,7 +113,7 @@ async def copied(page: Page, button: str) -> str:
     return str(await page.run("window.pasted"))
 
 
-async def test_the_overview_tells_what_is_broken_though_no_pod_is(admin: Page) -> None:
+async def test_overview_shows_problems_of_objects_other_than_pods(admin: Page) -> None:
     await has_row(admin, "Ingress", "shop.example.com/search routes to Service search, which does not exist.")
     await has_row(admin, "uploads", "No volume can be provisioned for this claim.", '"fast" not found')
     await has_row(admin, "shop services", "4 of 4", "100%")
@@ -120,7 +121,7 @@ async def test_the_overview_tells_what_is_broken_though_no_pod_is(admin: Page) -
     await has_row(admin, "pods", "of 100")
 
 
-async def test_a_host_name_leads_to_its_pods_or_to_the_broken_link(admin: Page) -> None:
+async def test_route_links_to_its_pods_or_shows_what_is_broken(admin: Page) -> None:
     await look_at(admin, "network")
     await has_row(admin, "shop.example.com/checkout", "No matching Pods")
     await has_row(admin, "names.shop", "No Pods required")
@@ -134,14 +135,14 @@ async def test_a_host_name_leads_to_its_pods_or_to_the_broken_link(admin: Page) 
 
 
 @pytest.mark.parametrize(("words", "name"), [("tier=front", "web-"), ("model:7", "greedy"), ("REPO", "report")])
-async def test_things_are_found_by_label_image_and_name(admin: Page, words: str, name: str) -> None:
+async def test_search_by_label_image_and_name(admin: Page, words: str, name: str) -> None:
     await admin.press("/")
     await admin.type(words)
     rows = "[...document.querySelectorAll('.grid-row')]"
     await admin.until(f"{rows}.length && {rows}.every((one) => one.innerText.startsWith('{name}'))")
 
 
-async def test_who_can_do_this_and_by_which_role(admin: Page) -> None:
+async def test_access_page_shows_subjects_and_their_roles(admin: Page) -> None:
     await look_at(admin, "access")
     await admin.run("document.querySelector('input[name=namespace]').value = 'shop'")
     await press_button(admin, "Check access")
@@ -152,7 +153,7 @@ async def test_who_can_do_this_and_by_which_role(admin: Page) -> None:
     await has_row(admin, "delete", "pods")
 
 
-async def test_a_cron_job_runs_now_and_has_its_jobs(admin: Page) -> None:
+async def test_cron_job_can_be_run_manually_and_lists_its_jobs(admin: Page) -> None:
     await look_at(admin, "cronjobs/shop/report")
     await shows(admin, "0 3 29 2 *")
     await press_button(admin, "Run now")
@@ -161,12 +162,12 @@ async def test_a_cron_job_runs_now_and_has_its_jobs(admin: Page) -> None:
     await has_row(admin, "report-manual-")
 
 
-async def test_an_autoscaler_says_why_it_does_nothing(admin: Page) -> None:
+async def test_autoscaler_shows_why_it_cannot_scale(admin: Page) -> None:
     await look_at(admin, "horizontalpodautoscalers/shop/lost")
     await shows(admin, "Cannot scale", "unable to get the target's current scale", "the target is 80%")
 
 
-async def test_a_custom_kind_has_the_columns_of_its_definition(admin: Page) -> None:
+async def test_custom_resource_shows_its_printer_columns(admin: Page) -> None:
     await look_at(admin, "custom")
     await has_row(admin, "Certificate", "hanse.test")
     await look_at(admin, "custom/certificates.v1.hanse.test")
@@ -178,17 +179,17 @@ async def test_a_custom_kind_has_the_columns_of_its_definition(admin: Page) -> N
     await admin.until("/not (find|found)/.test(document.querySelector('.nothing')?.innerText)")
 
 
-async def test_a_custom_kind_is_not_taken_for_one_of_the_same_name(admin: Page, plane: ControlPlane) -> None:
+async def test_custom_kind_is_not_confused_with_a_builtin_of_the_same_name(admin: Page, plane: ControlPlane) -> None:
     node = {"apiVersion": "hanse.test/v1", "kind": "Node", "metadata": {"name": "node-1"}}
-    await asyncio.to_thread(typed, plane, KUBECTL, "create", "-f", "-", stdin=json.dumps(node))
+    await asyncio.to_thread(run_program, plane, KUBECTL, "create", "-f", "-", stdin=json.dumps(node))
     await look_at(admin, "nodes.v1.hanse.test~/-/node-1")
     await admin.until("document.querySelector('.title .buttons').innerText === 'Delete'")
 
 
-async def test_releases_are_those_that_helm_keeps(admin: Page, plane: ControlPlane) -> None:
+async def test_helm_releases_are_read_from_helm_secrets(admin: Page, plane: ControlPlane) -> None:
     odd = ("create", "secret", "generic", "odd", "--from-literal=release=no release")
-    await asyncio.to_thread(typed, plane, KUBECTL, *odd)
-    await asyncio.to_thread(typed, plane, KUBECTL, "label", "secret/odd", "owner=helm", "name=odd", "version=1")
+    await asyncio.to_thread(run_program, plane, KUBECTL, *odd)
+    await asyncio.to_thread(run_program, plane, KUBECTL, "label", "secret/odd", "owner=helm", "name=odd", "version=1")
     await look_at(admin, "helm")
     await has_row(admin, "store", "Deployed", "shop 1.0.0")
     await look_at(admin, "helm/shop/odd")
@@ -204,7 +205,7 @@ async def test_releases_are_those_that_helm_keeps(admin: Page, plane: ControlPla
 
 
 async def edit(page: Page, old: str, new: str) -> None:
-    page.expected = ("409",)  # whose fields these are
+    page.expected = ("409",)  # field manager conflicts
     await press_button(page, "Edit")
     await page.until("document.activeElement.matches('textarea.yaml')")
     at = await page.run(f"document.activeElement.value.indexOf('{old}')")
@@ -212,12 +213,12 @@ async def edit(page: Page, old: str, new: str) -> None:
     await page.type(new)
 
 
-async def test_an_edit_outlasts_a_new_status_but_not_another_edit(admin: Page, plane: ControlPlane) -> None:
+async def test_edit_survives_a_status_update_but_conflicts_with_a_spec_update(admin: Page, plane: ControlPlane) -> None:
     def kubectl(*words: str, **patch: object) -> str:
-        return typed(plane, KUBECTL, *words, *(["--type=merge", "-p", json.dumps(patch)] if patch else []))
+        return run_program(plane, KUBECTL, *words, *(["--type=merge", "-p", json.dumps(patch)] if patch else []))
 
     made = {**CERTIFICATE, "metadata": {"name": "edited"}, "spec": {"host": "a.example.com", "days": 1}}
-    await asyncio.to_thread(typed, plane, KUBECTL, "create", "-f", "-", stdin=json.dumps(made))
+    await asyncio.to_thread(run_program, plane, KUBECTL, "create", "-f", "-", stdin=json.dumps(made))
     await look_at(admin, "certificates.v1.hanse.test/shop/edited/yaml")
     await edit(admin, "days: 1", "days: 2")
     await asyncio.to_thread(kubectl, "patch", "certificate/edited", status={"round": 1})
@@ -237,7 +238,7 @@ async def test_an_edit_outlasts_a_new_status_but_not_another_edit(admin: Page, p
     await admin.until("/- +host: b.example.com/.test(document.querySelector('.diff')?.innerText)")
 
 
-async def test_an_edit_changes_nothing_else(admin: Page, plane: ControlPlane) -> None:
+async def test_edit_preserves_other_fields(admin: Page, plane: ControlPlane) -> None:
     await look_at(admin, "configmaps/shop/settings/yaml")
     await shows(admin, "app.toml: |\n    [server]\n    port: 8080\n")
     assert "port" not in await admin.run("[...document.querySelectorAll('.key')].map((one) => one.textContent)")
@@ -245,13 +246,13 @@ async def test_an_edit_changes_nothing_else(admin: Page, plane: ControlPlane) ->
     await press_button(admin, "Preview")
     await press_button(admin, "Apply")
     await shows(admin, "settings updated.")
-    found = json.loads(await asyncio.to_thread(typed, plane, KUBECTL, "get", "configmap/settings", "-o", "json"))
+    found = json.loads(await asyncio.to_thread(run_program, plane, KUBECTL, "get", "configmap/settings", "-o", "json"))
     assert found["data"] == {"answer": "y", "build": "1e3", "colour": "blue", "app.toml": "[server]\nport: 8080\n"}
 
 
-async def test_a_drain_names_what_is_lost_and_can_be_stopped(admin: Page, plane: ControlPlane) -> None:
-    await asyncio.to_thread(typed, plane, KUBECTL, "run", "alone", "--image=web:1")
-    await asyncio.to_thread(typed, plane, KUBECTL, "wait", "--for=condition=Ready", "pod/alone")
+async def test_drain_lists_unmanaged_pods_and_can_be_stopped(admin: Page, plane: ControlPlane) -> None:
+    await asyncio.to_thread(run_program, plane, KUBECTL, "run", "alone", "--image=web:1")
+    await asyncio.to_thread(run_program, plane, KUBECTL, "wait", "--for=condition=Ready", "pod/alone")
     admin.expected = ("/eviction",)
     await look_at(admin, "nodes/-/node-1")
     await press_button(admin, "Drain")
@@ -274,6 +275,6 @@ async def test_every_page_fits_in_every_language(admin: Page, plane: ControlPlan
         await admin.until("!/Loading …|加载中…/.test(document.getElementById('page').innerText)")
         for width in (1400, 1250, 870, 375):
             await admin.size(width, 812)
-            found[f"{address} {width}"] = await faulty_words(admin)
+            found[f"{address} {width}"] = await text_problems(admin)
         found[address] = await accessibility_problems(admin)
     assert {address: told for address, told in found.items() if told} == {}

@@ -1,4 +1,4 @@
-"""Pods whose claims get their volumes once they have a Node: scheduler, controllers and apiserver together."""
+"""Pods with WaitForFirstConsumer claims, using the scheduler, controllers and API server together."""
 
 import time
 from typing import Any
@@ -20,7 +20,7 @@ def storage_class(plane: ControlPlane, name: str, provisioner: str) -> None:
 
 
 def claim_and_pod(plane: ControlPlane, name: str, class_name: str | None = None) -> None:
-    """None: the cluster's default class."""
+    """Create a claim and a Pod that uses it. A `class_name` of None uses the default class."""
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": SIZE}, "storageClassName": class_name}
     call(plane, CLAIMS, {"metadata": {"name": name}, "spec": spec})
     call(plane, PODS, pod(name, volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": name}}]))
@@ -37,12 +37,12 @@ def selected(plane: ControlPlane, name: str) -> str:
     return (call(plane, f"{CLAIMS}/{name}")["metadata"].get("annotations") or {}).get(SELECTED, "")
 
 
-def test_a_pod_goes_where_its_late_claim_gets_a_volume() -> None:
+def test_pod_is_scheduled_where_its_delayed_claim_gets_a_volume() -> None:
     with cluster() as plane:
         storage_class(plane, "made", "disks.example.com")
         claim_and_pod(plane, "data", "made")
         eventually(lambda: bool(selected(plane, "data")), "the claim says where its volume is to be")
-        patch(plane, "pvc data", {"metadata": {"annotations": {SELECTED: None}}})  # its provisioner gives up
+        patch(plane, "pvc data", {"metadata": {"annotations": {SELECTED: None}}})  # as a provisioner does on failure
         eventually(lambda: bool(selected(plane, "data")), "another try")
         assert node_of(plane, "data") == ""
 
@@ -67,7 +67,7 @@ def test_a_pod_goes_where_its_late_claim_gets_a_volume() -> None:
         assert selected(plane, "new") == node_of(plane, "new")
 
 
-def test_a_claim_goes_after_its_last_pod_and_a_namespace_with_all_of_its_claims() -> None:
+def test_claim_is_deleted_after_its_last_pod_and_with_its_namespace() -> None:
     with cluster() as plane:
         claim_and_pod(plane, "used")
         eventually(lambda: bool(node_of(plane, "used")), "the pod has its volume")

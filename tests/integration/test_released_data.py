@@ -1,7 +1,7 @@
 """
-What released versions left behind opens, whole: objects, the operator's folder, a snapshot, a federation.
+Data written by released versions is still readable: objects, the state directory, a snapshot and a federation.
 
-Each archive of tests/released was written by the version that it is called after; make_data.py there says what it has.
+Each archive in tests/released was written by the version it is named after. make_data.py there describes the contents.
 """
 
 import json
@@ -32,7 +32,7 @@ from tests.released.make_data import CONFIG_MAPS, HOME, KEPT, Api, control_plane
 FOLDER = pathlib.Path(__file__).parents[1] / "released"
 NAME = "packages"
 SPARE = ("managedFields", "resourceVersion")
-"""Of metadata: later writes change them, and each start of the control plane writes."""
+"""Metadata fields to ignore, because every control plane start updates them."""
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -53,7 +53,7 @@ def home(left: pathlib.Path) -> ClusterHome:
 
 
 def lost(was: Any, now: Any, place: str = "") -> Iterator[str]:
-    """Where something that was there is not any more. What a version adds is no loss."""
+    """Yield the fields that were lost or changed. Added fields are allowed."""
     if isinstance(was, dict) and isinstance(now, dict):
         for key, value in was.items():
             yield from lost(value, now[key], f"{place}.{key}") if key in now else [f"{place}.{key} is gone"]
@@ -65,12 +65,12 @@ def lost(was: Any, now: Any, place: str = "") -> Iterator[str]:
 
 
 def steady(one: dict[str, Any]) -> dict[str, Any]:
-    """Without what controllers write while this looks."""
+    """Return an object without the fields that controllers update."""
     metadata = {key: value for key, value in one["metadata"].items() if key not in SPARE}
     return {**{key: value for key, value in one.items() if key != "status"}, "metadata": metadata}
 
 
-def test_every_object_is_there_as_it_was(left: pathlib.Path) -> None:
+def test_every_object_is_preserved(left: pathlib.Path) -> None:
     wanted = json.loads((left / "objects.json").read_text())
     assert len(wanted) > 50
     with control_plane(left / "data") as api:
@@ -78,7 +78,7 @@ def test_every_object_is_there_as_it_was(left: pathlib.Path) -> None:
     assert faults == []
 
 
-def test_the_operators_folder_is_read_in_all_its_parts(home: ClusterHome) -> None:
+def test_state_directory_is_fully_readable(home: ClusterHome) -> None:
     record, kept = home.read_record(), read_kept(home)
     assert cluster_names(home.path.parents[1]) == [NAME]
     assert record is not None
@@ -92,20 +92,20 @@ def test_the_operators_folder_is_read_in_all_its_parts(home: ClusterHome) -> Non
     assert read_recorded(home).keys() == {f"{NAME}-1", f"{NAME}-2"}
 
 
-def test_its_files_can_be_written_by_this_version_too(home: ClusterHome, tmp_path: pathlib.Path) -> None:
+def test_state_files_can_be_updated_by_this_version(home: ClusterHome, tmp_path: pathlib.Path) -> None:
     shutil.copytree(home.path.parents[1], tmp_path / "home")
-    ours = ClusterHome(tmp_path / "home", NAME)
-    record = ours.read_record()
+    copied = ClusterHome(tmp_path / "home", NAME)
+    record = copied.read_record()
     assert record is not None
-    made = Journal(ours.journal).entries()
-    with ours.lock():
-        ours.write_record(record)
-        Journal(ours.journal).record_creation("directory", "/d")
-    assert ours.read_record() == record
-    assert [one.name for one in Journal(ours.journal).entries()] == [*(one.name for one in made), "/d"]
+    made = Journal(copied.journal).entries()
+    with copied.lock():
+        copied.write_record(record)
+        Journal(copied.journal).record_creation("directory", "/d")
+    assert copied.read_record() == record
+    assert [one.name for one in Journal(copied.journal).entries()] == [*(one.name for one in made), "/d"]
 
 
-def test_a_snapshot_opens_and_is_one_of_etcd(home: ClusterHome, tmp_path: pathlib.Path) -> None:
+def test_snapshot_decrypts_to_a_valid_etcd_snapshot(home: ClusterHome, tmp_path: pathlib.Path) -> None:
     [snapshot] = home.snapshots.iterdir()
     key = private_key(home.pki)
     check_snapshot(home, snapshot)
@@ -117,7 +117,7 @@ def test_a_snapshot_opens_and_is_one_of_etcd(home: ClusterHome, tmp_path: pathli
     assert checked(told.stdout).revision == label.revision
 
 
-def test_a_federation_starts_again_with_its_objects(left: pathlib.Path, tmp_path: pathlib.Path) -> None:
+def test_federation_restarts_with_its_objects(left: pathlib.Path, tmp_path: pathlib.Path) -> None:
     home = tmp_path / "home"
     shutil.copytree(left / "home", home)
     description = home / "federations" / NAME / "federation.json"

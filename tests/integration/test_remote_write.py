@@ -1,4 +1,4 @@
-"""`monitoring: {remote_write: […]}`: a real InfluxDB 1.x has every sample that Prometheus has."""
+"""`monitoring: {remote_write: […]}` sends Prometheus's samples to a real InfluxDB 1.x."""
 
 import asyncio
 import os
@@ -25,7 +25,7 @@ SERIES = 50
 
 @pytest.fixture(scope="module")
 def influxd(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """Debian's, unpacked for these tests alone."""
+    """Unpack Debian's InfluxDB for these tests."""
     home = pathlib.Path(os.environ.get("HANSE_TEST_HOME", "/var/tmp/hanse-test-home"))
     folder = home / "cache" / "influxdb"
     if not (folder / "usr/bin/influxd").exists():
@@ -33,7 +33,7 @@ def influxd(tmp_path_factory: pytest.TempPathFactory) -> str:
     return str(folder / "usr/bin/influxd")
 
 
-async def test_influxdb_gets_what_prometheus_sees(influxd: str, tmp_path: pathlib.Path) -> None:
+async def test_influxdb_receives_the_samples_of_prometheus(influxd: str, tmp_path: pathlib.Path) -> None:
     port, database, control = free_ports(3)
     environment = {
         "INFLUXDB_HTTP_BIND_ADDRESS": f"127.0.0.1:{database}", "INFLUXDB_BIND_ADDRESS": f"127.0.0.1:{control}",
@@ -55,7 +55,7 @@ async def test_influxdb_gets_what_prometheus_sees(influxd: str, tmp_path: pathli
                 try:
                     await asked(influx, q="CREATE DATABASE metrics")
                     break
-                except aiohttp.ClientConnectorError:  # it begins
+                except aiohttp.ClientConnectorError:  # still starting
                     await asyncio.sleep(0.1)
             with process(
                 tmp_path / "prometheus.log",

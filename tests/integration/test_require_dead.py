@@ -1,4 +1,4 @@
-"""`--dead` is for hosts that are dead: whoever answers, in whatever way, is not given up."""
+"""`--dead` applies only to dead hosts: a host that responds in any way is rejected."""
 
 import dataclasses
 import datetime as dt
@@ -43,20 +43,20 @@ def run_with(host: HostSpec, access: SshAccess, tmp_path: pathlib.Path) -> Run:
     ("key", "known", "said"),
     [("client", "own", "it lets us in"), ("stranger", "own", "does not let us in"), ("client", "", "not known")],
 )
-async def test_a_host_that_answers_is_not_given_up(
-    sshd: Sshd, tmp_path: pathlib.Path, key: str, known: str, said: str
-) -> None:
+async def test_responding_host_is_not_dead(sshd: Sshd, tmp_path: pathlib.Path, key: str, known: str, said: str) -> None:
     run = run_with(sshd.spec(key), sshd.access(sshd.host_key if known else ""), tmp_path)
 
     with pytest.raises(InventoryError, match=f"loop answers: leave --dead out: .*{said}.* turn it off"):
         await require_dead(run, run.spec.hosts)
 
 
-def test_nor_is_its_member_of_etcd(sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """`etcd restore --without`: the others would begin anew beside a member that goes on."""
+def test_etcd_restore_rejects_excluding_a_responding_host(
+    sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With `etcd restore --without`, the other members would restart while this one keeps running."""
     monkeypatch.setenv("HANSE_HOME", str(tmp_path))
     home = ClusterHome(tmp_path, "c")
-    key = sshd.folder / "stranger"  # it answers, and nobody gets in
+    key = sshd.folder / "stranger"  # the host responds but rejects the key
     hosts = [
         f"{{name: {name}, address: {address}, ssh: {{port: {sshd.port}, user: root, key: {key}}}}}"
         for name, address in (("m1", "127.0.0.1"), ("m2", "127.0.0.2"), ("m3", "127.0.0.3"))
@@ -72,7 +72,7 @@ def test_nor_is_its_member_of_etcd(sshd: Sshd, tmp_path: pathlib.Path, monkeypat
     assert "Members on hosts that answer are made anew" in done.output
 
 
-async def test_nor_is_one_without_an_sshd(sshd: Sshd, tmp_path: pathlib.Path) -> None:
+async def test_host_that_refuses_connections_is_not_dead(sshd: Sshd, tmp_path: pathlib.Path) -> None:
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))  # and never listens
         host = sshd.spec()
@@ -82,30 +82,30 @@ async def test_nor_is_one_without_an_sshd(sshd: Sshd, tmp_path: pathlib.Path) ->
             await require_dead(run, run.spec.hosts)
 
 
-async def test_one_that_is_silent_is(sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unresponsive_host_is_dead(sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(login, "CONNECT_PATIENCE", 1)
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen(0)
         port = silent.getsockname()[1]
-        with socket.create_connection(("127.0.0.1", port)):  # its queue is full: the next packet gets no answer
+        with socket.create_connection(("127.0.0.1", port)):  # fills the accept queue, so the next SYN is dropped
             host = dataclasses.replace(sshd.spec(), ssh=dataclasses.replace(sshd.spec().ssh, port=port))
             run = run_with(host, sshd.access(""), tmp_path)
             await require_dead(run, run.spec.hosts)
 
 
-async def test_one_that_is_too_busy_for_a_login_is_not(
+async def test_host_too_busy_for_a_login_is_not_dead(
     sshd: Sshd, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(login, "CONNECT_PATIENCE", 1)
-    with socket.create_server(("127.0.0.1", 0)) as busy:  # the kernel accepts, nobody says a word
+    with socket.create_server(("127.0.0.1", 0)) as busy:  # the kernel accepts, but nothing responds
         host = dataclasses.replace(sshd.spec(), ssh=dataclasses.replace(sshd.spec().ssh, port=busy.getsockname()[1]))
         run = run_with(host, sshd.access(""), tmp_path)
         with pytest.raises(InventoryError, match="loop answers: leave --dead out"):
             await require_dead(run, run.spec.hosts)
 
 
-async def test_one_that_cannot_be_asked_is_not(sshd: Sshd, tmp_path: pathlib.Path) -> None:
+async def test_host_that_cannot_be_checked_is_not_dead(sshd: Sshd, tmp_path: pathlib.Path) -> None:
     lost_key = HostSpec(name="loop", address="127.0.0.1", ssh=SshSettings(user="root", key=str(tmp_path / "none")))
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
@@ -117,9 +117,7 @@ async def test_one_that_cannot_be_asked_is_not(sshd: Sshd, tmp_path: pathlib.Pat
                 await require_dead(run, run.spec.hosts)
 
 
-async def test_a_cluster_with_a_host_that_answers_is_not_made_anew_on_others(
-    sshd: Sshd, tmp_path: pathlib.Path
-) -> None:
+async def test_cluster_with_a_responding_host_is_not_recreated_elsewhere(sshd: Sshd, tmp_path: pathlib.Path) -> None:
     run = run_with(sshd.spec(), sshd.access(sshd.host_key), tmp_path)
     issue_certificates(run.spec, run.home.pki, dt.datetime.now(dt.UTC))
 

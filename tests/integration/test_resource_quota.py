@@ -1,4 +1,4 @@
-"""A quota from its making to its end, with the apiserver that books and the controller manager that counts."""
+"""A ResourceQuota's lifecycle, with admission in the API server and recounts in the controller manager."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -34,7 +34,7 @@ def pod(name: str) -> dict[str, Any]:
     return {"metadata": {"name": name}, "spec": {"containers": [container]}}
 
 
-def test_a_quota_is_taken_over_holds_and_gives_back(plane: ControlPlane) -> None:
+def test_quota_is_initialized_enforced_and_released(plane: ControlPlane) -> None:
     with Connection(plane) as talk:
         ask(talk, "POST", "/api/v1/namespaces", {"metadata": {"name": "small"}})
         wait_for_object(talk, f"{NAMESPACE}/serviceaccounts", lambda found: bool(found["items"]))
@@ -43,7 +43,7 @@ def test_a_quota_is_taken_over_holds_and_gives_back(plane: ControlPlane) -> None
         ask(talk, "POST", f"{NAMESPACE}/resourcequotas", {"metadata": {"name": "all"}, "spec": {"hard": hard}})
         path = f"{NAMESPACE}/resourcequotas/all"
         taken = wait_for_object(talk, path, lambda found: found.get("status", {}).get("hard") == hard)
-        # The ConfigMap with the CA is only published where there is one.
+        # The root CA ConfigMap is published only if a CA is configured.
         assert taken["status"]["used"] == {"pods": "0", "requests.cpu": "0", "configmaps": "1"}
 
         ask(talk, "POST", f"{NAMESPACE}/pods", pod("first"))

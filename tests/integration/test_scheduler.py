@@ -1,4 +1,4 @@
-"""The scheduler against a real apiserver: evictions, claims that are not there, a profile of one's own."""
+"""The scheduler against a real API server: preemption, missing claims and custom profiles."""
 
 import contextlib
 import json
@@ -26,14 +26,14 @@ def pod(name: str, **spec: Any) -> dict[str, Any]:
 
 
 def patch(plane: ControlPlane, path: str, body: Any) -> None:
-    """A JSON merge patch, by kubectl's way of saying so."""
+    """Apply a JSON merge patch with kubectl."""
     argv = [str(Path(sys.executable).parent / "kubectl"), f"--kubeconfig={plane.kubeconfig}", "patch", *path.split()]
     subprocess.run([*argv, "--type=merge", "-p", json.dumps(body)], check=True, capture_output=True)
 
 
 @contextlib.contextmanager
 def cluster() -> Iterator[ControlPlane]:
-    """Two Nodes, and the ServiceAccount that Pods need."""
+    """Run a control plane with two Nodes and the default ServiceAccount."""
     with control_plane(hollow_nodes=2) as plane:
         accounts = "/api/v1/namespaces/default/serviceaccounts"
         eventually(lambda: bool(call(plane, accounts)["items"]), "the default ServiceAccount is there")
@@ -49,7 +49,7 @@ def node_of(plane: ControlPlane, name: str) -> str:
     return call(plane, f"{PODS}/{name}")["spec"].get("nodeName", "")
 
 
-def test_a_more_important_pod_gets_the_device_and_others_wait_for_their_claims() -> None:
+def test_higher_priority_pod_preempts_for_a_device_and_others_wait_for_claims() -> None:
     with cluster() as plane:
         room = {GPU: "1"}
         patch(plane, "node node-1 --subresource=status", {"status": {"capacity": room, "allocatable": room}})
@@ -68,7 +68,7 @@ def test_a_more_important_pod_gets_the_device_and_others_wait_for_their_claims()
         assert any(event["reason"] == "Preempted" for event in events)
 
         claim: dict[str, Any] = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-        claim["storageClassName"] = ""  # a volume that was made by hand, and there is none
+        claim["storageClassName"] = ""  # static binding, with no matching volume
         metadata = {"name": "data"}
         call(plane, "/api/v1/namespaces/default/persistentvolumeclaims", {"metadata": metadata, "spec": claim})
         volume = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
@@ -110,7 +110,7 @@ def second_scheduler(plane: ControlPlane, configuration: Path) -> Iterator[None]
         assert process.wait(20) == 0
 
 
-def test_a_second_scheduler_places_the_pods_of_its_profiles_by_its_rules(tmp_path: Path) -> None:
+def test_second_scheduler_uses_its_own_profiles(tmp_path: Path) -> None:
     configuration = tmp_path / "scheduler.yaml"
     configuration.write_text(
         """

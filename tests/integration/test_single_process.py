@@ -1,4 +1,4 @@
-"""A control plane in one process, and the pytest plugin that gives it to the suites of others."""
+"""The single-process control plane, and the pytest plugin that provides it to other projects."""
 
 import contextlib
 import json
@@ -26,7 +26,7 @@ KUBECTL = shutil.which("kubectl", path=os.pathsep.join([str(Path(sys.executable)
 
 
 def call(plane: ControlPlane, path: str, body: Any = None, method: str = "") -> Any:
-    """The answer, decoded."""
+    """Send a request and return the decoded response."""
     request = urllib.request.Request(
         plane.url + path,
         None if body is None else json.dumps(body).encode(),
@@ -45,7 +45,7 @@ def deployment(name: str, replicas: int) -> dict[str, Any]:
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec}
 
 
-def test_controllers_scheduler_and_hollow_nodes_bring_a_deployment_up_and_away() -> None:
+def test_deployment_runs_on_hollow_nodes_and_is_deleted() -> None:
     with control_plane(hollow_nodes=2) as plane:
         call(plane, "/api/v1/namespaces", {"metadata": {"name": "team"}})
         path = "/apis/apps/v1/namespaces/team/deployments"
@@ -63,7 +63,7 @@ def test_controllers_scheduler_and_hollow_nodes_bring_a_deployment_up_and_away()
 
 @contextlib.contextmanager
 def started(data: Path, *flags: str, end: int = signal.SIGTERM) -> Iterator[None]:
-    """One that keeps its objects, until the block ends."""
+    """Run a control plane with persistent storage until the block exits."""
     argv = [sys.executable, "-m", "cluster", f"--data-dir={data}", "--secure-port=0", *flags]
     with subprocess.Popen(argv, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         try:
@@ -83,7 +83,7 @@ def kubectl(kubeconfig: Path, *words: str) -> str:
     return done.stdout
 
 
-def test_a_second_start_has_all_objects_and_the_same_identity(tmp_path: Path) -> None:
+def test_restart_preserves_objects_and_identity(tmp_path: Path) -> None:
     data = tmp_path / "data"
     with started(data, f"--kubeconfig-out={tmp_path / 'first'}"):
         kubectl(tmp_path / "first", "create", "configmap", "kept", "--from-literal=a=1")
@@ -97,7 +97,7 @@ def test_a_second_start_has_all_objects_and_the_same_identity(tmp_path: Path) ->
         assert set(modes.values()) == {0}, modes
 
 
-def test_a_data_directory_in_use_is_refused_until_its_process_is_gone(tmp_path: Path) -> None:
+def test_data_directory_is_locked_while_its_process_runs(tmp_path: Path) -> None:
     with started(tmp_path / "data", end=signal.SIGKILL):
         argv = [sys.executable, "-m", "cluster", f"--data-dir={tmp_path / 'data'}", "--secure-port=0"]
         second = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=60)
@@ -136,12 +136,12 @@ def test_fresh_is_empty(fresh_hanse_control_plane, hanse_control_plane):
 """
 
 
-def test_a_foreign_suite_gets_control_planes_by_the_entry_point(tmp_path: Path) -> None:
+def test_external_suite_gets_the_fixtures_through_the_entry_point(tmp_path: Path) -> None:
     suite, site = tmp_path / "suite", tmp_path / "site"
-    (suite / "cluster").mkdir(parents=True)  # a package of the same name is no hindrance
+    (suite / "cluster").mkdir(parents=True)  # a package with the same name must not interfere
     (suite / "test_foreign.py").write_text(FOREIGN.replace("KUBECTL", str(KUBECTL)))
     (suite / "pytest.ini").write_text("[pytest]\nhanse_nodes = 1\nfilterwarnings = error\n")
-    # The entry points as an installation of this very project lays them down.
+    # The entry points, as an installation of this project writes them.
     points = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["entry-points"]["pytest11"]
     info = site / "hanse_under_test-1.dist-info"
     info.mkdir(parents=True)
@@ -160,12 +160,10 @@ def kill(plane: ControlPlane) -> None:
     started = f"--kubeconfig-out={plane.kubeconfig}"
     (process,) = [one for one in psutil.Process().children() if started in one.cmdline()]
     process.kill()
-    os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # its exit code is for whoever started it
+    os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # leave the exit status for the parent
 
 
-def test_one_that_ends_while_it_is_in_use_is_told_and_leaves_no_keys(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_crashed_control_plane_is_reported_and_leaves_no_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     with pytest.raises(EndedError, match="ended with -9"), control_plane() as plane:

@@ -1,4 +1,4 @@
-"""Sealed snapshots in a bucket, as moto's server plays it: put, listed, fetched, thrown away; and what goes wrong."""
+"""Encrypted snapshots in an S3 bucket simulated by moto: upload, list, download, prune, and errors."""
 
 import datetime as dt
 import os
@@ -49,9 +49,7 @@ def written(folder: pathlib.Path, cluster: str, hours: int) -> pathlib.Path:
     return path
 
 
-def test_what_is_put_comes_back_and_the_oldest_of_one_cluster_go(
-    bucket: S3Folder, server: str, tmp_path: pathlib.Path
-) -> None:
+def test_snapshots_round_trip_and_are_pruned_per_cluster(bucket: S3Folder, server: str, tmp_path: pathlib.Path) -> None:
     mine = [written(tmp_path, "dev", hours) for hours in (2, 0, 1)]
     others = written(tmp_path, "dev-2", 0)
     for path in (*mine, others):
@@ -71,11 +69,11 @@ def test_what_is_put_comes_back_and_the_oldest_of_one_cluster_go(
 
 @pytest.mark.parametrize("amazon", [False, True])
 @pytest.mark.parametrize("size", [1000, 9 << 20], ids=["one piece", "several pieces"])
-def test_only_amazon_is_asked_to_compare_checksums(
+def test_checksums_are_requested_only_from_aws(
     bucket: S3Folder, server: str, tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, size: int, amazon: bool
 ) -> None:
-    """Others refuse the header, and the encoding that boto3 has for it over HTTPS."""
-    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", server)  # as good as --s3-endpoint
+    """Other S3 implementations reject the header, and the encoding that boto3 uses for it over HTTPS."""
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", server)  # equivalent to --s3-endpoint
     monkeypatch.setattr(s3, "is_amazon", lambda _: amazon)
     sent: list[str] = []
     folder = S3Folder("s3://backups/etcd/")
@@ -102,11 +100,11 @@ def test_only_amazon_is_asked_to_compare_checksums(
         ("https://amazonaws.com.example.com", False),
     ],
 )
-def test_amazon_is_known_by_its_name(url: str, amazon: bool) -> None:
+def test_aws_is_recognized_by_its_host_name(url: str, amazon: bool) -> None:
     assert s3.is_amazon(url) is amazon
 
 
-def test_what_goes_wrong_is_said_without_secrets(bucket: S3Folder, server: str, tmp_path: pathlib.Path) -> None:
+def test_errors_contain_no_secrets(bucket: S3Folder, server: str, tmp_path: pathlib.Path) -> None:
     with pytest.raises(ProvisionError, match=r"cannot get snapshots in s3://backups/etcd/: .*NoSuchKey") as absent:
         bucket.fetch("none.snapshot", tmp_path)
     with pytest.raises(ProvisionError, match=r"cannot list snapshots.*NoSuchBucket") as nowhere:
@@ -118,7 +116,7 @@ def test_what_goes_wrong_is_said_without_secrets(bucket: S3Folder, server: str, 
 
 
 class HostWithSnapshots(FakeTransport):
-    """Name -> what the host sealed."""
+    """A fake host with encrypted snapshots, by file name."""
 
     def __init__(self, files: dict[str, bytes]) -> None:
         super().__init__("m1")
@@ -131,7 +129,7 @@ class HostWithSnapshots(FakeTransport):
         return CommandResult(0, "", "")
 
 
-async def test_what_hosts_took_comes_here_and_into_the_bucket_once(bucket: S3Folder, tmp_path: pathlib.Path) -> None:
+async def test_host_snapshots_are_fetched_and_uploaded_once(bucket: S3Folder, tmp_path: pathlib.Path) -> None:
     home = ClusterHome(tmp_path, "c")
     public = ensure_keys(home.pki)
     files = {}

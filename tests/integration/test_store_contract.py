@@ -1,6 +1,4 @@
-"""
-What every store must do, the same on a real etcd and on the embedded one, in a file and in memory.
-"""
+"""The store contract, tested on a real etcd and on the embedded store, both on disk and in memory."""
 
 import asyncio
 import contextlib
@@ -35,7 +33,7 @@ async def store(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
 
 @pytest.fixture
 def prefix(request: pytest.FixtureRequest) -> bytes:
-    """The test's own keys: one etcd serves them all."""
+    """Return a key prefix unique to the test, because all tests share one etcd."""
     return f"/contract/{request.node.name}/".encode()
 
 
@@ -54,7 +52,7 @@ def nothing(_control: WatchControl) -> None:
 
 
 async def seen(store: Backend, prefix: bytes, start: int, number: int) -> list[tuple[int, bytes, bytes, int]]:
-    """The first events from `start` on: type, key, value, revision."""
+    """Return the first events from revision `start` as (type, key, value, revision)."""
     found: list[tuple[int, bytes, bytes, int]] = []
     stream = store.watch(prefix, range_end(prefix), start, nothing)
     async with asyncio.timeout(TIMEOUT), contextlib.aclosing(stream):  # type: ignore[type-var]
@@ -68,7 +66,7 @@ async def seen(store: Backend, prefix: bytes, start: int, number: int) -> list[t
 
 
 class Following:
-    """A watch in a task, as the cache has one."""
+    """Runs a watch in a task, as the watch cache does."""
 
     def __init__(self, store: Backend, prefix: bytes, start: int) -> None:
         self.answers: asyncio.Queue[Any] = asyncio.Queue()
@@ -119,7 +117,7 @@ async def test_a_transaction_writes_only_when_its_conditions_hold(store: Backend
     assert refused.header.revision == made.header.revision
 
 
-async def test_a_transaction_writes_all_under_one_revision(store: Backend, prefix: bytes) -> None:
+async def test_transaction_uses_one_revision(store: Backend, prefix: bytes) -> None:
     before = await store.current_revision()
     answer = await store.txn([], [backend.put(prefix + b"a", b"1"), backend.put(prefix + b"b", b"2")])
     assert answer.header.revision == before + 1 == await store.current_revision()
@@ -136,7 +134,7 @@ async def test_a_transaction_reads_what_it_wrote(store: Backend, prefix: bytes) 
 
 
 @pytest.mark.parametrize("field", ["version", "create_revision", "mod_revision", "lease", "value"])
-async def test_conditions_compare_every_field_in_every_way(store: Backend, prefix: bytes, field: str) -> None:
+async def test_conditions_support_every_field_and_operator(store: Backend, prefix: bytes, field: str) -> None:
     key = prefix + b"a"
     await put(store, key, b"m")
     (kv,) = (await store.range(key)).kvs
@@ -150,7 +148,7 @@ async def test_conditions_compare_every_field_in_every_way(store: Backend, prefi
         assert (await store.txn([compare], [])).succeeded == ((result, wanted) in holding), (result, wanted)
 
 
-async def test_a_key_that_does_not_exist_has_zeros_and_no_value(store: Backend, prefix: bytes) -> None:
+async def test_missing_key_compares_as_zero_and_has_no_value(store: Backend, prefix: bytes) -> None:
     key = prefix + b"missing"
     assert (await store.txn([backend.compare_version(key, 0), backend.compare_mod(key, 0)], [])).succeeded
     no_value = pb.Compare(key=key, target=pb.Compare.VALUE, result=pb.Compare.NOT_EQUAL, value=b"x")
@@ -169,14 +167,14 @@ async def test_a_key_counts_its_versions_from_its_creation(store: Backend, prefi
     assert (kv.create_revision, kv.mod_revision, kv.version) == (again, again, 1)
 
 
-async def test_a_delete_of_nothing_keeps_the_revision(store: Backend, prefix: bytes) -> None:
+async def test_deleting_a_missing_key_keeps_the_revision(store: Backend, prefix: bytes) -> None:
     before = await store.current_revision()
     assert (await store.delete(prefix, range_end(prefix))).deleted == 0
     assert (await store.txn([], [backend.delete(prefix + b"a")])).header.revision == before
     assert await store.current_revision() == before
 
 
-async def test_a_key_that_is_written_twice_is_refused_and_nothing_is_written(store: Backend, prefix: bytes) -> None:
+async def test_duplicate_key_in_a_transaction_is_rejected_atomically(store: Backend, prefix: bytes) -> None:
     twice = [backend.put(prefix + b"b", b"0"), backend.put(prefix + b"a", b"1"), backend.put(prefix + b"a", b"2")]
     with pytest.raises(StoreError, match="duplicate key given in txn request"):
         await store.txn([], twice)
@@ -216,7 +214,7 @@ async def test_old_revisions_can_be_read(store: Backend, prefix: bytes) -> None:
         await store.range(prefix, revision=deleted + 1000)
 
 
-async def test_what_is_compacted_can_be_read_no_more(store: Backend, prefix: bytes) -> None:
+async def test_compacted_revisions_cannot_be_read(store: Backend, prefix: bytes) -> None:
     first = await put(store, prefix + b"a", b"1")
     await put(store, prefix + b"gone", b"1")
     await store.delete(prefix + b"gone")
@@ -234,7 +232,7 @@ async def test_what_is_compacted_can_be_read_no_more(store: Backend, prefix: byt
         await store.compact(last + 1000)
 
 
-async def test_a_watch_from_a_compacted_revision_says_so(store: Backend, prefix: bytes) -> None:
+async def test_watch_from_a_compacted_revision_fails(store: Backend, prefix: bytes) -> None:
     first = await put(store, prefix + b"a", b"1")
     last = await put(store, prefix + b"a", b"2")
     await store.compact(last)
@@ -244,7 +242,7 @@ async def test_a_watch_from_a_compacted_revision_says_so(store: Backend, prefix:
     assert await seen(store, prefix, last, 1) == [(PUT, b"a", b"2", last)]
 
 
-async def test_a_watch_tells_history_and_then_what_happens(
+async def test_watch_delivers_history_and_then_live_events(
     store: Backend, prefix: bytes, follow: Callable[[int], Following]
 ) -> None:
     await put(store, prefix + b"a", b"0")
@@ -260,7 +258,7 @@ async def test_a_watch_tells_history_and_then_what_happens(
     assert events == [(PUT, b"1", first), (DELETE, b"", deleted), (PUT, b"2", last)]
 
 
-async def test_all_changes_of_a_revision_come_together_and_in_order(
+async def test_events_of_a_revision_arrive_together_and_in_order(
     store: Backend, prefix: bytes, follow: Callable[[int], Following]
 ) -> None:
     start = await store.current_revision() + 1
@@ -279,14 +277,14 @@ async def test_all_changes_of_a_revision_come_together_and_in_order(
         while len(revisions) < 400:
             answer = await watch.next()
             if answer.events and not answer.fragment:
-                # The next answer begins with another revision than this one ends with.
+                # A revision never spans two responses.
                 assert not revisions or answer.events[0].kv.mod_revision > revisions[-1]
             revisions += [event.kv.mod_revision for event in answer.events]
         assert revisions == sorted(revisions)
         assert len(set(revisions)) == 101
 
 
-async def test_a_watch_that_goes_on_where_the_last_one_ended_misses_nothing(store: Backend, prefix: bytes) -> None:
+async def test_resumed_watch_misses_no_events(store: Backend, prefix: bytes) -> None:
     start = await store.current_revision() + 1
 
     async def write() -> None:
@@ -301,7 +299,7 @@ async def test_a_watch_that_goes_on_where_the_last_one_ended_misses_nothing(stor
     assert [int(value) for _, _, value, _ in found] == list(range(60))
 
 
-async def test_a_watch_says_how_far_it_is_when_asked(
+async def test_watch_reports_progress_on_request(
     store: Backend, prefix: bytes, follow: Callable[[int], Following]
 ) -> None:
     watch = follow(await store.current_revision() + 1)
@@ -310,14 +308,14 @@ async def test_a_watch_says_how_far_it_is_when_asked(
     assert watch.control is not None
     reached = 0
     while reached < revision:
-        # etcd may answer with less while the watch is not yet level with the store.
+        # etcd may report an older revision until the watch has caught up.
         await watch.control.ask_progress()
         answer = await watch.next()
         assert not answer.events
         reached = answer.header.revision if not answer.created else 0
 
 
-async def test_a_watch_that_is_given_up_ends_with_an_error(
+async def test_aborted_watch_ends_with_an_error(
     store: Backend, prefix: bytes, follow: Callable[[int], Following]
 ) -> None:
     watch = follow(await store.current_revision() + 1)
@@ -329,7 +327,7 @@ async def test_a_watch_that_is_given_up_ends_with_an_error(
         await asyncio.wait_for(watch.task, TIMEOUT)
 
 
-async def test_keys_go_with_their_lease_and_the_watch_tells(store: Backend, prefix: bytes) -> None:
+async def test_expired_lease_deletes_its_keys_and_notifies_watches(store: Backend, prefix: bytes) -> None:
     lease = await store.grant_lease(1)
     first = await put(store, prefix + b"a", b"1", lease)
     await put(store, prefix + b"kept", b"1", lease)
@@ -341,13 +339,13 @@ async def test_keys_go_with_their_lease_and_the_watch_tells(store: Backend, pref
     assert await values(store, prefix) == {b"kept": b"2"}
 
 
-async def test_a_lease_that_nobody_granted_is_refused(store: Backend, prefix: bytes) -> None:
+async def test_unknown_lease_is_rejected(store: Backend, prefix: bytes) -> None:
     with pytest.raises(StoreError, match="requested lease not found"):
         await put(store, prefix + b"a", b"1", 123)
     assert await values(store, prefix) == {}
 
 
-async def test_large_values_are_kept_and_too_large_ones_refused(store: Backend, prefix: bytes) -> None:
+async def test_large_values_are_stored_and_oversized_ones_rejected(store: Backend, prefix: bytes) -> None:
     value = bytes(range(256)) * 4096
     start = await put(store, prefix + b"a", value)
     assert await values(store, prefix) == {b"a": value}
@@ -358,7 +356,7 @@ async def test_large_values_are_kept_and_too_large_ones_refused(store: Backend, 
     assert await values(store, prefix) == {b"a": value}
 
 
-async def test_of_writers_at_the_same_moment_one_wins(store: Backend, prefix: bytes) -> None:
+async def test_one_of_several_concurrent_creates_wins(store: Backend, prefix: bytes) -> None:
     key = prefix + b"a"
     creates = [store.commit([backend.compare_mod(key, 0)], [backend.put(key, b"%d" % n)], []) for n in range(40)]
     answers = [answer for answer, _ in await asyncio.gather(*creates)]
@@ -383,7 +381,7 @@ async def test_no_change_of_concurrent_writers_is_lost(store: Backend, prefix: b
     assert [int(value) for _, _, value, _ in await seen(store, prefix, start, 21)] == list(range(21))
 
 
-async def test_whoever_was_answered_is_in_the_current_revision(store: Backend, prefix: bytes) -> None:
+async def test_current_revision_includes_acknowledged_writes(store: Backend, prefix: bytes) -> None:
     revision = await put(store, prefix + b"a")
     assert await store.current_revision() >= revision
     assert (await store.status()).db_size > 0

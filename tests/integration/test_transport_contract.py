@@ -1,4 +1,4 @@
-"""SSH to a real sshd on loopback, and the fake: both keep the Transport contract. Then what SSH alone must refuse."""
+"""The Transport contract, tested on SSH to a loopback sshd and on the fake, followed by SSH-specific tests."""
 
 import asyncio
 import contextlib
@@ -51,20 +51,20 @@ async def transports(request: pytest.FixtureRequest, sshd: Sshd) -> AsyncIterato
         await transport.close()
 
 
-async def test_a_command_gives_its_output_and_gets_its_input(transports: tuple[Transport, Transport]) -> None:
+async def test_command_receives_stdin_and_returns_stdout(transports: tuple[Transport, Transport]) -> None:
     result = await transports[0].run(["cat"], stdin=b"several\nlines")
 
     assert (result.exit_code, result.stdout) == (0, "several\nlines")
 
 
-async def test_a_failing_command_is_a_result_and_a_missing_program_is_127(
+async def test_failing_command_returns_its_exit_code_and_a_missing_one_127(
     transports: tuple[Transport, Transport],
 ) -> None:
     assert (await transports[0].run(["false"])).exit_code == 1
     assert (await transports[0].run(["no-such-program"])).exit_code == 127
 
 
-async def test_streamed_content_arrives_whole(transports: tuple[Transport, Transport]) -> None:
+async def test_streamed_input_is_complete(transports: tuple[Transport, Transport]) -> None:
     pieces = [b"a" * 100_000, b"b" * 100_000]
 
     result = await transports[0].stream_in(["cat"], iter(pieces))
@@ -72,7 +72,7 @@ async def test_streamed_content_arrives_whole(transports: tuple[Transport, Trans
     assert result.stdout == b"".join(pieces).decode()
 
 
-async def test_what_a_command_writes_is_handed_over_whole(transports: tuple[Transport, Transport]) -> None:
+async def test_streamed_output_is_complete(transports: tuple[Transport, Transport]) -> None:
     pieces: list[bytes] = []
     transport = transports[0]
     if isinstance(transport, FakeTransport):
@@ -86,7 +86,7 @@ async def test_what_a_command_writes_is_handed_over_whole(transports: tuple[Tran
     assert b"".join(pieces) == b"".join(b"%d\n" % n for n in range(1, 300_001))
 
 
-async def test_a_lock_is_held_against_others_and_free_afterwards(
+async def test_lock_is_exclusive_until_released(
     transports: tuple[Transport, Transport], tmp_path: pathlib.Path
 ) -> None:
     path = str(tmp_path / "lock")
@@ -101,7 +101,7 @@ async def test_a_lock_is_held_against_others_and_free_afterwards(
         pass
 
 
-async def test_a_lock_falls_with_the_connection(sshd: Sshd, tmp_path: pathlib.Path) -> None:
+async def test_lock_is_released_when_the_connection_closes(sshd: Sshd, tmp_path: pathlib.Path) -> None:
     access = sshd.access(sshd.host_key)
     first, second = await connect(sshd.spec(), access), await connect(sshd.spec(), access)
     lock = first.hold_lock(str(tmp_path / "lock"))
@@ -136,7 +136,7 @@ async def test_cancelling_ends_the_remote_command(sshd: Sshd, tmp_path: pathlib.
     await transport.close()
 
 
-async def test_many_commands_at_once_get_their_own_answers(sshd: Sshd) -> None:
+async def test_concurrent_commands_get_their_own_output(sshd: Sshd) -> None:
     transport = await connect(sshd.spec(), sshd.access(sshd.host_key))
 
     results = await asyncio.gather(*(transport.run(["cat"], stdin=str(n).encode()) for n in range(20)))
@@ -145,14 +145,14 @@ async def test_many_commands_at_once_get_their_own_answers(sshd: Sshd) -> None:
     await transport.close()
 
 
-async def test_a_changed_host_key_is_refused_even_when_new_ones_are_accepted(sshd: Sshd) -> None:
+async def test_changed_host_key_is_rejected_even_when_new_ones_are_accepted(sshd: Sshd) -> None:
     other = (sshd.folder / "stranger.pub").read_text().strip()
 
     with pytest.raises(HostKeyError, match="the host's key has changed"):
         await connect(sshd.spec(), sshd.access(other, accept=True))
 
 
-async def test_a_changed_host_key_is_pinned_when_somebody_vouches_for_it(sshd: Sshd) -> None:
+async def test_changed_host_key_is_pinned_when_confirmed(sshd: Sshd) -> None:
     other = (sshd.folder / "stranger.pub").read_text().strip()
     access = sshd.access(other)
     with pytest.raises(HostKeyError) as refused:
@@ -169,12 +169,12 @@ async def test_a_changed_host_key_is_pinned_when_somebody_vouches_for_it(sshd: S
     await (await connect(sshd.spec(), access)).close()
 
 
-async def test_an_unknown_host_key_is_refused_with_its_fingerprint(sshd: Sshd) -> None:
+async def test_unknown_host_key_is_rejected_with_its_fingerprint(sshd: Sshd) -> None:
     with pytest.raises(HostKeyError, match="SHA256:"):
         await connect(sshd.spec(), sshd.access(""))
 
 
-async def test_first_contact_is_pinned_when_asked_for(sshd: Sshd) -> None:
+async def test_new_host_key_is_pinned_when_accepted(sshd: Sshd) -> None:
     access = sshd.access("", accept=True)
 
     await (await connect(sshd.spec(), access)).close()
@@ -183,13 +183,13 @@ async def test_first_contact_is_pinned_when_asked_for(sshd: Sshd) -> None:
     await (await connect(sshd.spec(), SshAccess(known_hosts=access.known_hosts))).close()
 
 
-def did(*argv: str) -> None:
+def run_command(*argv: str) -> None:
     subprocess.run(argv, check=True, capture_output=True)
 
 
 @pytest.fixture
 def agent(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """With more keys than sshd listens to."""
+    """Run an ssh-agent with more keys than sshd allows attempts."""
     monkeypatch.setenv("SSH_AUTH_SOCK", str(tmp_path / "agent"))
     with subprocess.Popen(["ssh-agent", "-D", "-a", str(tmp_path / "agent")], stdout=subprocess.DEVNULL) as running:
         deadline = time.monotonic() + TIMEOUT
@@ -197,29 +197,31 @@ def agent(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[N
             time.sleep(0.02)
         for number in range(8):
             ensure_key(tmp_path / f"other{number}")
-            did("ssh-add", "-q", str(tmp_path / f"other{number}"))
+            run_command("ssh-add", "-q", str(tmp_path / f"other{number}"))
         yield
         running.terminate()
 
 
 @pytest.mark.usefixtures("agent")
-async def test_a_key_with_a_passphrase_is_the_agents_to_use(sshd: Sshd, tmp_path: pathlib.Path) -> None:
-    """Behind a bastion, too, and as Ansible's ssh takes it."""
+async def test_key_with_a_passphrase_is_used_through_the_agent(sshd: Sshd, tmp_path: pathlib.Path) -> None:
+    """Also through a bastion, and with the ssh command that Ansible uses."""
     key = tmp_path / "closed"
     shutil.copy(sshd.folder / "client", key)
-    did("ssh-keygen", "-q", "-p", "-N", "open sesame", "-f", str(key))
+    run_command("ssh-keygen", "-q", "-p", "-N", "open sesame", "-f", str(key))
     plain = dataclasses.replace(sshd.spec().ssh, key=str(key))
     behind = dataclasses.replace(plain, bastion=f"root@127.0.0.1:{sshd.port}")
     access = sshd.access(sshd.host_key)
     with pytest.raises(KeyFileError, match=r"no SSH agent holds it.*ssh-add"):
         await connect(dataclasses.replace(sshd.spec(), ssh=plain), access)
-    did("ssh-add", "-q", str(sshd.folder / "client"))
+    run_command("ssh-add", "-q", str(sshd.folder / "client"))
     for way in (plain, behind):
         transport = await connect(dataclasses.replace(sshd.spec(), ssh=way), access)
         assert (await transport.run(["true"])).exit_code == 0
         await transport.close()
     known = f"UserKnownHostsFile={access.known_hosts}"
-    did("ssh", "-i", str(key), "-o", known, "-o", "BatchMode=yes", "-p", str(sshd.port), "root@127.0.0.1", "true")
+    run_command(
+        "ssh", "-i", str(key), "-o", known, "-o", "BatchMode=yes", "-p", str(sshd.port), "root@127.0.0.1", "true"
+    )
 
 
 async def test_a_key_that_is_not_accepted_is_an_authentication_failure(sshd: Sshd) -> None:
@@ -227,7 +229,7 @@ async def test_a_key_that_is_not_accepted_is_an_authentication_failure(sshd: Ssh
         await connect(sshd.spec("stranger"), sshd.access(sshd.host_key))
 
 
-async def test_nobody_listening_is_unreachable_with_exit_code_4(sshd: Sshd) -> None:
+async def test_closed_port_is_unreachable_with_exit_code_4(sshd: Sshd) -> None:
     spec = HostSpec(name="gone", address="127.0.0.1", ssh=SshSettings(port=1, key=str(sshd.folder / "client")))
 
     with pytest.raises(HostUnreachableError) as caught:
@@ -237,7 +239,7 @@ async def test_nobody_listening_is_unreachable_with_exit_code_4(sshd: Sshd) -> N
     assert str(caught.value).startswith("gone: no answer: 127.0.0.1:1")
 
 
-async def test_who_is_away_behind_a_bastion_is_told_as_away(sshd: Sshd) -> None:
+async def test_closed_port_behind_a_bastion_is_unreachable(sshd: Sshd) -> None:
     through = SshSettings(port=1, key=str(sshd.folder / "client"), bastion=f"root@127.0.0.1:{sshd.port}")
 
     with pytest.raises(HostUnreachableError, match=r"gone: no answer: 127\.0\.0\.1:1, through its bastion root@"):
@@ -245,15 +247,13 @@ async def test_who_is_away_behind_a_bastion_is_told_as_away(sshd: Sshd) -> None:
 
 
 @pytest.mark.timing_sensitive(reason="the connection must time out before the kernel's own timeout")
-async def test_who_is_silent_behind_a_bastion_is_not_waited_for_longer_than_others(
-    sshd: Sshd, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_connect_timeout_applies_behind_a_bastion(sshd: Sshd, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(login, "CONNECT_PATIENCE", 1)
     with socket.socket() as silent, contextlib.ExitStack() as callers:
         silent.bind(("127.0.0.1", 0))
         silent.listen(0)
         address = silent.getsockname()
-        for _ in range(3):  # who comes when nobody is let in any more gets no answer at all
+        for _ in range(3):  # once the accept queue is full, connections get no response
             caller = callers.enter_context(socket.socket())
             caller.setblocking(False)
             caller.connect_ex(address)

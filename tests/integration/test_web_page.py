@@ -1,7 +1,4 @@
-"""
-The cluster's page in a real Chromium: the tasks of every day, on every page, for everybody, with the mouse and without,
-and whatever objects hold.
-"""
+"""The web UI in a real Chromium: common tasks, restricted users, accessibility, and untrusted object data."""
 
 import base64
 from collections.abc import AsyncIterator, Iterator
@@ -31,7 +28,7 @@ from tests.integration.web_page import (
 pytestmark = NEEDS_CHROMIUM
 HOSTILE = '<img src=x onerror="window.ran=1"><script>window.ran=1</script>'
 HOSTILE_NAME = "<img src=x onerror=window.ran=1>"
-"""Names of roles, and of whoever writes a field, may be this."""
+"""A valid role or field manager name."""
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +57,7 @@ async def add_deployment(api: ApiClient, namespace: str, name: str, cpu: str = "
     await api.create(resources.DEPLOYMENTS, {**deployment, "spec": {**spec, "template": template}}, namespace=namespace)
 
 
-async def test_an_administrator_finds_what_is_wrong_and_changes_it(
+async def test_administrator_finds_a_problem_and_changes_objects(
     page: Page, plane: ControlPlane, api: ApiClient
 ) -> None:
     await add_namespace(api, "shop")
@@ -83,7 +80,7 @@ async def test_an_administrator_finds_what_is_wrong_and_changes_it(
     await confirm(page)
     await shows(page, "Restarting web.")
 
-    # An edit is shown before it is done.
+    # An edit is previewed before it is applied.
     await go(page, "#/deployments/shop/web/yaml")
     await press_button(page, "Edit")
     await page.until("document.querySelector('textarea.yaml')?.value.includes('replicas: 5')")
@@ -92,7 +89,7 @@ async def test_an_administrator_finds_what_is_wrong_and_changes_it(
         area.value = area.value.replace('progressDeadlineSeconds: 600', 'progressDeadlineSeconds: 601');
         area.dispatchEvent(new Event('input'));
     })()"""
-    page.expected = ("409",)  # whose fields these are; and the controllers write, too
+    page.expected = ("409",)  # field manager conflicts, and concurrent controller writes
     await page.run(edit)
     await press_button(page, "Preview")
     await page.until("document.querySelector('.diff, .findings .warning')")
@@ -112,7 +109,7 @@ async def test_an_administrator_finds_what_is_wrong_and_changes_it(
     await confirm(page)
     await shows(page, "This object does not exist or was deleted.")
 
-    # Every page fits a phone, in both languages, and no object's text has become markup.
+    # Every page fits a phone in both languages, and no object data was rendered as markup.
     await page.size(375, 812)
     for language in ("en", "zh"):
         await page.run(f"localStorage.setItem('hanse-ui-language', '{language}')")
@@ -125,7 +122,7 @@ async def test_an_administrator_finds_what_is_wrong_and_changes_it(
 
 
 async def add_hostile(api: ApiClient) -> list[str]:
-    """Objects whose every free text is markup; the addresses of their pages."""
+    """Create objects with markup in every free-form field, and return the URLs of their pages."""
     space, rbac = "hostile", "rbac.authorization.k8s.io"
     await add_namespace(api, space)
     container = {"name": "main", "image": HOSTILE, "command": [HOSTILE], "env": [{"name": "A", "value": HOSTILE}]}
@@ -163,10 +160,10 @@ async def add_hostile(api: ApiClient) -> list[str]:
     return [*objects, *tabs, *roles, f"pods/{space}/{quote(HOSTILE)}", "custom/clusterroles", "nodes/-/node-1"]
 
 
-async def test_whatever_objects_hold_is_text(page: Page, plane: ControlPlane, api: ApiClient) -> None:
+async def test_object_data_is_never_rendered_as_markup(page: Page, plane: ControlPlane, api: ApiClient) -> None:
     addresses = await add_hostile(api)
     await sign_in(page, plane.url, plane.token)
-    page.expected = ("/log?",)  # a node without a machine has none
+    page.expected = ("/log?",)  # hollow nodes have no logs
     for address in (*PLACES, *addresses):
         await look_at(page, address)
         assert await page.run("document.querySelector('#page img, #page script')") is None, address
@@ -176,19 +173,17 @@ async def test_whatever_objects_hold_is_text(page: Page, plane: ControlPlane, ap
     await look_at(page, "secrets/hostile/bad")
     await press_button(page, "Reveal")
     await shows(page, HOSTILE)
-    # An address is no object's name before the API says so.
+    # Malformed URLs must not be treated as object names.
     for address in ("#/%", "#/pods/default/..", "#/pods/%2e%2e/%2e", "#/__proto__/a/b"):
         await go(page, address)
         await page.until("document.querySelector('#page .sentence')")
     assert await page.run("window.ran") is None
-    # Nothing was asked of anybody else.
+    # The page made no requests to other origins.
     own = (f"{plane.url}/", f"{plane.url.replace('https', 'wss')}/")
     assert [url for url in page.asked if not url.startswith(own) and url != "about:blank"] == []
 
 
-async def test_who_may_look_at_one_namespace_sees_nothing_of_others(
-    page: Page, plane: ControlPlane, api: ApiClient
-) -> None:
+async def test_namespaced_viewer_sees_no_other_namespaces(page: Page, plane: ControlPlane, api: ApiClient) -> None:
     for space in ("mine", "theirs"):
         await add_namespace(api, space)
         await add_deployment(api, space, f"{space}-app")
@@ -202,14 +197,14 @@ async def test_who_may_look_at_one_namespace_sees_nothing_of_others(
     request: dict[str, Any] = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}}
     token = await api.create(resources.SERVICE_ACCOUNTS, request, namespace="mine", name="viewer", subresource="token")
 
-    page.expected = ("/log?",)  # a node without a machine has none
+    page.expected = ("/log?",)  # hollow nodes have no logs
     await sign_in(page, plane.url, token["status"]["token"])
     await shows(page, "1 workload")
     own = [f"deployments/mine/mine-app{tab}" for tab in ("", "/logs", "/events", "/yaml")]
     for address in (*PLACES, *own, "custom/configmaps", "custom/customresourcedefinitions", "nodes/-/node-1"):
         await look_at(page, address)
         assert "theirs" not in await page.run("document.documentElement.innerHTML"), address
-    # Another one is asked for, and refused in words: no request is made that would be.
+    # Selecting a forbidden namespace shows a message without sending forbidden requests.
     await page.run("document.getElementById('scope').value = 'theirs'")
     await page.run("document.getElementById('scope').dispatchEvent(new Event('change'))")
     for address in (*PLACES, "deployments/theirs/theirs-app", "secrets/theirs/login"):
@@ -218,14 +213,12 @@ async def test_who_may_look_at_one_namespace_sees_nothing_of_others(
 
 
 @pytest.mark.parametrize("theme", ["light", "dark"])
-async def test_every_page_can_be_read_and_used_by_all(
-    page: Page, plane: ControlPlane, api: ApiClient, theme: str
-) -> None:
+async def test_every_page_is_accessible(page: Page, plane: ControlPlane, api: ApiClient, theme: str) -> None:
     space = f"for-all-{theme}"
     await add_namespace(api, space)
     await add_deployment(api, space, "web")
     await add_deployment(api, space, "greedy", cpu="5k")
-    page.expected = ("/log?",)  # a node without a machine has none
+    page.expected = ("/log?",)  # hollow nodes have no logs
     await page.open(f"{plane.url}/ui/")
     await page.run(f"localStorage.setItem('hanse-ui-theme', '{theme}')")
     await page.open(f"{plane.url}/ui/?{theme}")

@@ -1,4 +1,4 @@
-"""What people do on the cluster's page, as steps that tests share."""
+"""Shared steps for browser tests of the web UI."""
 
 import json
 from collections.abc import AsyncIterator, Iterator
@@ -43,13 +43,13 @@ async def go(page: Page, address: str) -> None:
 
 
 async def look_at(page: Page, address: str) -> None:
-    """That page, once all of it is there."""
+    """Navigate to a page and wait until it has loaded."""
     await go(page, f"#/{address}")
     await page.until(f"location.hash === {json.dumps(f'#/{address}')} && {IS_SHOWN}")
 
 
-async def faulty_words(page: Page) -> list[str]:
-    """Those of the page's own that are cut off, or not in its language."""
+async def text_problems(page: Page) -> list[str]:
+    """Return the UI strings that are clipped or untranslated."""
     found: list[str] = await page.run(_WORDS.read_text())
     return found
 

@@ -1,1 +1,1 @@
-"""What users of a cluster lose while an operator works on it."""
+"""Measure the requests that a cluster's users lose during maintenance operations."""

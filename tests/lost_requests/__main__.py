@@ -1,8 +1,8 @@
 """
-`python -m tests.lost_requests NAME`: the table of seconds and lost requests per verb, of a cluster that is there.
+`python -m tests.lost_requests NAME`: print the duration and lost requests of each operation on an existing cluster.
 
-It has three masters and a worker, and machines on this one. The workload is three Pods behind a NodePort, asked at one
-node after the other; the API is asked at its common address, which moves with the master that has it.
+The cluster must have three masters and a worker on local machines. The workload is three Pods behind a NodePort,
+requested round-robin across the nodes. The API is requested at its virtual IP.
 """
 
 import argparse
@@ -17,10 +17,10 @@ from pathlib import Path
 from cluster.client.rest import ApiClient
 from provisioner.machines.local_network import BRIDGE_PREFIX
 from tests.kill_points.site import Site
-from tests.lost_requests.client import API_PATIENCE, SERVICE_PATIENCE, Client, Target, http
+from tests.lost_requests.client import API_TIMEOUT, SERVICE_TIMEOUT, Client, Target, http
 from tests.lost_requests.verbs import VERBS
 
-REST = 10.0  # seconds that are watched after each verb: trouble may come late
+REST = 10.0  # seconds to keep measuring after each operation
 _WORKLOAD = """
 apiVersion: apps/v1
 kind: Deployment
@@ -85,8 +85,8 @@ def main() -> int:
             time.sleep(REST)
         cells = f"{done.seconds:.0f} | {len(client.service.lost)} | {len(client.api.lost)}"
         print(f"| `{verb.title}` | {cells} | {client.api.longest_gap():.1f} |", flush=True)
-        print(f"  {' '.join(arguments)} ended with {done.code}. Service: {client.service.told()}. "
-              f"API: {client.api.told()}", file=sys.stderr, flush=True)  # fmt: skip
+        print(f"  {' '.join(arguments)} ended with {done.code}. Service: {client.service.summary()}. "
+              f"API: {client.api.summary()}", file=sys.stderr, flush=True)  # fmt: skip
         if done.code:
             failed = True
             print(done.err[-2000:], file=sys.stderr, flush=True)
@@ -107,12 +107,12 @@ def _targets(site: Site) -> tuple[Target, Target]:
         return http("PATCH", path, host, {"data": {"n": str(number)}}, Content_Type="application/merge-patch+json")
 
     nodes = tuple(one["address"] for one in site.status()["hosts"])
-    service = Target(device, nodes, port, lambda _: page, SERVICE_PATIENCE)
-    return service, Target(device, (host,), 6443, write, API_PATIENCE, _Tls(site.state.kubeconfig))
+    service = Target(device, nodes, port, lambda _: page, SERVICE_TIMEOUT)
+    return service, Target(device, (host,), 6443, write, API_TIMEOUT, _Tls(site.state.kubeconfig))
 
 
 class _Tls:
-    """What the kubeconfig says, read again when it has changed, as kubectl does at each call."""
+    """The kubeconfig's TLS context, reloaded when the file changes, as kubectl does."""
 
     def __init__(self, kubeconfig: Path) -> None:
         self._kubeconfig = kubeconfig

@@ -1,8 +1,8 @@
 """
-A user of a cluster who never sleeps: asks a Service and writes to the API, five times a second each.
+A client that requests a Service and writes to the API, five times per second each.
 
-Each request has a connection of its own, and one retry after RETRY seconds; what fails twice is lost. Sockets are bound
-to the bridge of the cluster's machines, so that nothing leaves this one, whatever becomes of the cluster.
+Each request uses a new connection and is retried once after RETRY seconds; a second failure counts as lost. Sockets are
+bound to the local machines' bridge, so no traffic leaves this host.
 """
 
 import asyncio
@@ -16,27 +16,27 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-RATE = 5.0  # requests a second, of each kind
-RETRY = 0.2  # seconds until the second and last try
-SERVICE_PATIENCE, API_PATIENCE = 2.0, 3.0  # seconds for one try
-LONGEST = 3600.0  # seconds after which it stops by itself
+RATE = 5.0  # requests per second, of each kind
+RETRY = 0.2  # seconds before the single retry
+SERVICE_TIMEOUT, API_TIMEOUT = 2.0, 3.0  # seconds per attempt
+LONGEST = 3600.0  # maximum run time in seconds
 
 
 @dataclass(slots=True)
-class Asked:
-    """What became of the requests of one kind."""
+class Outcomes:
+    """The outcomes of one kind of request."""
 
     answered: list[float] = field(default_factory=list)
-    """When, on the monotonic clock."""
+    """The monotonic time of each response."""
     retried: int = 0
     lost: list[tuple[float, str]] = field(default_factory=list)
-    """When, and what the second try met."""
+    """The time and the retry's error for each lost request."""
 
     def longest_gap(self) -> float:
-        """Seconds between two answers."""
+        """Return the longest time between two responses, in seconds."""
         return max((b - a for a, b in itertools.pairwise(sorted(self.answered))), default=0.0)
 
-    def told(self) -> str:
+    def summary(self) -> str:
         reasons = collections.Counter(why for _, why in self.lost)
         why = "".join(f"; {count} × {reason}" for reason, count in reasons.most_common(3))
         return f"{len(self.answered)} answered, {self.retried} at the second try, {len(self.lost)} lost{why}"
@@ -44,28 +44,28 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Where requests go."""
+    """The destination of requests."""
 
     device: str
-    """The bridge."""
+    """The bridge interface."""
     addresses: tuple[str, ...]
-    """Each try asks the next one, as whatever balances load does."""
+    """Used round-robin per attempt, like a load balancer."""
     port: int
     request: Callable[[int], bytes]
-    """Of the nth request, what is sent."""
+    """Returns the bytes of the nth request."""
     patience: float
     tls: Callable[[], ssl.SSLContext] | None = None
-    """Called for each try: keys and CAs change."""
+    """Called for each attempt, because keys and CAs can be rotated."""
 
 
 class Client:
-    """Asks for the length of a `with` block, from a thread of its own."""
+    """Sends requests from a background thread during a `with` block."""
 
     def __init__(self, service: Target, api: Target) -> None:
-        self.service, self.api = Asked(), Asked()
+        self.service, self.api = Outcomes(), Outcomes()
         self._targets = ((service, self.service), (api, self.api))
         self._over = threading.Event()
-        self._thread = threading.Thread(target=lambda: asyncio.run(self._ask_all()))
+        self._thread = threading.Thread(target=lambda: asyncio.run(self._send_all()))
 
     def __enter__(self) -> "Client":
         self._thread.start()
@@ -75,12 +75,12 @@ class Client:
         self._over.set()
         self._thread.join()
 
-    async def _ask_all(self) -> None:
+    async def _send_all(self) -> None:
         async with asyncio.TaskGroup() as group:
             for target, asked in self._targets:
-                group.create_task(self._ask(target, asked))
+                group.create_task(self._send(target, asked))
 
-    async def _ask(self, target: Target, asked: Asked) -> None:
+    async def _send(self, target: Target, asked: Outcomes) -> None:
         began = time.monotonic()
         async with asyncio.TaskGroup() as running:
             for number in itertools.count():
@@ -91,7 +91,7 @@ class Client:
                 running.create_task(_twice(target, number, asked))
 
 
-async def _twice(target: Target, number: int, asked: Asked) -> None:
+async def _twice(target: Target, number: int, asked: Outcomes) -> None:
     for is_last in (False, True):
         why = await _once(target, number, target.addresses[(number + is_last) % len(target.addresses)])
         if not why:
@@ -104,12 +104,12 @@ async def _twice(target: Target, number: int, asked: Asked) -> None:
 
 
 async def _once(target: Target, number: int, address: str) -> str:
-    """Why there was no answer of 2xx; empty when there was."""
+    """Send one request. Return the error, or "" for a 2xx response."""
     try:
         async with asyncio.timeout(target.patience):
             plain = await _dial(target.device, address, target.port)
             tls = target.tls() if target.tls else None
-            # From here on the connection closes the socket, whatever happens.
+            # From here on, the connection owns and closes the socket.
             reader, writer = await asyncio.open_connection(
                 sock=plain, ssl=tls, server_hostname=address if tls else None
             )
@@ -137,7 +137,7 @@ async def _dial(device: str, address: str, port: int) -> socket.socket:
 
 
 def http(method: str, path: str, host: str, body: object = None, **headers: str) -> bytes:
-    """An HTTP/1.1 request that wants its connection closed."""
+    """Build an HTTP/1.1 request with `Connection: close`."""
     content = b"" if body is None else json.dumps(body).encode()
     lines = [f"{method} {path} HTTP/1.1", f"Host: {host}", "Connection: close", f"Content-Length: {len(content)}"]
     lines += [f"{name.replace('_', '-')}: {value}" for name, value in headers.items()]

@@ -1,4 +1,4 @@
-"""The verbs that are measured: what is typed, and what has to be so before."""
+"""The operations to measure: their arguments and preconditions."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ def _hosts(site: Site, *, masters: bool) -> list[str]:
 
 
 def _holder(site: Site) -> str:
-    """The master that has the API's common address: whoever works on it has most to lose."""
+    """Return the master that holds the API's virtual IP, which is the most disruptive one to operate on."""
     lease = site.kubectl("get", "lease", "-n", "kube-system", "api-virtual-address", "-o", "jsonpath={.spec}")
     return next(name for name in _hosts(site, masters=True) if f'"holderIdentity":"{name}"' in lease)
 
@@ -30,8 +30,8 @@ def _another_release(site: Site) -> list[str]:
     return ["upgrade", site.name, "--to", two_releases(site)[1]]
 
 
-def _ask_for_reboots(site: Site) -> None:
-    """As packages do that replace the kernel."""
+def _require_reboots(site: Site) -> None:
+    """Mark all hosts as requiring a reboot, as a kernel update does."""
     for host in site.status()["hosts"]:
         site.on_host(host["address"], "touch /run/reboot-required")
 
@@ -44,7 +44,7 @@ VERBS = (
     Verb("upgrade --back", lambda site: ["upgrade", site.name, "--back"]),
     Verb("certs rotate", lambda site: ["certs", "rotate", site.name]),
     Verb("certs rotate-ca", lambda site: ["certs", "rotate-ca", site.name]),
-    Verb("os-update, every host boots", lambda site: ["os-update", site.name], before=_ask_for_reboots),
+    Verb("os-update, every host boots", lambda site: ["os-update", site.name], before=_require_reboots),
     Verb(
         "etcd restore", lambda site: ["etcd", "restore", site.name],
         before=lambda site: site.must("etcd", "snapshot", site.name) and None,

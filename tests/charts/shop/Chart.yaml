@@ -1,5 +1,5 @@
 apiVersion: v2
 name: shop
-description: A web shop of our own, with everything that a chart can hold
+description: A test chart for a web shop that uses most chart features
 version: 1.0.0
 appVersion: "1"

@@ -1,7 +1,7 @@
 image: hanse.local/web:1
 replicas: 2
 color: blue
-# Jobs before and after, and a Pod that tests: they need nodes that run Pods.
+# Enable the hook Jobs and the test Pod, which need real nodes.
 jobs: true
-# A command that ends at once with this code makes the Job after an upgrade fail.
+# The exit code of the post-upgrade Job. Set it to make the hook fail.
 migration: "true"

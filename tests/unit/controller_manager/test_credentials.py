@@ -1,4 +1,4 @@
-"""Tokens of controllers are had anew when one is refused."""
+"""Controller tokens are renewed when one is rejected."""
 
 import asyncio
 import json
@@ -18,7 +18,7 @@ from tests.waiting import TIMEOUT
 
 
 class Server:
-    """Gives tokens, and knows none but those of its present key."""
+    """Issues tokens, and accepts only those of its current key."""
 
     def __init__(self) -> None:
         self.key = "old"
@@ -34,7 +34,7 @@ class Server:
         return web.json_response({} if known else {"kind": "Status", "code": 401}, status=200 if known else 401)
 
 
-def test_every_controller_acts_as_somebody_who_has_rights() -> None:
+def test_every_controller_account_has_a_role_binding() -> None:
     known = {
         subject["name"]
         for name in ("bootstrap_rbac.json", "bootstrap_own_rbac.json")
@@ -45,7 +45,7 @@ def test_every_controller_acts_as_somebody_who_has_rights() -> None:
     assert not {account_of(name) for name in CONTROLLERS if name not in AS_MANAGER} - known
 
 
-async def test_a_token_that_is_refused_is_had_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_rejected_token_is_renewed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(credentials, "REFUSED_PAUSE", 0.0)
     server, app = Server(), web.Application()
     app.router.add_post("/{path:.*}", server.create)

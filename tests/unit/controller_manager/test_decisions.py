@@ -51,12 +51,12 @@ def pod(name: str, *, ready: bool = True, **extra: Any) -> Obj:
 # --- ReplicaSets -----------------------------------------------------------------------------------------------
 
 
-def test_missing_pods_are_created_at_most_a_burst_at_once() -> None:
+def test_pod_creation_is_limited_to_one_burst() -> None:
     assert plan_replicas(3, [pod("a")]).create == 2
     assert plan_replicas(10_000, []).create == 500
 
 
-def test_the_pod_that_is_missed_least_goes_first() -> None:
+def test_least_valuable_pod_is_deleted_first() -> None:
     unbound = pod("unbound", spec={"nodeName": ""}, phase="Pending")
     unready = pod("unready", ready=False)
     cheap = pod("cheap", metadata={"annotations": {"controller.kubernetes.io/pod-deletion-cost": "-5"}})
@@ -86,7 +86,7 @@ def test_orphans_are_adopted_strays_released_and_others_left_alone() -> None:
     assert (claims.kept, claims.adopt, claims.release) == ((mine,), (orphan,), (stray,))
 
 
-def test_a_late_cache_is_not_believed_until_it_shows_what_was_written() -> None:
+def test_stale_cache_is_not_trusted_until_it_shows_the_write() -> None:
     now = [0.0]
     pods: Any = Mock(last_version="10")
     written = WrittenVersions(lambda: now[0])
@@ -102,7 +102,7 @@ def test_a_late_cache_is_not_believed_until_it_shows_what_was_written() -> None:
     assert written.seen("rs"), "a store that went back must not stop the controller for ever"
 
 
-def test_expectations_are_met_by_events_or_in_the_end_by_time() -> None:
+def test_expectations_are_met_by_events_or_by_timeout() -> None:
     now = [0.0]
     expectations = Expectations(lambda: now[0])
     expectations.expect("rs", creates=2, deletes={"u1"})
@@ -117,7 +117,7 @@ def test_expectations_are_met_by_events_or_in_the_end_by_time() -> None:
     assert expectations.met("rs"), "an event that never comes must not stop the controller for ever"
 
 
-def test_templates_that_differ_in_nothing_but_empty_fields_are_the_same() -> None:
+def test_templates_that_differ_only_in_empty_fields_are_equal() -> None:
     one: Obj = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c"}]}}
     other: Obj = {
         "metadata": {"labels": {"a": "b", "pod-template-hash": "x"}, "creationTimestamp": None},
@@ -140,25 +140,25 @@ def member(ordinal: int, revision: str = "v1", *, ready: bool = True) -> Obj:
     return pod(f"db-{ordinal}", ready=ready, metadata={"labels": labels})
 
 
-def test_members_come_one_after_the_other() -> None:
+def test_stateful_pods_are_created_in_order() -> None:
     assert plan_step(stateful_set(), {}, "v1", "v1", NOW) == Step(create=(Create(0, "v1"),))
     assert plan_step(stateful_set(), {0: member(0, ready=False)}, "v1", "v1", NOW) == Step()
     assert plan_step(stateful_set(), {0: member(0)}, "v1", "v1", NOW) == Step(create=(Create(1, "v1"),))
 
 
-def test_parallel_members_come_at_once() -> None:
+def test_parallel_stateful_pods_are_created_together() -> None:
     step = plan_step(stateful_set(podManagementPolicy="Parallel"), {}, "v1", "v1", NOW)
 
     assert [wish.ordinal for wish in step.create] == [0, 1, 2]
 
 
-def test_the_highest_member_goes_first() -> None:
+def test_highest_ordinal_is_deleted_first() -> None:
     pods = {i: member(i) for i in range(5)}
 
     assert plan_step(stateful_set(), pods, "v1", "v1", NOW) == Step(delete=(pods[4],))
 
 
-def test_an_update_starts_at_the_top_and_waits_for_each_member() -> None:
+def test_update_starts_at_the_highest_ordinal_and_waits_for_each_pod() -> None:
     pods = {i: member(i) for i in range(3)}
     assert plan_step(stateful_set(), pods, "v1", "v2", NOW).delete == (pods[2],)
 
@@ -169,7 +169,7 @@ def test_an_update_starts_at_the_top_and_waits_for_each_member() -> None:
     assert plan_step(stateful_set(), pods, "v1", "v2", NOW).delete == (pods[1],)
 
 
-def test_a_partition_keeps_the_lower_members_as_they_are() -> None:
+def test_partition_keeps_lower_ordinals_unchanged() -> None:
     owner = stateful_set(updateStrategy={"type": "RollingUpdate", "rollingUpdate": {"partition": 2}})
     pods = {0: member(0), 1: member(1), 2: member(2, "v2")}
 
@@ -193,7 +193,7 @@ def web(number: int, *, ready: bool = True, port: int = 8080) -> Obj:
     )
 
 
-def test_named_ports_are_looked_up_in_each_pod_and_unready_pods_are_told_apart() -> None:
+def test_named_ports_are_resolved_per_pod_and_unready_pods_are_marked() -> None:
     backends = backends_of(SERVICE, [web(1), web(2, ready=False)], "IPv4", {"n1": "zone-a"})
 
     plan = plan_slices(SERVICE, backends, [], "IPv4")
@@ -205,7 +205,7 @@ def test_named_ports_are_looked_up_in_each_pod_and_unready_pods_are_told_apart()
     assert made["metadata"]["labels"]["team"] == "a"
 
 
-def test_slices_hold_a_hundred_and_a_change_touches_only_its_own() -> None:
+def test_slices_hold_100_endpoints_and_a_change_updates_one_slice() -> None:
     pods = [web(i) for i in range(150)]
     slices = list(plan_slices(SERVICE, backends_of(SERVICE, pods, "IPv4", {}), [], "IPv4").create)
     assert sorted(len(s["endpoints"]) for s in slices) == [50, MAX_ENDPOINTS]
@@ -264,14 +264,14 @@ def test_conditions_become_taints(ready: str, execute: bool, expected: list[tupl
     assert [(t["key"], t["effect"]) for t in taints] == expected
 
 
-def test_a_node_that_is_well_again_loses_our_taints_and_keeps_others() -> None:
+def test_recovered_node_loses_managed_taints_and_keeps_others() -> None:
     theirs = {"key": "gpu", "effect": "NoExecute"}
-    ours = {"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"}
+    managed = {"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"}
 
-    assert taints_for(node("True", [theirs, ours]), execute=True, now=NOW) == [theirs]
+    assert taints_for(node("True", [theirs, managed]), execute=True, now=NOW) == [theirs]
 
 
-def test_a_node_that_has_not_reported_yet_is_not_emptied() -> None:
+def test_node_that_has_not_reported_yet_is_not_tainted() -> None:
     fresh: Obj = {"metadata": {"name": "n1"}, "spec": {}, "status": {}}
 
     assert taints_for(fresh, execute=True, now=NOW) == []
@@ -288,7 +288,7 @@ def test_a_node_that_has_not_reported_yet_is_not_emptied() -> None:
         ([{"operator": "Exists"}], None),
     ],
 )
-def test_a_pod_stays_as_long_as_it_tolerates(tolerations: list[Obj], left: float | None) -> None:
+def test_pod_stays_for_its_toleration_seconds(tolerations: list[Obj], left: float | None) -> None:
     taint = {"key": "k", "effect": "NoExecute", "timeAdded": "2025-12-31T00:00:00Z"}
     since = NOW - datetime.timedelta(seconds=60)
 
@@ -300,8 +300,8 @@ def test_a_pod_stays_as_long_as_it_tolerates(tolerations: list[Obj], left: float
     ("bound", "added", "since"),
     [("11:00", "11:30", "11:30"), ("11:30", "11:00", "11:30"), ("11:00", None, "12:00"), ("11:00", "13:00", "12:00")],
 )
-def test_patience_counts_from_when_pod_and_taint_met(bound: str, added: str | None, since: str) -> None:
-    """A taint that kubectl adds has no time of its own; another clock's must not be ahead of ours."""
+def test_toleration_starts_when_pod_and_taint_first_coincide(bound: str, added: str | None, since: str) -> None:
+    """A taint added by kubectl has no timestamp, and timestamps in the future are clamped to now."""
     scheduled = {"type": "PodScheduled", "status": "True", "lastTransitionTime": f"2026-01-01T{bound}:00Z"}
     taint: Obj = {"key": "k", "effect": "NoExecute"} | ({"timeAdded": f"2026-01-01T{added}:00Z"} if added else {})
 
@@ -310,7 +310,7 @@ def test_patience_counts_from_when_pod_and_taint_met(bound: str, added: str | No
     assert met == datetime.datetime.fromisoformat(f"2026-01-01T{since}:00+00:00")
 
 
-def test_each_node_gets_a_range_of_its_own_until_none_is_left() -> None:
+def test_each_node_gets_its_own_range_until_none_is_left() -> None:
     ranges = Ranges("10.244.0.0/22", 24)
     ranges.occupy("old", ["10.244.1.0/24"])
 
@@ -321,10 +321,10 @@ def test_each_node_gets_a_range_of_its_own_until_none_is_left() -> None:
     assert ranges.allocate("d") == "10.244.2.0/24"
 
 
-# --- the rest --------------------------------------------------------------------------------------------------
+# --- other controllers ---
 
 
-def test_dependents_of_an_owner_that_goes_are_named() -> None:
+def test_removing_an_owner_returns_its_dependents() -> None:
     graph = OwnerGraph()
     reference = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "rs", "uid": "rs"}
     graph.put(resources.REPLICA_SETS, {"metadata": {"name": "rs", "namespace": "ns", "uid": "rs"}})
@@ -337,7 +337,7 @@ def test_dependents_of_an_owner_that_goes_are_named() -> None:
     assert graph.dependents("rs") == []
 
 
-def test_aggregated_rules_come_from_all_that_match_and_only_once() -> None:
+def test_aggregated_rules_are_merged_and_deduplicated() -> None:
     rule = {"verbs": ["get"], "resources": ["pods"]}
 
     def role(name: str, rules: list[Obj], labels: Obj) -> Obj:
@@ -365,7 +365,7 @@ def test_aggregated_rules_come_from_all_that_match_and_only_once() -> None:
         ({"minAvailable": 5}, 3, 0),
     ],
 )
-def test_a_budget_allows_what_is_above_the_minimum(spec: Obj, healthy: int, allowed: int) -> None:
+def test_budget_allows_disruptions_above_the_minimum(spec: Obj, healthy: int, allowed: int) -> None:
     budget = {"metadata": {"name": "b", "generation": 1}, "spec": spec}
 
     status = budget_status(budget, [pod(f"p{i}") for i in range(healthy)], healthy, NOW)

@@ -1,7 +1,7 @@
 """
-Controllers that are killed, or that see the cluster late, bring it to the same state as others.
+Controllers that are killed or see stale data converge to the same state as undisturbed ones.
 
-A sample; tests/soak has every write and many more connections.
+This is a sample; tests/soak covers every write and many more connection faults.
 """
 
 import functools
@@ -14,7 +14,7 @@ from tests.fakes.memory_api import Faults
 
 @functools.cache
 def reference(story: Story) -> tuple[tuple[str, ...], int]:
-    """The end of an undisturbed run, and how many writes it took."""
+    """Return the final state of an undisturbed run and its number of writes."""
     state, writes, findings = run_story(story, [Faults()])
     assert findings == []
     return tuple(state), len(writes)
@@ -22,7 +22,7 @@ def reference(story: Story) -> tuple[tuple[str, ...], int]:
 
 @pytest.mark.parametrize("share", [0.1, 0.4, 0.7])
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
-def test_a_story_ends_the_same_when_its_controllers_are_killed(story: Story, share: float) -> None:
+def test_final_state_is_the_same_when_controllers_are_killed(story: Story, share: float) -> None:
     expected, writes = reference(story)
 
     found, _, findings = run_story(
@@ -35,7 +35,7 @@ def test_a_story_ends_the_same_when_its_controllers_are_killed(story: Story, sha
 
 @pytest.mark.parametrize(("delay", "breaks"), [(3.0, 0.0), (0.5, 0.2)])
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
-def test_a_story_ends_the_same_when_events_are_late_lost_and_told_again(
+def test_final_state_is_the_same_when_events_are_late_lost_or_repeated(
     story: Story, delay: float, breaks: float
 ) -> None:
     expected, _ = reference(story)

@@ -1,4 +1,4 @@
-"""What becomes of Pods when Nodes are lost, and how many may be disturbed: played with the real controllers."""
+"""Pod eviction from lost Nodes, and disruption budgets, with the real controllers."""
 
 import asyncio
 from typing import Any
@@ -36,7 +36,7 @@ def taints_of(api: MemoryApi, effect: str) -> dict[str, list[str]]:
 
 
 @pytest.mark.parametrize(("seconds", "there"), [(30, True), (90, False)])
-def test_a_taint_without_a_time_evicts_when_patience_ends(seconds: int, there: bool) -> None:
+def test_taint_without_a_timestamp_evicts_after_toleration_seconds(seconds: int, there: bool) -> None:
     tolerated = [{"key": "maintenance", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 60}]
 
     async def play() -> bool:
@@ -52,7 +52,7 @@ def test_a_taint_without_a_time_evicts_when_patience_ends(seconds: int, there: b
     assert virtual_time.run(play()) is there
 
 
-def test_patience_lengthened_meanwhile_delays_nothing() -> None:
+def test_extending_a_toleration_does_not_delay_eviction() -> None:
     def tolerating(seconds: int) -> list[Object]:
         return [{"key": "maintenance", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}]
 
@@ -71,8 +71,8 @@ def test_patience_lengthened_meanwhile_delays_nothing() -> None:
 
 
 @pytest.mark.parametrize(("nodes", "alive", "emptied"), [(1, 0, False), (3, 0, False), (3, 2, True)])
-def test_silent_nodes_are_emptied_unless_all_are_silent(nodes: int, alive: int, emptied: bool) -> None:
-    """When nobody answers it may be the control plane that is cut off."""
+def test_unresponsive_nodes_are_evicted_unless_all_are_unresponsive(nodes: int, alive: int, emptied: bool) -> None:
+    """If no node responds, the control plane itself may be partitioned."""
 
     async def renew(api: MemoryApi) -> None:
         while True:
@@ -96,13 +96,13 @@ def test_silent_nodes_are_emptied_unless_all_are_silent(nodes: int, alive: int, 
     taints, ready = virtual_time.run(play())
 
     assert taints == (["node.kubernetes.io/unreachable"] if emptied else [])
-    assert not ready, "Services must not count on a Pod that nobody hears of"
+    assert not ready, "Services must not use a Pod on an unresponsive node"
 
 
-def test_pods_of_a_dead_node_are_let_go_when_it_is_declared_out_of_service() -> None:
+def test_pods_of_an_out_of_service_node_are_force_deleted() -> None:
     async def play() -> tuple[bool, bool]:
         api = MemoryApi()
-        await HollowCluster(api, nodes=1, delay=1e6).start()  # its kubelet does nothing any more
+        await HollowCluster(api, nodes=1, delay=1e6).start()  # an unresponsive kubelet
         async with managed(api, "pod-garbage-collector-controller"):
             await api.create(resources.PODS, pod("db"))
             dead = {"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}
@@ -117,7 +117,7 @@ def test_pods_of_a_dead_node_are_let_go_when_it_is_declared_out_of_service() -> 
     assert virtual_time.run(play()) == (True, False)
 
 
-def test_a_pod_whose_node_is_gone_says_why_it_failed() -> None:
+def test_pod_of_a_deleted_node_gets_a_disruption_condition() -> None:
     async def play() -> Object:
         api = MemoryApi()
         held = pod("web", node="gone")
@@ -138,7 +138,7 @@ def test_a_pod_whose_node_is_gone_says_why_it_failed() -> None:
 
 
 def test_a_rollout_does_not_use_up_the_budget() -> None:
-    """maxUnavailable refers to what the Deployment wants, not to its ReplicaSets of old and new."""
+    """maxUnavailable refers to the Deployment's replicas, not to the sum of its ReplicaSets."""
     labels = {"app": "web"}
 
     async def play() -> Object:
@@ -155,7 +155,7 @@ def test_a_rollout_does_not_use_up_the_budget() -> None:
             await settle(api)
             image = {"spec": {"template": {"spec": {"containers": [{"name": "main", "image": "v2"}]}}}}
             await api.patch(resources.DEPLOYMENTS, "default", "web", image, "strategic")
-            await asyncio.sleep(0.15)  # in the middle
+            await asyncio.sleep(0.15)  # mid-rollout
             assert len(api.list(resources.REPLICA_SETS)) == 2
             await settle(api)
         found = api.get(BUDGETS, "default", "web")
@@ -167,7 +167,7 @@ def test_a_rollout_does_not_use_up_the_budget() -> None:
     assert (status["expectedPods"], status["desiredHealthy"], status["disruptionsAllowed"]) == (10, 9, 1)
 
 
-def test_a_disruption_that_does_not_come_is_taken_back() -> None:
+def test_stale_disruption_condition_is_reset() -> None:
     async def play() -> Object | None:
         api = MemoryApi()
         await HollowCluster(api).start()

@@ -1,4 +1,4 @@
-"""The state of objects under kube-state-metrics' names, from the controllers' own informers."""
+"""Object state metrics with kube-state-metrics names, from the controllers' informers."""
 
 import asyncio
 import contextlib
@@ -12,7 +12,7 @@ from tests.fakes import virtual_time
 from tests.fakes.hollow_cluster import HollowCluster
 from tests.fakes.memory_api import MemoryApi, MemoryClient
 
-BOARDS = {
+DASHBOARD_SERIES = {
     "Compute Resources": {
         "kube_pod_container_resource_requests", "kube_pod_container_resource_limits", "kube_pod_info",
         "kube_pod_owner", "kube_replicaset_owner", "kube_node_status_allocatable", "kube_pod_status_phase",
@@ -29,12 +29,12 @@ BOARDS = {
 }  # fmt: skip
 
 
-def test_a_deployment_fills_its_boards() -> None:
+def test_deployment_produces_the_series_that_dashboards_use() -> None:
     async def play() -> str:
         api = MemoryApi()
         await HollowCluster(api).start()
         series = ObjectSeries()
-        assert series.text() == ""  # another process leads
+        assert series.text() == ""  # not the leader
         given = {"requests": {"cpu": "250m"}, "limits": {"memory": "64Mi"}}
         template = {
             "metadata": {"labels": {"app": "web"}},
@@ -57,14 +57,14 @@ def test_a_deployment_fills_its_boards() -> None:
 
     text = virtual_time.run(play())
     names = {line.split()[2] for line in text.splitlines() if line.startswith("# TYPE")}
-    for board, needed in BOARDS.items():
+    for board, needed in DASHBOARD_SERIES.items():
         assert needed <= names, (board, needed - names)
     assert 'kube_deployment_spec_replicas{deployment="web",namespace="default"} 2' in text
     assert text.count('resource="cpu",unit="core"} 0.25') == 2
     assert text.count('resource="memory",unit="byte"} 67108864') == 4  # a limit is a request, too
 
 
-def test_names_are_escaped_and_odd_objects_told() -> None:
+def test_label_values_are_escaped_and_incomplete_objects_are_exported() -> None:
     node = {"metadata": {"name": 'a"b'}, "spec": {"taints": [{"key": "k", "effect": "NoSchedule"}]}}
     assert lines_of("nodes", node)["kube_node_spec_taint"] == [
         'kube_node_spec_taint{node="a\\"b",key="k",value="",effect="NoSchedule"} 1'

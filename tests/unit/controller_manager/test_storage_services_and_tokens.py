@@ -1,4 +1,4 @@
-"""Finalizers of volumes, slices of hand-made Endpoints, tokens in Secrets: played with the real controllers."""
+"""Volume protection, EndpointSlice mirroring, ServiceCIDRs and tokens, with the real controllers."""
 
 import asyncio
 import base64
@@ -47,7 +47,7 @@ def claim(name: str, **spec: Any) -> Object:
     return {"metadata": metadata, "spec": wanted}
 
 
-def test_a_claim_goes_when_no_running_pod_has_it() -> None:
+def test_claim_is_deleted_once_no_running_pod_uses_it() -> None:
     async def play() -> tuple[list[str], list[str]]:
         api = MemoryApi()
         await HollowCluster(api).start()
@@ -69,7 +69,7 @@ def test_a_claim_goes_when_no_running_pod_has_it() -> None:
     assert virtual_time.run(play()) == (["used"], [])
 
 
-def test_volumes_and_classes_go_when_nobody_refers_to_them() -> None:
+def test_volumes_and_classes_are_deleted_once_unreferenced() -> None:
     async def play() -> list[list[str]]:
         api = MemoryApi()
         volume = {
@@ -132,7 +132,7 @@ def test_each_subset_and_family_has_its_slice() -> None:
     }
 
 
-def test_ports_that_the_same_addresses_offer_share_a_slice() -> None:
+def test_ports_with_the_same_addresses_share_a_slice() -> None:
     one, two = {"name": "a", "port": 80}, {"name": "b", "port": 81}
     here, there = {"ip": "10.0.0.1"}, {"ip": "10.0.0.2"}
 
@@ -146,7 +146,7 @@ def test_ports_that_the_same_addresses_offer_share_a_slice() -> None:
     assert [[e["addresses"][0] for e in s["endpoints"]] for s in apart] == [["10.0.0.1"], ["10.0.0.2"]]
 
 
-def test_slices_follow_endpoints_that_are_written_by_hand() -> None:
+def test_manual_endpoints_are_mirrored_to_slices() -> None:
     async def play() -> list[list[str]]:
         api = MemoryApi()
         metadata = {"name": "db", "namespace": "default"}
@@ -189,7 +189,7 @@ def test_slices_follow_endpoints_that_are_written_by_hand() -> None:
         (("192.168.0.0/16", "2001:db2::/64"), "192.168.0.23", False),
     ],
 )
-def test_a_range_stays_while_an_address_lies_in_it_alone(
+def test_service_cidr_is_kept_while_only_it_contains_an_address(
     others: tuple[str, ...], address: str | None, kept: bool
 ) -> None:
     def service_cidr(name: str, *cidrs: str) -> Object:
@@ -201,7 +201,7 @@ def test_a_range_stays_while_an_address_lies_in_it_alone(
     assert would_orphan_addresses(going, every, [address] if address else []) is kept
 
 
-def test_a_range_is_ready_and_goes_with_its_last_address() -> None:
+def test_service_cidr_becomes_ready_and_is_deleted_after_its_last_address() -> None:
     async def play() -> list[Any]:
         api, found = MemoryApi(), []
 
@@ -239,7 +239,7 @@ def secret(name: str, kind: str, **data: str) -> Object:
     return {"metadata": {"name": name, "namespace": "kube-system"}, "type": kind, "data": encoded}
 
 
-def test_a_token_secret_is_filled_and_goes_with_its_account(tmp_path: pathlib.Path) -> None:
+def test_token_secret_is_populated_and_deleted_with_its_account(tmp_path: pathlib.Path) -> None:
     private, public = make_service_account_key()
     (tmp_path / "sa.key").write_bytes(private)
     (tmp_path / "ca.crt").write_text("the CA")
@@ -267,7 +267,7 @@ def test_a_token_secret_is_filled_and_goes_with_its_account(tmp_path: pathlib.Pa
     assert claims["kubernetes.io/serviceaccount/secret.name"] == "ci-token"
 
 
-def test_tokens_of_old_clusters_that_nobody_uses_are_refused_then_deleted() -> None:
+def test_unused_legacy_tokens_are_invalidated_then_deleted() -> None:
     day, invalid = 86400.0, "kubernetes.io/legacy-token-invalid-since"
 
     async def play() -> list[dict[str, bool]]:
@@ -298,7 +298,7 @@ def test_tokens_of_old_clusters_that_nobody_uses_are_refused_then_deleted() -> N
     assert last == {"in-use": False, "hand-made": False}
 
 
-def test_a_join_token_signs_the_cluster_info_until_it_is_over() -> None:
+def test_bootstrap_token_signs_cluster_info_until_it_expires() -> None:
     async def play() -> tuple[Object, Object, list[str]]:
         api = MemoryApi()
         async with managed(api, "bootstrap-signer-controller,token-cleaner-controller"):
@@ -333,6 +333,6 @@ def test_a_signature_is_what_kubeadm_computes() -> None:
     )
 
 
-def test_many_nodes_ask_less_often_and_one_node_more_or_less_changes_nothing() -> None:
+def test_node_ttl_grows_with_the_cluster_without_flapping() -> None:
     assert [ttl_for(count, 0) for count in (1, 100, 101, 5000)] == [0, 0, 15, 300]
     assert [ttl_for(count, 15) for count in (89, 95, 499)] == [0, 15, 15]

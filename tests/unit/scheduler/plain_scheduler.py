@@ -1,7 +1,7 @@
 """
-Upstream's rules written down without any thought for speed: every Node, every Pod, each time anew.
+A naive reference implementation of upstream's rules, which evaluates every Node and Pod from scratch.
 
-The scheduler's answers are compared with these. Only what one Node says by itself is shared with it.
+Tests compare the scheduler's results with it. Only the per-Node filters and scores are shared with the scheduler.
 """
 
 import math
@@ -39,7 +39,7 @@ class Plain:
         return tuple(Spread(s.topology_key, s.max_skew, s.hard, selector) for s in SYSTEM_SPREADS)
 
     def _domains(self, pod: PodInfo, spread: Spread, keys, gone=frozenset()) -> Counter:
-        """Matching Pods by value, 0 included, over the Nodes that count."""
+        """Count the matching Pods per topology value, including zeros, over the eligible Nodes."""
         found: Counter = Counter()
         for node in self.state.ready.values():
             if any(key not in node.labels for key in keys) or spread.topology_key not in node.labels:
@@ -48,7 +48,7 @@ class Plain:
             if spread.honor_affinity and not selected:
                 continue
             if spread.honor_taints and any(t["effect"] != "PreferNoSchedule" for t in node.taints):
-                continue  # no Pod here tolerates anything
+                continue  # no Pod in these tests has tolerations
             found[node.labels[spread.topology_key]] += sum(
                 other.key.namespace == pod.key.namespace
                 and not other.terminating
@@ -59,7 +59,7 @@ class Plain:
         return found
 
     def reasons(self, pod: PodInfo, node: NodeInfo, gone=frozenset()) -> tuple[str, ...]:
-        """Why not on this Node, if these Pods of it were gone; empty: it fits."""
+        """Return why the Node rejects the Pod if the Pods in `gone` were removed; empty if it fits."""
         refused = refusal(pod.shape, node.copy(without=gone))
         if refused is not None:
             return refused.reasons
@@ -94,7 +94,7 @@ class Plain:
         return ()
 
     def totals(self, pod: PodInfo) -> dict[str, int]:
-        """Points of every Node that takes the Pod."""
+        """Return the score of every feasible Node."""
         nodes = [node for node in self.state.ready.values() if not self.reasons(pod, node)]
         found = {node.name: scores.own_points(pod.shape, node, DEFAULT_PROFILE) for node in nodes}
         disliked = {node.name: sum(t["effect"] == "PreferNoSchedule" for t in node.taints) for node in nodes}

@@ -1,8 +1,8 @@
 """
-What is remembered from Pod to Pod is only an optimisation.
+The equivalence cache is only an optimization.
 
-Over random histories of Nodes and Pods, the scheduler's choices, messages and victims are those of a plain one that
-remembers nothing.
+Over random histories of Nodes and Pods, the scheduler's choices, messages and victims match those of an uncached
+reference implementation.
 """
 
 import random
@@ -78,7 +78,7 @@ def template(rng: random.Random) -> dict:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_the_fast_way_agrees_with_the_plain_one(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cached_scheduler_matches_the_reference(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cluster_state, "SMALL_DOMAIN", seed % 4)
     sees_all = seed % 3 > 0
     monkeypatch.setattr(equivalence, "MIN_NODES_TO_FIND", 100 if sees_all else 2)
@@ -107,7 +107,7 @@ def test_the_fast_way_agrees_with_the_plain_one(seed: int, monkeypatch: pytest.M
             state.assume(one, chosen)
             placed.append(one)
             outcomes.add("placed")
-        _something_happens(rng, state, placed, step)
+        _apply_random_change(rng, state, placed, step)
     assert "placed" in outcomes
 
 
@@ -124,7 +124,7 @@ def _message(plain: Plain, state: ClusterState, one: PodInfo) -> str:
 
 
 def _check_preemption(plain: Plain, state: ClusterState, cycle: Cycle, one: PodInfo) -> str:
-    """With its victims gone the Pod fits, and no victim could have stayed."""
+    """Check that the Pod fits once the victims are removed, and that no victim could have been spared."""
     plan = cycle.preempt(one, ())
     if not isinstance(plan, Preemption):
         for info in state.ready.values():
@@ -140,7 +140,7 @@ def _check_preemption(plain: Plain, state: ClusterState, cycle: Cycle, one: PodI
     return "evicted"
 
 
-def _something_happens(rng: random.Random, state: ClusterState, placed: list[PodInfo], step: int) -> None:
+def _apply_random_change(rng: random.Random, state: ClusterState, placed: list[PodInfo], step: int) -> None:
     if placed and rng.random() < 0.5:
         state.remove_pod(placed.pop(rng.randrange(len(placed))).uid)
     if placed and rng.random() < 0.1:

@@ -1,4 +1,4 @@
-"""What the scheduler says of a Pod arrives in the order in which it was said."""
+"""The scheduler's status updates for a Pod are applied in order."""
 
 import asyncio
 from typing import Any
@@ -8,7 +8,7 @@ from cluster.scheduler.evictions import StatusWriter
 from cluster.scheduler.pod_info import PodInfo
 
 
-async def test_an_older_reason_never_takes_the_place_of_a_newer_one() -> None:
+async def test_older_status_never_overwrites_a_newer_one() -> None:
     arrived: list[Object] = []
 
     class Api:

@@ -1,4 +1,4 @@
-"""Which events wake a Pod that no Node took. `wakes` lists what has to; everything else may not."""
+"""Which events requeue an unschedulable Pod. `wakes` says whether the event must requeue it or must not."""
 
 from typing import Any
 
@@ -53,7 +53,7 @@ def cluster() -> tuple[ClusterState, Cycle, Hints]:
         ({"name": "a", "cpu": "3", "labels": {"new": "label"}}, False),
     ],
 )
-def test_a_node_wakes_whom_it_can_take(cluster, node: dict[str, Any], wakes: bool) -> None:
+def test_new_node_requeues_pods_that_fit_it(cluster, node: dict[str, Any], wakes: bool) -> None:
     state, cycle, hints = cluster
     pod = waiting({"cpu": "4"})
     plugins = refused_by(cycle, pod)
@@ -72,8 +72,8 @@ def test_a_node_wakes_whom_it_can_take(cluster, node: dict[str, Any], wakes: boo
         ({"cpu": "1", "priority": 1}, {"cpu": "2", "priority": 5}, False),
     ],
 )
-def test_a_pod_that_leaves_wakes_whom_its_room_is_enough_for(cluster, gone: Any, wanted: Any, wakes: bool) -> None:
-    """… or who may preempt now what only that Pod protected."""
+def test_deleted_pod_requeues_pods_that_now_fit(cluster, gone: Any, wanted: Any, wakes: bool) -> None:
+    """Also requeues Pods that can now preempt because the deleted Pod no longer blocks them."""
     state, cycle, hints = cluster
     leaving = pod_of({**gone, "node": "a"})
     state.set_pod(leaving)
@@ -87,7 +87,7 @@ def test_a_pod_that_leaves_wakes_whom_its_room_is_enough_for(cluster, gone: Any,
     assert hints.helps(pod, plugins, ClusterEvent(Change.POD_GONE, "a", leaving)) is wakes
 
 
-def test_rules_about_pods_are_helped_by_the_pods_that_they_are_about(cluster) -> None:
+def test_affinity_rejections_are_requeued_by_matching_pods(cluster) -> None:
     state, cycle, hints = cluster
     enemy, bystander = pod_of({"node": "a", "labels": {"app": "db"}}), pod_of({"node": "a", "labels": {"app": "web"}})
     state.set_pod(enemy)
@@ -103,7 +103,7 @@ def test_rules_about_pods_are_helped_by_the_pods_that_they_are_about(cluster) ->
     assert hints.helps(pod, plugins, ClusterEvent(Change.POD_GONE, "a", enemy))
 
 
-def test_volumes_help_who_waits_for_volumes_alone(cluster) -> None:
+def test_volume_events_requeue_only_pods_waiting_for_volumes(cluster) -> None:
     _, _, hints = cluster
     pod, event = waiting({}), ClusterEvent(Change.VOLUME_CHANGED)
 
@@ -111,7 +111,7 @@ def test_volumes_help_who_waits_for_volumes_alone(cluster) -> None:
     assert not hints.helps(pod, frozenset({"NodeResourcesFit", "TaintToleration"}), event)
 
 
-def test_a_claim_that_changed_wakes_the_pods_that_name_it(cluster) -> None:
+def test_changed_claim_requeues_the_pods_that_use_it(cluster) -> None:
     _, _, hints = cluster
     data = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
     named = waiting({"spec": {"volumes": [data]}})
@@ -130,7 +130,7 @@ def test_a_claim_that_changed_wakes_the_pods_that_name_it(cluster) -> None:
     assert hints.helps(named, waits_for_volumes, ClusterEvent(Change.VOLUME_CHANGED)), "a volume that is free"
 
 
-def test_who_gives_up_a_claim_wakes_who_wants_it_for_himself(cluster) -> None:
+def test_released_exclusive_claim_requeues_its_next_user(cluster) -> None:
     _, _, hints = cluster
     with_claim = {"spec": {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}}
     pod, refused_by = waiting(with_claim), frozenset({"VolumeRestrictions"})

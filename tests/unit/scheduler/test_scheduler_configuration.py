@@ -1,4 +1,4 @@
-"""Files of `--config`: what they change, and what is refused with which words."""
+"""The `--config` file: its effects and its validation errors."""
 
 import pathlib
 import re
@@ -54,7 +54,7 @@ def test_profiles_differ_and_inherit(file) -> None:
     assert "PodTopologySpread" in packer.filters
 
 
-def test_everything_off_but_what_is_named(file) -> None:
+def test_all_plugins_disabled_except_the_listed_ones(file) -> None:
     text = """
     profiles:
     - plugins:
@@ -74,13 +74,13 @@ REFUSED = {
         'profiles[0].plugins.filter.enabled[0].name: Unsupported value: "Coscheduling": supported values: '
     ),
     "profiles: [{plugins: {filter: {enabled: [{name: ImageLocality}]}}}]": (
-        'profiles[0].plugins.filter.enabled[0].name: Invalid value: "ImageLocality": does nothing at filter'
+        'profiles[0].plugins.filter.enabled[0].name: Invalid value: "ImageLocality": does not implement filter'
     ),
     "profiles: [{plugins: {bind: {disabled: [{name: DefaultBinder}]}}}]": (
-        'profiles[0].plugins.bind: Invalid value: "DefaultBinder": cannot be switched off'
+        'profiles[0].plugins.bind: Invalid value: "DefaultBinder": cannot be disabled'
     ),
     "profiles: [{plugins: {preFilter: {disabled: [{name: NodePorts}]}}}]": (
-        'profiles[0].plugins.preFilter: Invalid value: "NodePorts": is off here but on at filter'
+        'profiles[0].plugins.preFilter: Invalid value: "NodePorts": must be enabled here because it is enabled at filter'
     ),
     "profiles: [{schedulerName: a}, {schedulerName: a}]": 'profiles[1].schedulerName: Duplicate value: "a"',
     "profiles: [{schedulerName: a}, {}]": "profiles[1].schedulerName: Required value",
@@ -88,7 +88,7 @@ REFUSED = {
     "percentageOfNodesToScore: 101": "percentageOfNodesToScore: Invalid value: 101: not in valid range [0-100]",
     "podInitialBackoffSeconds: 0": "podInitialBackoffSeconds: Invalid value: 0: must be greater than 0",
     "podMaxBackoffSeconds: 0": "podMaxBackoffSeconds: Invalid value: 0: must be greater than or equal to",
-    'extenders: [{urlPrefix: "http://127.0.0.1:1"}]': "extenders: Forbidden: this scheduler asks no other program",
+    'extenders: [{urlPrefix: "http://127.0.0.1:1"}]': "extenders: Forbidden: scheduler extenders are not supported",
     "profiles: [{pluginConfig: [{name: Unknown}]}]": 'pluginConfig[0].name: Unsupported value: "Unknown"',
     "profiles: [{pluginConfig: [{name: InterPodAffinity, args: {hardPodAffinityWeight: 101}}]}]": (
         "pluginConfig[0].args.hardPodAffinityWeight: Invalid value: 101: not in valid range [0, 100]"
@@ -106,7 +106,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("text", REFUSED)
-def test_a_wrong_file_is_refused_with_the_place(text: str, file) -> None:
+def test_invalid_file_is_rejected_with_the_field_path(text: str, file) -> None:
     with pytest.raises(ValueError, match=re.escape(REFUSED[text])):
         read_configuration(file(text))
 
@@ -124,10 +124,10 @@ def test_flags_win_over_the_file(file, capsys: pytest.CaptureFixture[str]) -> No
 
     assert (options.kubeconfig, options.leader_elect) == ("/etc/from-the-file", False)
     assert (options.leader_elect_lease_duration, options.leader_elect_resource_name) == (30, "typed")
-    assert "change nothing here: parallelism, clientConnection.qps" in capsys.readouterr().err
+    assert "have no effect: parallelism, clientConnection.qps" in capsys.readouterr().err
 
 
-def test_a_wrong_file_ends_the_program_with_its_faults(file, capsys: pytest.CaptureFixture[str]) -> None:
+def test_invalid_file_exits_with_its_errors(file, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         parse(["--kubeconfig=x", f"--config={file('profiles: [{plugins: {score: {enabled: [{name: X}]}}}]')}"])
 

@@ -1,4 +1,4 @@
-"""The queue with a clock of its own."""
+"""The scheduling queue, with a fake clock."""
 
 from typing import Any
 
@@ -25,7 +25,7 @@ def pod(name: str, priority: int = 0, **spec: Any) -> PodInfo:
     )
 
 
-def test_the_more_important_pod_goes_first_and_equals_in_order_of_arrival() -> None:
+def test_pods_are_ordered_by_priority_then_arrival() -> None:
     clock = Clock()
     queue = SchedulingQueue(clock)
     for name, priority in (("low", 0), ("first", 5), ("second", 5)):
@@ -63,7 +63,7 @@ def test_a_change_during_the_attempt_is_not_lost() -> None:
     queue.put_back(queued, frozenset({"NodeResourcesFit"}))
 
     assert queue.counts()["backoff"] == 1
-    assert queue.pop_now() is not None, "nobody else waits, so its backoff is cut short"
+    assert queue.pop_now() is not None, "the active queue is empty, so its backoff ends early"
 
 
 def test_a_backoff_is_kept_while_others_wait_and_after_an_error() -> None:
@@ -101,7 +101,7 @@ def test_the_backoff_doubles_up_to_ten_seconds() -> None:
     assert waits == [1, 2, 4, 8, 10, 10]
 
 
-def test_a_pod_that_room_is_made_for_is_not_tried_before_that_is_done() -> None:
+def test_pod_is_held_during_its_preemption() -> None:
     queue = SchedulingQueue(Clock())
     queue.set(pod("important"))
     queued = queue.pop_now()
@@ -116,7 +116,7 @@ def test_a_pod_that_room_is_made_for_is_not_tried_before_that_is_done() -> None:
     assert queue.pop_now() is not None
 
 
-def test_its_own_new_toleration_wakes_a_pod_that_taints_refused() -> None:
+def test_new_toleration_requeues_a_pod_rejected_by_taints() -> None:
     queue = SchedulingQueue(Clock())
     queue.set(pod("web"))
     queued = queue.pop_now()
@@ -128,7 +128,7 @@ def test_its_own_new_toleration_wakes_a_pod_that_taints_refused() -> None:
     assert queue.pop_now() is not None
 
 
-def test_a_gated_pod_is_not_tried_until_its_gates_are_gone() -> None:
+def test_gated_pod_is_not_tried_until_its_gates_are_removed() -> None:
     queue = SchedulingQueue(Clock())
     queue.set(pod("web", schedulingGates=[{"name": "wait"}]))
     assert queue.pop_now() is None
@@ -149,7 +149,7 @@ def test_a_deleted_pod_is_never_tried_again() -> None:
     assert len(queue) == 0
 
 
-def test_its_own_condition_does_not_wake_a_pod() -> None:
+def test_status_update_does_not_requeue_a_pod() -> None:
     clock = Clock()
     queue = SchedulingQueue(clock)
     queue.set(pod("web"))
@@ -162,7 +162,7 @@ def test_its_own_condition_does_not_wake_a_pod() -> None:
     assert queue.pop_now() is None
 
 
-def test_five_minutes_without_an_event_are_enough() -> None:
+def test_unschedulable_pod_is_retried_after_five_minutes() -> None:
     clock = Clock()
     queue = SchedulingQueue(clock)
     queue.set(pod("web"))
@@ -174,7 +174,7 @@ def test_five_minutes_without_an_event_are_enough() -> None:
     assert queue.pop_now() is not None
 
 
-def test_a_claim_that_changed_wakes_its_pods_alone() -> None:
+def test_changed_claim_requeues_only_its_pods() -> None:
     clock = Clock()
     queue = SchedulingQueue(clock)
     for name in ("one", "two"):

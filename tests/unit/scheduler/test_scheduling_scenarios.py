@@ -1,4 +1,4 @@
-"""The folder tests/scenarios/scheduler: Nodes and Pods in, a Node or a message out."""
+"""Run the scenarios in tests/scenarios/scheduler: given Nodes and Pods, expect a Node or a message."""
 
 import pathlib
 import random
@@ -108,7 +108,7 @@ def selectors_of(case: dict[str, Any]) -> DefaultSelectors:
 
 
 def object_of(given: dict[str, Any]) -> dict[str, Any]:
-    """With the metadata that its short form leaves out."""
+    """Expand a scenario's short form of an object with its metadata."""
     name, kind = given["name"], given["kind"]
     metadata = {"name": name, "uid": f"uid-of-{name}", "resourceVersion": "1", **given.get("metadata", {})}
     if kind in ("PersistentVolumeClaim", "ResourceClaim", "CSIStorageCapacity"):
@@ -195,7 +195,7 @@ def preempt(cycle: Cycle, profile: Profile, pod: PodInfo, budgets: list[dict[str
     return cycle.ineligible_to_preempt(pod) or cycle.preempt(pod, tuple(found))
 
 
-def test_assumed_room_is_not_given_twice_and_comes_back_when_binding_fails() -> None:
+def test_assumed_resources_are_reserved_and_freed_when_binding_fails() -> None:
     state = state_of({"nodes": [{"name": "a", "cpu": "2"}]})
     cycle = Cycle(state)
     first, second = pod_of({"cpu": "2"}), pod_of({"cpu": "2"})

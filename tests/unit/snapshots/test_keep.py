@@ -1,4 +1,4 @@
-"""Which snapshots there are, and which go."""
+"""Listing snapshots, and the retention policy."""
 
 import datetime as dt
 import pathlib
@@ -23,14 +23,14 @@ def thinned(snapshots: list[Snapshot], keep: int) -> list[Snapshot]:
 
 
 def after(quarters: Iterable[int], keep: int) -> list[Snapshot]:
-    """What is left when one was taken at each of them, and pruned each time."""
+    """Return the snapshots left after taking one at each quarter hour and pruning each time."""
     kept: list[Snapshot] = []
     for number in quarters:
         kept = thinned([*kept, one(number)], keep)
     return kept
 
 
-def test_snapshots_are_found_oldest_first_and_strangers_are_left_out(tmp_path: pathlib.Path) -> None:
+def test_snapshots_are_listed_oldest_first_and_other_files_ignored(tmp_path: pathlib.Path) -> None:
     for hours in (2, 0, 1):
         (tmp_path / file_name("dev-1", START + dt.timedelta(hours=hours), 100 + hours)).touch()
     for name in (".dev.snapshot.half", "other.snapshot", "dev-20261399T000000Z-1.snapshot"):
@@ -45,17 +45,17 @@ def test_snapshots_are_found_oldest_first_and_strangers_are_left_out(tmp_path: p
 
 
 @pytest.mark.parametrize("keep", [-1, 0, 1])
-def test_the_newest_stays_whatever_is_asked(keep: int) -> None:
+def test_newest_snapshot_is_always_kept(keep: int) -> None:
     assert thinned([one(0), one(1), one(2)], keep) == [one(2)]
 
 
-def test_nothing_goes_while_there_is_a_place_for_all() -> None:
+def test_nothing_is_pruned_within_the_limit() -> None:
     assert surplus([one(number) for number in range(48)], 48) == []
     assert len(surplus([one(number) for number in range(49)], 48)) == 1
 
 
-def test_the_last_hours_are_whole_then_one_an_hour_then_one_a_day() -> None:
-    """After twenty days, the last two of them with four an hour; 48 places."""
+def test_retention_keeps_recent_then_hourly_then_daily_snapshots() -> None:
+    """Twenty days of snapshots, four per hour on the last two, with a limit of 48."""
     kept = after([*range(0, 18 * 96, 4), *range(18 * 96, 20 * 96)], 48)
 
     newest = kept[-1].taken
@@ -69,14 +69,14 @@ def test_the_last_hours_are_whole_then_one_an_hour_then_one_a_day() -> None:
 
 
 @pytest.mark.parametrize("keep", [1, 2, 3, 4, 5, 10, 24])
-def test_no_more_than_asked_stay_and_a_second_look_finds_nothing(keep: int) -> None:
+def test_pruning_respects_the_limit_and_is_idempotent(keep: int) -> None:
     kept = after(range(300), keep)
     assert len(kept) == keep
     assert surplus(kept, keep) == []
 
 
-def test_places_that_lie_apart_agree_on_what_stays() -> None:
-    """So that what was fetched and thrown away is not fetched again."""
+def test_separate_locations_keep_the_same_snapshots() -> None:
+    """Otherwise a snapshot that was fetched and pruned would be fetched again."""
     everywhere = [one(number) for number in range(400)]
     wanted = thinned(everywhere, 48)
     here = thinned(everywhere[:300], 48)

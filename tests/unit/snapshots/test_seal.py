@@ -1,4 +1,4 @@
-"""Sealed snapshots: whoever seals cannot open, nobody changes one unseen, and a part is not taken for the whole."""
+"""Snapshot encryption: the public key cannot decrypt, and modification and truncation are detected."""
 
 import pathlib
 import random
@@ -13,7 +13,7 @@ LABEL = SnapshotLabel("dev", 100, 7, "2026-03-01T12:00:00+00:00")
 
 
 def noise(size: int) -> bytes:
-    """What does not pack, so that its pieces are those of the file."""
+    """Return incompressible bytes, so that the file has predictable chunks."""
     return random.Random(size).randbytes(size)
 
 
@@ -24,14 +24,14 @@ def write(path: pathlib.Path, content: bytes, step: int = 70_000) -> bytes:
 
 
 @pytest.mark.parametrize("size", [0, 1, PIECE - 1, PIECE, PIECE + 1, 3 * PIECE + 17])
-def test_what_is_sealed_opens_as_it_was(tmp_path: pathlib.Path, size: int) -> None:
+def test_encryption_round_trip(tmp_path: pathlib.Path, size: int) -> None:
     content = noise(size)
     written = write(tmp_path / "a", content)
     assert size < 16 or content[:1000] not in written
     assert b"".join(opened(tmp_path / "a", KEY)) == content
 
 
-def test_what_packs_well_is_small_and_comes_back_in_portions(tmp_path: pathlib.Path) -> None:
+def test_compressible_data_is_small_and_decrypted_in_chunks(tmp_path: pathlib.Path) -> None:
     content = b'{"kind":"Pod","metadata":{}}' * 300_000
     written = write(tmp_path / "a", content)
     portions = list(opened(tmp_path / "a", KEY))
@@ -40,25 +40,25 @@ def test_what_packs_well_is_small_and_comes_back_in_portions(tmp_path: pathlib.P
     assert max(map(len, portions)) <= PIECE
 
 
-def test_whoever_seals_cannot_open(tmp_path: pathlib.Path) -> None:
+def test_public_key_cannot_decrypt(tmp_path: pathlib.Path) -> None:
     write(tmp_path / "a", b"secret")
     with pytest.raises(SealError, match="another key"):
         list(opened(tmp_path / "a", public_key(KEY)))
     assert len({make_key() for _ in range(3)}) == 3
 
 
-def test_a_snapshot_says_of_what_it_is(tmp_path: pathlib.Path) -> None:
+def test_label_is_readable(tmp_path: pathlib.Path) -> None:
     write(tmp_path / "a", noise(PIECE + 9))
     assert label_of(tmp_path / "a", KEY) == LABEL
 
 
-def test_another_key_does_not_open_it(tmp_path: pathlib.Path) -> None:
+def test_another_key_cannot_decrypt(tmp_path: pathlib.Path) -> None:
     write(tmp_path / "a", b"secret")
     with pytest.raises(SealError, match="another key"):
         list(opened(tmp_path / "a", bytes(32)))
 
 
-def test_a_changed_byte_anywhere_is_noticed(tmp_path: pathlib.Path) -> None:
+def test_any_modified_byte_is_detected(tmp_path: pathlib.Path) -> None:
     whole = write(tmp_path / "a", noise(PIECE + 500))
     for at in [*range(0, 70, 6), len(whole) // 2, len(whole) - 600, len(whole) - 1]:
         changed = bytearray(whole)
@@ -68,7 +68,7 @@ def test_a_changed_byte_anywhere_is_noticed(tmp_path: pathlib.Path) -> None:
             list(opened(tmp_path / "b", KEY))
 
 
-def test_a_part_is_not_taken_for_the_whole(tmp_path: pathlib.Path) -> None:
+def test_truncation_is_detected(tmp_path: pathlib.Path) -> None:
     whole = write(tmp_path / "a", noise(2 * PIECE + 500))
     first_piece = 17 + 32 + 4 + PIECE + 16
     for length in [0, 10, 25, 49, 51, 400, first_piece, first_piece + 2, len(whole) - 1]:
@@ -80,7 +80,7 @@ def test_a_part_is_not_taken_for_the_whole(tmp_path: pathlib.Path) -> None:
         list(opened(tmp_path / "b", KEY))
 
 
-def test_one_of_a_newer_version_names_what_opens_it(tmp_path: pathlib.Path) -> None:
+def test_newer_format_error_names_the_required_version(tmp_path: pathlib.Path) -> None:
     (tmp_path / "new").write_bytes(b"HANSE-SNAPSHOT-4 0.9.1\n" + bytes(100))
     with pytest.raises(
         NewerFormatError, match=r"newer version of Hanse wrote new: .*format 4.* Use Hanse 0\.9\.1 or newer"
@@ -88,10 +88,10 @@ def test_one_of_a_newer_version_names_what_opens_it(tmp_path: pathlib.Path) -> N
         label_of(tmp_path / "new", KEY)
 
 
-def test_one_of_an_earlier_release_is_told_from_a_strange_file(tmp_path: pathlib.Path) -> None:
+def test_old_format_is_distinguished_from_an_unrelated_file(tmp_path: pathlib.Path) -> None:
     (tmp_path / "old").write_bytes(b"HANSE-SNAPSHOT-2\n" + bytes(100))
     (tmp_path / "strange").write_bytes(b"SQLite format 3\0" + bytes(100))
-    with pytest.raises(SealError, match="old was sealed before the first release"):
+    with pytest.raises(SealError, match="old uses a pre-release format"):
         label_of(tmp_path / "old", KEY)
-    with pytest.raises(SealError, match="strange is no sealed snapshot"):
+    with pytest.raises(SealError, match="strange is not an encrypted Hanse snapshot"):
         label_of(tmp_path / "strange", KEY)

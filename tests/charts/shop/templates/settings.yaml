@@ -5,6 +5,6 @@ metadata:
   labels: {{- include "shop.labels" . | nindent 4 }}
 data:
   color: {{ .Values.color | quote }}
-  # What the chart sees of the cluster: a client that cannot discover would render something else.
+  # The cluster's capabilities, which render differently if discovery fails.
   version: {{ .Capabilities.KubeVersion.Version | quote }}
   hasDeployments: {{ .Capabilities.APIVersions.Has "apps/v1/Deployment" | quote }}

@@ -1,4 +1,4 @@
-"""The folder of addons: what its files want, in which order, and which of them cannot be used."""
+"""Reading the addons directory: objects, apply order and invalid files."""
 
 from pathlib import Path
 
@@ -14,17 +14,17 @@ def write(folder: Path, **files: str) -> None:
         (folder / f"{name}.yaml").write_text(text)
 
 
-def test_one_broken_file_leaves_the_others_alone(tmp_path: Path) -> None:
+def test_invalid_file_does_not_affect_the_others(tmp_path: Path) -> None:
     write(tmp_path, a="a: [", b=CONFIG_MAP.format(name="b"), c=CONFIG_MAP.format(name="b"))
     (tmp_path / ".b.yaml.swp.yaml").write_text("half")
     (tmp_path / "notes.txt").write_text("none of ours")
     found = read_folder(tmp_path)
     assert [str(key) for key in found.addons] == ["ConfigMap default/b"]
     assert found.broken.keys() == {"a.yaml", "c.yaml"}
-    assert found.broken["c.yaml"] == "ConfigMap default/b is in b.yaml already"
+    assert found.broken["c.yaml"] == "ConfigMap default/b is already defined in b.yaml"
 
 
-def test_what_others_need_comes_first_and_what_holds_others_up_last(tmp_path: Path) -> None:
+def test_namespaces_and_crds_are_applied_first_and_webhooks_last(tmp_path: Path) -> None:
     admission = "apiVersion: admissionregistration.k8s.io/v1\nkind: ValidatingWebhookConfiguration\n"
     definition = "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\n"
     write(
@@ -44,6 +44,6 @@ def test_a_changed_file_changes_the_signature(tmp_path: Path) -> None:
     assert signature_of(tmp_path) != before
 
 
-def test_a_folder_that_is_not_there_is_no_empty_one(tmp_path: Path) -> None:
-    with pytest.raises(OSError, match="there is no folder"):
+def test_missing_directory_is_an_error(tmp_path: Path) -> None:
+    with pytest.raises(OSError, match=r"directory .*nowhere does not exist"):
         read_folder(tmp_path / "nowhere")

@@ -1,4 +1,4 @@
-"""A kind that cannot be listed holds up its own objects, and no others."""
+"""A kind that cannot be listed does not block addons of other kinds."""
 
 import asyncio
 import logging
@@ -20,7 +20,7 @@ MADE_ONCE = "labels: {addonmanager.kubernetes.io/mode: EnsureExists}"
 
 
 class Client(MemoryClient):
-    """The webhook that converts Secrets does not answer."""
+    """A client for which listing Secrets fails, as with a broken conversion webhook."""
 
     async def list(self, resource: Resource, **more: Any) -> Object:
         if resource is resources.SECRETS:
@@ -28,12 +28,14 @@ class Client(MemoryClient):
         return await super().list(resource, **more)
 
 
-async def at_once(call: Any, *given: Any) -> Any:
+async def run_inline(call: Any, *given: Any) -> Any:
     return call(*given)
 
 
-def test_others_are_applied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
-    monkeypatch.setattr(asyncio, "to_thread", at_once)
+def test_other_kinds_are_applied_when_one_cannot_be_listed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(asyncio, "to_thread", run_inline)
     caplog.set_level(logging.INFO)
     for kind in ("Secret", "ConfigMap"):
         text = f"apiVersion: v1\nkind: {kind}\nmetadata: {{name: wanted, {MADE_ONCE}}}\n"

@@ -1,4 +1,4 @@
-"""Autoscalers with the real controllers, in virtual time: when replicas follow a load, and what is said about it."""
+"""The HorizontalPodAutoscaler controller in virtual time: scaling, conditions and Events."""
 
 import asyncio
 import contextlib
@@ -30,7 +30,7 @@ CUSTOM = "/apis/custom.metrics.k8s.io"
 
 
 class Client(MemoryClient):
-    """With scales of Deployments, and metrics: `load` is what all Pods use together, in thousandths of a core."""
+    """A client with Deployment scales and metrics. `load` is the total CPU usage of all Pods, in millicores."""
 
     def __init__(self, api: MemoryApi) -> None:
         super().__init__(api)
@@ -91,7 +91,7 @@ class Client(MemoryClient):
 
 @contextlib.asynccontextmanager
 async def scaled(*metrics: Object, replicas: int = 1, **spec: Any) -> AsyncIterator[Client]:
-    """A Deployment `web` with an autoscaler, an hour after its Pods have started."""
+    """Run a Deployment `web` with an autoscaler, starting an hour after its Pods did."""
     api = MemoryApi()
     await HollowCluster(api).start()
     client = Client(api)
@@ -154,7 +154,7 @@ def played(story: Coroutine[Any, Any, None]) -> None:
     virtual_time.run(story)
 
 
-def test_replicas_follow_within_a_minute_and_go_after_five() -> None:
+def test_scales_up_within_a_minute_and_down_after_five() -> None:
     async def play() -> None:
         async with scaled() as client:
             client.load = 250
@@ -172,7 +172,7 @@ def test_replicas_follow_within_a_minute_and_go_after_five() -> None:
             ]
             client.load = 250
             assert 285 <= await seconds_until_not(client, 4) <= 330
-            await asyncio.sleep(1)  # events go out a little later
+            await asyncio.sleep(1)  # Events are sent asynchronously
             metric = "cpu resource utilization (percentage of request)"
             assert events(client) == {
                 ("Normal", "SuccessfulRescale", f"New size: 4; reason: {metric} above target"),
@@ -201,7 +201,7 @@ def test_replicas_follow_within_a_minute_and_go_after_five() -> None:
     played(play())
 
 
-def test_bounds_need_no_metrics() -> None:
+def test_replica_bounds_are_enforced_without_metrics() -> None:
     async def play() -> None:
         async with scaled(replicas=7, maxReplicas=5) as client:
             client.load = None
@@ -217,7 +217,7 @@ def test_bounds_need_no_metrics() -> None:
     played(play())
 
 
-def test_without_metrics_nothing_moves_and_it_is_said() -> None:
+def test_missing_metrics_are_reported_and_nothing_scales() -> None:
     async def play() -> None:
         async with scaled(replicas=2) as client:
             client.load = None
@@ -243,7 +243,7 @@ def test_without_metrics_nothing_moves_and_it_is_said() -> None:
     played(play())
 
 
-def test_a_target_of_zero_is_left_alone_and_one_that_is_not_there_is_named() -> None:
+def test_target_scaled_to_zero_is_ignored_and_a_missing_target_is_reported() -> None:
     async def play() -> None:
         async with scaled(replicas=0) as client:
             await asyncio.sleep(20)
@@ -266,7 +266,7 @@ def test_a_target_of_zero_is_left_alone_and_one_that_is_not_there_is_named() -> 
     played(play())
 
 
-def test_two_autoscalers_of_one_pod_do_nothing() -> None:
+def test_autoscalers_with_overlapping_selectors_do_not_scale() -> None:
     async def play() -> None:
         async with scaled() as client:
             first = client.api.get(AUTOSCALERS, "default", "web")
@@ -287,7 +287,7 @@ def test_two_autoscalers_of_one_pod_do_nothing() -> None:
     played(play())
 
 
-def test_others_may_write_the_scale_at_the_same_time() -> None:
+def test_scale_update_retries_on_conflict() -> None:
     async def play() -> None:
         async with scaled() as client:
             client.load, client.conflicts = 2000, 3
@@ -316,7 +316,7 @@ GATE = {
 }
 
 
-def test_metrics_that_nobody_serves_hold_back_fewer_and_not_more() -> None:
+def test_unavailable_metrics_block_scale_down_but_not_scale_up() -> None:
     async def play() -> None:
         async with scaled(CPU, HITS, QUEUE, GATE, replicas=2) as client:
             client.load = 100
@@ -353,7 +353,7 @@ def test_metrics_that_nobody_serves_hold_back_fewer_and_not_more() -> None:
          "Ingress metric requests"),
     ],
 )  # fmt: skip
-def test_metrics_of_an_adapter(metric: Object, path: str, items: list[Object], wanted: int, shown: str) -> None:
+def test_custom_and_external_metrics(metric: Object, path: str, items: list[Object], wanted: int, shown: str) -> None:
     async def play() -> None:
         async with scaled(metric) as client:
             client.pages = {CUSTOM: {"versions": [{"version": "v1beta2"}]}, path: {"items": items}}

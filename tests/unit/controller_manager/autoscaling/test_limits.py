@@ -1,4 +1,4 @@
-"""How far and how fast replicas follow; the numbers are upstream's."""
+"""Autoscaler stabilization and rate limits. The expected numbers are upstream's."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ from cluster.machinery.objects import Object
 
 
 def spec(least: int = 1, most: int = 1000, **behavior: Any) -> Object:
-    """With what the apiserver fills in."""
+    """Return an autoscaler spec with the API server's defaults."""
     autoscaler = {
         "apiVersion": "autoscaling/v2",
         "kind": "HorizontalPodAutoscaler",
@@ -23,7 +23,7 @@ def spec(least: int = 1, most: int = 1000, **behavior: Any) -> Object:
 
 
 def decided(past: ScalingHistory, wanted_spec: Object, current: int, wanted: int, now: float) -> tuple[int, str, str]:
-    """Replicas and the two reasons; a change is made and remembered."""
+    """Run one decision and record any scale event. Return the replicas and the two condition reasons."""
     found = limited(past, wanted_spec, current, wanted, now)
     if found.replicas != current:
         past.rescaled(wanted_spec.get("behavior"), current, found.replicas, now)
@@ -49,7 +49,7 @@ def test_without_behavior_replicas_double_at_most() -> None:
     assert decided(ScalingHistory(), spec(), 3, 2, 0) == (2, "ReadyForNewScale", "DesiredWithinRange")
 
 
-def test_without_behavior_the_highest_of_five_minutes_stays() -> None:
+def test_without_behavior_the_highest_recommendation_of_five_minutes_wins() -> None:
     past = ScalingHistory()
     past.begin(10, 0)
     assert decided(past, spec(), 10, 3, 15) == (10, "ScaleDownStabilized", "DesiredWithinRange")
@@ -76,7 +76,7 @@ def test_default_behavior_adds_four_or_doubles_in_fifteen_seconds() -> None:
         (policies(("Percent", 100, 60), select="Disabled"), 80, 10, 80),
     ],
 )
-def test_policies_for_fewer(rules: Object, current: int, wanted: int, first: int) -> None:
+def test_scale_down_policies(rules: Object, current: int, wanted: int, first: int) -> None:
     past, limits = ScalingHistory(), spec(scaleDown=rules)
     assert decided(past, limits, current, wanted, 0)[0] == first
     assert decided(past, limits, first, wanted, 30)[0] == first  # the period is not over
@@ -84,7 +84,7 @@ def test_policies_for_fewer(rules: Object, current: int, wanted: int, first: int
         assert decided(past, limits, first, wanted, 60)[0] < first
 
 
-def test_policies_for_more() -> None:
+def test_scale_up_policies() -> None:
     assert (
         decided(ScalingHistory(), spec(scaleUp=policies(("Percent", 10, 60))), 50, 90, 0)[0] == 56
     )  # not 55: floating point
@@ -92,13 +92,13 @@ def test_policies_for_more() -> None:
     assert decided(ScalingHistory(), spec(scaleUp=policies(select="Disabled")), 5, 90, 0)[0] == 5
 
 
-def test_what_was_taken_away_lately_may_come_back() -> None:
+def test_recently_removed_replicas_do_not_count_against_scale_up() -> None:
     past, limits = ScalingHistory(), spec(scaleUp=policies(("Pods", 1, 60)), scaleDown=DOWN_NOW)
     assert decided(past, limits, 10, 4, 0)[0] == 4
     assert decided(past, limits, 4, 20, 30)[0] == 11
 
 
-def test_windows_keep_what_is_there_between_the_lowest_and_the_highest_wish() -> None:
+def test_stabilization_clamps_between_recent_recommendations() -> None:
     past = ScalingHistory()
     calm = spec(scaleUp={"stabilizationWindowSeconds": 60}, scaleDown={"stabilizationWindowSeconds": 120})
     past.begin(5, 0)
@@ -108,7 +108,7 @@ def test_windows_keep_what_is_there_between_the_lowest_and_the_highest_wish() ->
     assert decided(past, calm, 9, 2, 182)[0] == 2
 
 
-def test_nothing_shrinks_right_after_a_restart() -> None:
+def test_no_scale_down_immediately_after_a_restart() -> None:
     past = ScalingHistory()
     past.begin(10, 0)
     assert decided(past, spec(scaleDown={}), 10, 2, 299)[0] == 10

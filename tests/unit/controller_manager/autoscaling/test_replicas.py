@@ -1,4 +1,4 @@
-"""How many replicas usage asks for; the numbers are upstream's for the same Pods."""
+"""Replica calculation from metrics. The expected numbers are upstream's for the same Pods."""
 
 import datetime as dt
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ MISSING, UNREADY, PENDING, DELETED, FAILED = "missing", "unready", "pending", "d
 
 
 def pod(name: str, state: str = "", request: str = "1000m", **spec: Any) -> dict[str, Any]:
-    """One that has run for an hour; an unready one has never been ready."""
+    """Return a Pod that started an hour ago. An unready one has never been ready."""
     ready = {"type": "Ready", "status": "False" if state == UNREADY else "True", "lastTransitionTime": LONG_AGO}
     phase = {PENDING: "Pending", FAILED: "Failed"}.get(state, "Running")
     requests = {"requests": {"cpu": request, "memory": request}} if request else {}
@@ -36,11 +36,11 @@ def pod(name: str, state: str = "", request: str = "1000m", **spec: Any) -> dict
     }
 
 
-Said = int | str | tuple[int, str]
+PodCase = int | str | tuple[int, str]
 
 
-def world(*said: Said) -> tuple[list[dict[str, Any]], dict[str, Sample]]:
-    """A Pod for each: what it uses, its state, or both."""
+def world(*said: PodCase) -> tuple[list[dict[str, Any]], dict[str, Sample]]:
+    """Return Pods and samples, one per argument: a usage, a state, or both."""
     pods, samples = [], {}
     for number, one in enumerate(said):
         usage, state = one if isinstance(one, tuple) else (one, "") if isinstance(one, int) else (None, one)
@@ -70,17 +70,17 @@ def world(*said: Said) -> tuple[list[dict[str, Any]], dict[str, Sample]]:
         (10, [600] * 12, 50, 15),
     ],
 )
-def test_utilization_of_cpu(current: int, said: Sequence[Said], target: int, wanted: int) -> None:
+def test_utilization_of_cpu(current: int, said: Sequence[PodCase], target: int, wanted: int) -> None:
     assert utilization_proposal(current, target, "cpu", *world(*said), NOW).replicas == wanted
 
 
-def test_tolerance_can_be_nothing_in_one_direction() -> None:
+def test_tolerance_can_be_zero_in_one_direction() -> None:
     pods, samples = world(*[510] * 10)
     assert utilization_proposal(10, 50, "cpu", pods, samples, NOW, tolerance=Tolerance(0.1, 0.0)).replicas == 11
     assert utilization_proposal(10, 50, "cpu", pods, samples, NOW, tolerance=Tolerance(0.0, 0.1)).replicas == 10
 
 
-def test_memory_counts_of_unready_pods_too() -> None:
+def test_memory_of_unready_pods_is_counted() -> None:
     pods, samples = world(900, (900, UNREADY))
     assert utilization_proposal(2, 70, "memory", pods, samples, NOW) == Proposal(3, 900, 90)
 
@@ -88,12 +88,12 @@ def test_memory_counts_of_unready_pods_too() -> None:
 def test_an_average_value() -> None:
     assert average_proposal(3, 500, "cpu", *world(700, 800, 900), NOW) == Proposal(5, 800)
     assert average_proposal(3, 500, "", *world(700, 800, (900, UNREADY)), NOW).replicas == 5
-    # Who says nothing is taken for exactly what it should use before anything is taken away.
+    # On scale-down, a Pod without metrics is assumed to use exactly the target.
     assert average_proposal(4, 500, "", *world(100, 100, MISSING, MISSING), NOW).replicas == 3
 
 
 @pytest.mark.parametrize("said", [[100, 100, MISSING], [900, 900, MISSING], [900, 900, (5, UNREADY)]])
-def test_what_is_assumed_of_silent_pods_is_not_told_as_measured(said: Sequence[Said]) -> None:
+def test_assumed_usage_is_not_reported_as_measured(said: Sequence[PodCase]) -> None:
     assert average_proposal(3, 500, "cpu", *world(*said), NOW).average == said[0]
     assert utilization_proposal(3, 50, "cpu", *world(*said), NOW).average == said[0]
 
@@ -106,7 +106,7 @@ def test_what_is_assumed_of_silent_pods_is_not_told_as_measured(said: Sequence[S
         ([MISSING], r"did not receive metrics for targeted pods \(pods might be unready\)"),
     ],
 )
-def test_nothing_is_guessed(said: Sequence[Said], text: str) -> None:
+def test_unusable_metrics_raise_an_error(said: Sequence[PodCase], text: str) -> None:
     with pytest.raises(MetricError, match=text):
         utilization_proposal(3, 50, "cpu", *world(*said), NOW)
     with pytest.raises(MetricError, match=text):
@@ -117,14 +117,14 @@ def test_nothing_is_guessed(said: Sequence[Said], text: str) -> None:
     ("age", "ready", "since", "counts"),
     [
         (100, "True", 100, True),
-        (100, "True", 50, False),  # ready for less than the minute over which was measured
+        (100, "True", 50, False),  # ready for less than the one-minute metric window
         (100, "False", 100, False),
         (400, "False", 395, False),  # has never been ready
-        (400, "False", 100, True),  # has been, and is busy perhaps
+        (400, "False", 100, True),  # was ready before, and may be overloaded
         (400, "True", 5, True),
     ],
 )
-def test_the_cpu_of_a_start_is_no_work(age: int, ready: str, since: int, counts: bool) -> None:
+def test_startup_cpu_is_ignored(age: int, ready: str, since: int, counts: bool) -> None:
     young = pod("pod-0")
     young["status"]["startTime"] = format_time(NOW - dt.timedelta(seconds=age))
     changed = format_time(NOW - dt.timedelta(seconds=since))
@@ -149,14 +149,14 @@ def test_every_container_and_sidecar_needs_a_request() -> None:
         utilization_proposal(1, 50, "cpu", [injected], {"web": Sample(5, NOW)}, NOW, container="other")
 
 
-def test_what_the_pod_as_a_whole_requests_counts_first() -> None:
+def test_pod_level_requests_take_precedence() -> None:
     whole = pod("web", request="", resources={"requests": {"cpu": "2"}})
     assert utilization_proposal(1, 50, "cpu", [whole], {"web": Sample(2000, NOW)}, NOW) == Proposal(2, 2000, 100)
     with pytest.raises(MetricError, match="missing pod-level request for memory in Pod web"):
         utilization_proposal(1, 50, "memory", [whole], {"web": Sample(2000, NOW)}, NOW)
 
 
-def test_metrics_that_are_no_pods_own() -> None:
+def test_object_and_external_metrics() -> None:
     pods, _ = world(0, 0, 0, (0, UNREADY))
     assert value_proposal(4, 100_000, 250_000, pods).replicas == 8
     assert value_proposal(4, 100_000, 105_000, pods).replicas == 4

@@ -1,4 +1,4 @@
-"""Whose certificate is renewed without anybody being asked: the requester's own, as it is, and no other."""
+"""Automatic approval applies only to an unchanged renewal of the requester's own certificate."""
 
 import datetime as dt
 from typing import Any
@@ -23,7 +23,7 @@ PROXY = ("system:kube-proxy", "hanse:host:n1", "system:authenticated")
 NODES = ("system:nodes",)
 
 
-def fault(requester: tuple[str, ...], signer: str, name: str, groups: tuple[str, ...], *names: str) -> str:
+def error_for(requester: tuple[str, ...], signer: str, name: str, groups: tuple[str, ...], *names: str) -> str:
     dns, addresses = [n for n in names if n[0].isalpha()], [n for n in names if n[0].isdigit()]
     content = CertificateContent(name, groups, tuple(dns), tuple(addresses))
     spec = {"username": requester[0], "groups": list(requester[1:]), "signerName": signer}
@@ -31,11 +31,11 @@ def fault(requester: tuple[str, ...], signer: str, name: str, groups: tuple[str,
     return renewal_error(spec, request, host_of(spec), ("192.0.2.21",))
 
 
-def test_a_node_gets_each_of_its_four_certificates_again() -> None:
-    assert fault(KUBELET, KUBELET_CLIENT, "system:node:n1", NODES) == ""
-    assert fault(KUBELET, KUBELET_SERVING, "system:node:n1", NODES, "192.0.2.21", "n1") == ""
-    assert fault(PROXY, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1",)) == ""
-    assert fault(("system:cluster-dns", *PROXY[1:]), CLIENT_SIGNER, "system:cluster-dns", ("hanse:host:n1",)) == ""
+def test_node_can_renew_each_of_its_four_certificates() -> None:
+    assert error_for(KUBELET, KUBELET_CLIENT, "system:node:n1", NODES) == ""
+    assert error_for(KUBELET, KUBELET_SERVING, "system:node:n1", NODES, "192.0.2.21", "n1") == ""
+    assert error_for(PROXY, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1",)) == ""
+    assert error_for(("system:cluster-dns", *PROXY[1:]), CLIENT_SIGNER, "system:cluster-dns", ("hanse:host:n1",)) == ""
 
 
 @pytest.mark.parametrize(
@@ -49,27 +49,34 @@ def test_a_node_gets_each_of_its_four_certificates_again() -> None:
         (KUBELET, KUBELET_CLIENT, "system:node:n1", ("system:masters", *NODES), (), "its groups are system:masters"),
         (KUBELET, KUBELET_CLIENT, "system:node:n1", (), (), "its groups are none"),
         (KUBELET, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1",), (), "it names 'system:kube-proxy'"),
-        (KUBELET, CLIENT_SIGNER, "system:node:n1", ("system:masters",), (), "hosts do not renew 'system:node:n1' by"),
+        (
+            KUBELET,
+            CLIENT_SIGNER,
+            "system:node:n1",
+            ("system:masters",),
+            (),
+            "hosts cannot renew 'system:node:n1' with signer",
+        ),
         (PROXY, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n2",), (), "its groups are hanse:host:n2"),
         (PROXY, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1", "system:masters"), (), "its groups are"),
         (PROXY, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1",), ("n1",), "its names are n1, wanted are none"),
-        (PROXY, KUBELET_SERVING, "system:kube-proxy", ("hanse:host:n1",), (), "hosts do not renew"),
-        (("kubernetes-admin", "hanse:host:n1"), CLIENT_SIGNER, "kubernetes-admin", (), (), "hosts do not renew"),
+        (PROXY, KUBELET_SERVING, "system:kube-proxy", ("hanse:host:n1",), (), "hosts cannot renew"),
+        (("kubernetes-admin", "hanse:host:n1"), CLIENT_SIGNER, "kubernetes-admin", (), (), "hosts cannot renew"),
     ],
 )
-def test_nobody_gets_what_he_has_not(
+def test_requester_cannot_obtain_other_certificates(
     requester: tuple[str, ...], signer: str, name: str, groups: tuple[str, ...], names: tuple[str, ...], why: str
 ) -> None:
-    assert why in fault(requester, signer, name, groups, *names)
+    assert why in error_for(requester, signer, name, groups, *names)
 
 
-def test_a_host_is_known_by_what_the_apiserver_says_of_the_requester() -> None:
+def test_host_is_derived_from_the_authenticated_requester() -> None:
     assert host_of({"username": "system:node:n1", "groups": ["system:nodes"]}) == "n1"
     assert host_of({"username": "system:node:n1", "groups": ["system:authenticated"]}) == ""
     assert host_of({"username": "alice"}) == ""
 
 
-def test_the_operators_word_for_an_address_survives_the_label() -> None:
+def test_recorded_addresses_round_trip_through_the_label() -> None:
     for address in ("192.0.2.21", "fd00::21"):
         assert vouched_addresses({LABEL: address_label(address)}) == (address,)
     assert vouched_addresses({}) == ()
@@ -90,7 +97,7 @@ def test_the_operators_word_for_an_address_survives_the_label() -> None:
         (2, {"conditions": [{"type": "Approved"}], "certificate": "eA=="}, True),
     ],
 )
-def test_requests_go_when_nobody_waits_for_them(hours: float, status: dict[str, Any], over: bool) -> None:
+def test_old_signing_requests_expire(hours: float, status: dict[str, Any], over: bool) -> None:
     request = {"metadata": {"creationTimestamp": "2026-11-01T12:00:00Z"}, "status": status}
 
     assert is_expired(request, dt.datetime(2026, 11, 1, 12, tzinfo=dt.UTC) + dt.timedelta(hours=hours)) is over

@@ -1,4 +1,4 @@
-"""What a Service says about its load balancer."""
+"""Reading a load balancer's configuration from a Service."""
 
 from typing import Any
 
@@ -30,14 +30,14 @@ def read(annotations: dict[str, str] | None = None, **spec: Any) -> Balancer:
     return read_balancer(service(annotations, **spec), [])
 
 
-def test_nodes_that_serve_take_connections() -> None:
+def test_only_ready_included_nodes_are_targets() -> None:
     excluded = {"node.kubernetes.io/exclude-from-external-load-balancers": ""}
     nodes = [node("i-1"), node("i-2", ready="Unknown"), node("i-3", labels=excluded)]
 
     assert read_balancer(service(), nodes).nodes == {"aws:///z/i-1"}
 
 
-def test_one_that_is_plain_is_open_to_all_and_asks_kube_proxy() -> None:
+def test_default_balancer_is_public_and_checks_kube_proxy() -> None:
     found = read()
 
     assert [(port.port, port.node_port, port.protocol) for port in found.ports] == [
@@ -48,29 +48,29 @@ def test_one_that_is_plain_is_open_to_all_and_asks_kube_proxy() -> None:
     assert (found.health.protocol, found.health.port, found.health.path) == ("HTTP", "10256", "/healthz")
 
 
-def test_source_ranges_are_those_of_ipv4() -> None:
+def test_only_ipv4_source_ranges_are_used() -> None:
     assert read(loadBalancerSourceRanges=["2001:db8::/32", "10.0.0.1/8"]).sources == ("10.0.0.0/8",)
     assert read(loadBalancerSourceRanges=["2001:db8::/32"]).sources == ()
 
 
-def test_with_the_policy_local_nodes_are_asked_for_pods() -> None:
+def test_local_policy_uses_the_health_check_node_port() -> None:
     assert read(externalTrafficPolicy="Local", healthCheckNodePort=31000).health.port == "31000"
 
 
-def test_tls_ends_at_the_ports_that_are_named() -> None:
+def test_tls_terminates_on_the_listed_ports() -> None:
     found = read({"ssl-cert": "arn:x", "ssl-ports": "safe", "backend-protocol": "ssl"})
 
     assert [(port.protocol, port.encrypts) for port in found.ports] == [("TCP", False), ("TLS", True)]
 
 
-def test_an_internal_one_does_not_keep_clients_addresses_unless_told() -> None:
+def test_internal_balancer_does_not_preserve_client_ips_by_default() -> None:
     told = {"internal": "true", "target-group-attributes": "preserve_client_ip.enabled=true"}
 
     assert read({"scheme": "internal"}).target_attributes == {"preserve_client_ip.enabled": "false"}
     assert read(told).target_attributes == {"preserve_client_ip.enabled": "true"}
 
 
-def test_what_other_controllers_serve_is_left_to_them() -> None:
+def test_services_of_other_controllers_are_ignored() -> None:
     assert is_wanted(service())
     assert is_wanted(service({"type": "nlb"}))
     assert not is_wanted(service({"type": "external"}))
@@ -82,13 +82,13 @@ def test_what_other_controllers_serve_is_left_to_them() -> None:
     ("annotations", "spec", "said"),
     [
         ({"proxy-protocol": "80"}, {}, "can only be"),
-        ({"healthcheck-interval": "soon"}, {}, "no number"),
+        ({"healthcheck-interval": "soon"}, {}, "must be a number"),
         ({"target-group-attributes": "x"}, {}, "KEY=VALUE"),
-        ({}, {"ports": [{"port": 53, "nodePort": 1, "protocol": "SCTP"}]}, "TCP and UDP alone"),
+        ({}, {"ports": [{"port": 53, "nodePort": 1, "protocol": "SCTP"}]}, "only TCP and UDP"),
         ({}, {"ports": [{"port": 53, "nodePort": 1}, {"port": 53, "nodePort": 2, "protocol": "UDP"}]}, "two protocols"),
         ({}, {"ports": [{"port": 53}]}, "no nodePort"),
     ],
 )
-def test_what_cannot_be_had_is_said(annotations: dict[str, str], spec: dict[str, Any], said: str) -> None:
+def test_unsupported_settings_are_reported(annotations: dict[str, str], spec: dict[str, Any], said: str) -> None:
     with pytest.raises(ValueError, match=said):
         read(annotations, **spec)

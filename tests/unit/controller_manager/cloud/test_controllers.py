@@ -1,4 +1,4 @@
-"""Nodes and Services follow the cloud that a cluster is in."""
+"""The cloud node lifecycle and load balancer controllers."""
 
 import asyncio
 import contextlib
@@ -44,8 +44,8 @@ class FakeCloud:
         self.balancers.pop(uid, None)
 
 
-async def at_once(call: Callable[..., Any], *given: Any) -> Any:
-    """Virtual time waits for no thread."""
+async def run_inline(call: Callable[..., Any], *given: Any) -> Any:
+    """Replace asyncio.to_thread, because virtual time does not wait for threads."""
     return call(*given)
 
 
@@ -54,7 +54,7 @@ def inside(cloud: FakeCloud) -> Iterator[None]:
     with (
         mock.patch.object(load_balancers, "open_cloud", return_value=cloud),
         mock.patch.object(node_lifecycle, "open_cloud", return_value=cloud),
-        mock.patch.object(asyncio, "to_thread", at_once),
+        mock.patch.object(asyncio, "to_thread", run_inline),
     ):
         yield
 
@@ -67,7 +67,7 @@ def node(name: str, *, ready: str = "True") -> Object:
     }
 
 
-def test_the_node_of_a_machine_that_is_gone_goes_and_that_of_a_stopped_one_is_tainted() -> None:
+def test_node_of_terminated_instance_is_deleted_and_of_stopped_instance_tainted() -> None:
     cloud = FakeCloud()
     cloud.machines = {"here:///z/a": "running", "here:///z/b": "stopped", "here:///z/c": "gone"}
 
@@ -93,14 +93,14 @@ def test_the_node_of_a_machine_that_is_gone_goes_and_that_of_a_stopped_one_is_ta
 
 
 def pod(name: str, **metadata: Any) -> Object:
-    """On the node that its first letter names."""
+    """Return a Pod on the node named by the first letter of its name."""
     return {
         "metadata": {"name": name, "namespace": "default", **metadata},
         "spec": {"nodeName": name[0], "containers": [{"name": "c", "image": "i"}]},
     }
 
 
-def test_the_pods_of_a_machine_that_is_taken_back_leave_it_in_time() -> None:
+def test_pods_of_an_interrupted_instance_are_evicted() -> None:
     cloud = FakeCloud()
     cloud.machines = {"here:///z/a": "running", "here:///z/b": "running"}
 
@@ -123,7 +123,7 @@ def test_the_pods_of_a_machine_that_is_taken_back_leave_it_in_time() -> None:
         assert virtual_time.run(play()) == [{"a": True, "b": None}, {"a-agent", "b-web"}]
 
 
-async def test_a_pod_that_cannot_be_evicted_keeps_no_other_one() -> None:
+async def test_failed_eviction_does_not_block_other_evictions() -> None:
     class Client(MemoryClient):
         async def create(self, resource: Resource, obj: Object, **more: Any) -> Object:
             if more.get("name") == "a-guarded":
@@ -138,7 +138,7 @@ async def test_a_pod_that_cannot_be_evicted_keeps_no_other_one() -> None:
     assert client.writes == ["evict pods/a-web"]
 
 
-def test_a_cloud_that_answers_oddly_is_asked_again() -> None:
+def test_unexpected_cloud_error_is_retried() -> None:
     cloud = FakeCloud()
     cloud.machines = {"here:///z/a": "gone"}
     answers = iter([KeyError("State")])
@@ -161,7 +161,7 @@ def test_a_cloud_that_answers_oddly_is_asked_again() -> None:
         assert virtual_time.run(play()) == []
 
 
-def test_a_service_has_its_load_balancer_until_it_goes() -> None:
+def test_load_balancer_exists_until_the_service_is_deleted() -> None:
     cloud = FakeCloud()
     cloud.refuses = True
 
@@ -204,8 +204,8 @@ def test_a_service_has_its_load_balancer_until_it_goes() -> None:
         ]
 
 
-async def test_finalizers_of_others_stay() -> None:
-    """Also one that came while the load balancer was being removed."""
+async def test_other_finalizers_are_preserved() -> None:
+    """Including one that was added while the load balancer was being deleted."""
 
     class Client(MemoryClient):
         async def get(self, resource: Resource, name: str, **more: Any) -> Object:

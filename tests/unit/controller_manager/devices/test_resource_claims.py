@@ -1,4 +1,4 @@
-"""Claims of devices, made for Pods and released after them, played with the real controller."""
+"""The ResourceClaim controller: creating claims for Pods and releasing them."""
 
 import asyncio
 
@@ -23,7 +23,7 @@ def pod(name: str, **claim: str) -> Object:
 
 
 async def allocate(api: MemoryApi, claim: Object, *users: Object) -> None:
-    """As the scheduler does."""
+    """Allocate a claim as the scheduler does."""
     held = {**claim, "metadata": {**claim["metadata"], "finalizers": [FINALIZER]}}
     held = await api.update(RESOURCE_CLAIMS, held)
     reserved = [{"resource": "pods", "name": u["metadata"]["name"], "uid": u["metadata"]["uid"]} for u in users]
@@ -32,7 +32,7 @@ async def allocate(api: MemoryApi, claim: Object, *users: Object) -> None:
 
 
 @pytest.mark.parametrize("dies_after", [0, 1, 2])
-def test_a_pod_gets_its_own_claim_and_only_one(dies_after: int) -> None:
+def test_pod_gets_exactly_one_claim(dies_after: int) -> None:
     async def play() -> None:
         api = MemoryApi()
         await api.create(resources.PODS, pod("train", resourceClaimTemplateName="gpus"))
@@ -66,7 +66,7 @@ async def _interrupted(api: MemoryApi, writes: int) -> None:
         await client.dead.wait()
 
 
-def test_devices_are_free_again_after_their_last_pod() -> None:
+def test_devices_are_released_after_their_last_pod() -> None:
     async def play() -> None:
         api = MemoryApi()
         await api.create(RESOURCE_CLAIMS, {"metadata": {"name": "shared", "namespace": "default"}, "spec": DEVICES})
@@ -88,7 +88,7 @@ def test_devices_are_free_again_after_their_last_pod() -> None:
     virtual_time.run(play())
 
 
-def test_a_claim_that_was_made_for_a_pod_goes_when_the_pod_has_ended() -> None:
+def test_generated_claim_is_deleted_when_its_pod_terminates() -> None:
     async def play() -> None:
         api = MemoryApi()
         await _template(api)
@@ -103,7 +103,7 @@ def test_a_claim_that_was_made_for_a_pod_goes_when_the_pod_has_ended() -> None:
     virtual_time.run(play())
 
 
-def test_a_pod_that_was_put_on_its_node_by_hand_may_use_what_is_allocated() -> None:
+def test_manually_bound_pod_reserves_an_allocated_claim() -> None:
     async def play() -> None:
         api = MemoryApi()
         await api.create(RESOURCE_CLAIMS, {"metadata": {"name": "shared", "namespace": "default"}, "spec": DEVICES})
@@ -125,5 +125,5 @@ def test_a_pod_that_was_put_on_its_node_by_hand_may_use_what_is_allocated() -> N
     ("pod_name", "claim", "prefix"),
     [("train", "gpu", "train-gpu-"), ("p" * 60, "c" * 20, f"{'p' * 41}-{'c' * 13}")],
 )
-def test_both_names_survive_in_the_claims(pod_name: str, claim: str, prefix: str) -> None:
+def test_claim_name_contains_the_pod_and_claim_names(pod_name: str, claim: str, prefix: str) -> None:
     assert name_prefix(pod_name, claim) == prefix

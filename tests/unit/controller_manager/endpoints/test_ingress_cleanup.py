@@ -1,4 +1,4 @@
-"""Once no node serves Ingresses any more, nothing says that they do; what others serve stays as it is."""
+"""Disabling the ingress removes its status and keeps that of other controllers."""
 
 from typing import Any
 
@@ -43,27 +43,27 @@ async def fill(api: MemoryApi) -> None:
     await put(api, kinds.HTTP_ROUTES, "page", {}, {"parents": PARENTS})
 
 
-def told(api: MemoryApi, resource: Resource) -> dict[str, Any]:
+def statuses(api: MemoryApi, resource: Resource) -> dict[str, Any]:
     return {one["metadata"]["name"]: one.get("status") for one in api.list(resource)}
 
 
-def test_addresses_go_with_the_ingress_and_others_keep_theirs() -> None:
+def test_cleanup_removes_own_addresses_and_keeps_others() -> None:
     async def play() -> None:
         api = MemoryApi()
         await fill(api)
         async with managed(api, "ingress-cleanup-controller"):
             await settle(api)
-            assert told(api, INGRESSES) == {"hanse": ADDRESSES, "other": ADDRESSES}
+            assert statuses(api, INGRESSES) == {"hanse": ADDRESSES, "other": ADDRESSES}
 
             await api.delete(resources.SERVICES, SERVICE.namespace, SERVICE.name)
             await settle(api)
-        assert told(api, INGRESSES) == {"hanse": {"loadBalancer": {}}, "other": ADDRESSES}
+        assert statuses(api, INGRESSES) == {"hanse": {"loadBalancer": {}}, "other": ADDRESSES}
         assert [one["metadata"]["name"] for one in api.list(resources.SERVICES)] == ["web"]
-        gateways = told(api, kinds.GATEWAYS)
+        gateways = statuses(api, kinds.GATEWAYS)
         assert [one["status"] for one in gateways["hanse"].pop("conditions")] == ["Unknown", "Unknown"]
         assert gateways["hanse"] == {}
         assert gateways["other"]["addresses"] == [{"value": "192.0.2.8"}]
-        assert told(api, kinds.HTTP_ROUTES) == {"page": {"parents": PARENTS[1:]}}
+        assert statuses(api, kinds.HTTP_ROUTES) == {"page": {"parents": PARENTS[1:]}}
         assert api.list(resources.LEASES) == []
 
     virtual_time.run(play())

@@ -23,7 +23,7 @@ def pool(*texts: str) -> Object:
     return {"metadata": metadata, "data": {f"part-{n}": text for n, text in enumerate(texts)}}
 
 
-def test_a_pool_is_made_of_addresses_networks_and_ranges() -> None:
+def test_pool_accepts_addresses_cidrs_and_ranges() -> None:
     networks = read_pool(pool("192.0.2.7, 192.0.2.8/31\n", "192.0.2.20-192.0.2.22"))
     assert [str(a) for network in networks for a in network] == [
         f"192.0.2.{last}" for last in (7, 8, 9, 20, 21, 22)
@@ -35,7 +35,7 @@ def test_a_pool_is_made_of_addresses_networks_and_ranges() -> None:
 @pytest.mark.parametrize(
     ("wants", "taken", "chosen"),
     [
-        (service("a"), {}, "192.0.2.2"),  # the first is a host's
+        (service("a"), {}, "192.0.2.2"),  # the first address belongs to a host
         (service("a"), {"192.0.2.2": [service("b")]}, "192.0.2.3"),
         (service("a", loadBalancerIP="192.0.2.3"), {}, "192.0.2.3"),
         (service("a", annotations={"metallb.io/loadBalancerIPs": "192.0.2.3"}), {}, "192.0.2.3"),
@@ -46,12 +46,12 @@ def test_a_pool_is_made_of_addresses_networks_and_ranges() -> None:
             {"192.0.2.3": [service("b", 80, SHARED, selector={"app": "b"})]},
             "192.0.2.2",
         ),
-        (service("a", loadBalancerIP="198.51.100.1"), {}, "in no address pool"),
+        (service("a", loadBalancerIP="198.51.100.1"), {}, "not in any address pool"),
         (service("a", loadBalancerIP="192.0.2.3"), {"192.0.2.3": [service("b")]}, "is taken"),
         (service("a"), {"192.0.2.2": [service("b")], "192.0.2.3": [service("c")]}, "all addresses are taken"),
     ],
 )
-def test_a_service_gets_the_address_it_asks_for_or_a_free_one(
+def test_service_gets_the_requested_address_or_a_free_one(
     wants: Object, taken: dict[str, list[Object]], chosen: str
 ) -> None:
     try:
@@ -61,22 +61,22 @@ def test_a_service_gets_the_address_it_asks_for_or_a_free_one(
     assert chosen in found
 
 
-def test_a_service_gets_an_address_of_the_family_that_is_asked_for() -> None:
+def test_service_gets_an_address_of_the_requested_family() -> None:
     pools = read_pool(pool("192.0.2.1, fd00::50-fd00::51"))
     named = service("a", annotations={"metallb.io/loadBalancerIPs": "192.0.2.1,fd00::51"})
 
     assert choose_address(service("a"), pools, {}, (), IPV6) == "fd00::50"
     assert [choose_address(named, pools, {}, (), family) for family in (IPV4, IPV6)] == ["192.0.2.1", "fd00::51"]
-    with pytest.raises(ValueError, match="not of one family"):
+    with pytest.raises(ValueError, match="in different IP families"):
         read_pool(pool("192.0.2.1-fd00::50"))
 
 
 @pytest.mark.parametrize(("text", "first"), [("fd00::50-fd00::5f", "fd00::50"), ("fd00::/64", "fd00::1")])
-def test_all_of_a_range_is_given_but_what_routers_answer_at(text: str, first: str) -> None:
+def test_subnet_router_anycast_address_is_skipped(text: str, first: str) -> None:
     assert choose_address(service("a"), read_pool(pool(text)), {}, (), IPV6) == first
 
 
-def test_services_get_addresses_while_there_are_any_and_give_them_back() -> None:
+def test_addresses_are_assigned_until_exhausted_and_released() -> None:
     async def play() -> list[Any]:
         api, found = MemoryApi(), []
 
@@ -92,7 +92,7 @@ def test_services_get_addresses_while_there_are_any_and_give_them_back() -> None
         async with managed(api, "service-lb-controller"):
             await api.create(resources.SERVICES, service("one"))
             await settle(api)
-            found.append(state())  # no pool: somebody else's matter
+            found.append(state())  # no pool: the controller does nothing
             await api.create(resources.CONFIG_MAPS, pool("192.0.2.7"))
             await settle(api)
             await api.create(resources.SERVICES, service("two"))
@@ -110,7 +110,7 @@ def test_services_get_addresses_while_there_are_any_and_give_them_back() -> None
     ]
 
 
-def test_a_second_family_without_a_free_address_costs_nobody_the_first() -> None:
+def test_exhausted_second_family_does_not_block_the_first() -> None:
     async def play() -> list[Any]:
         api = MemoryApi()
         async with managed(api, "service-lb-controller"):

@@ -1,4 +1,4 @@
-"""For whom endpoints are: near clients, or zones by their CPU."""
+"""Topology hints: trafficDistribution, and allocation to zones by CPU."""
 
 import asyncio
 from collections import Counter
@@ -47,7 +47,7 @@ def backend(number: int, zone: str, *, ready: bool = True) -> Backend:
         ("PreferSameNode", {"forZones": [{"name": "a"}], "forNodes": [{"name": "n"}]}),
     ],
 )
-def test_endpoints_are_for_near_clients_where_a_service_wishes_so(wish: str | None, hints: Object) -> None:
+def test_traffic_distribution_sets_hints(wish: str | None, hints: Object) -> None:
     assert distribution_hints({"spec": {"trafficDistribution": wish}}, backend(1, "a")) == hints
 
 
@@ -66,7 +66,7 @@ def test_endpoints_are_for_near_clients_where_a_service_wishes_so(wish: str | No
         ([node("a", "5"), node("b", "3"), node("b", "1500m"), node("c", "500m")], {"a": 0.5, "b": 0.45, "c": 0.05}),
     ],
 )
-def test_zones_have_the_shares_of_their_cpu(nodes: list[Object], shares: dict[str, float]) -> None:
+def test_zone_shares_are_proportional_to_cpu(nodes: list[Object], shares: dict[str, float]) -> None:
     assert shares_of(nodes) == pytest.approx(shares)
 
 
@@ -79,7 +79,7 @@ def test_zones_have_the_shares_of_their_cpu(nodes: list[Object], shares: dict[st
         ("aaaaabbccc", {"a": 0.35, "b": 0.35, "c": 0.3}, {"a": 4, "b": 3, "c": 3}),
     ],
 )
-def test_ready_endpoints_are_shared_out_by_cpu(zones: str, shares: dict[str, float], found: dict[str, int]) -> None:
+def test_ready_endpoints_are_allocated_by_cpu(zones: str, shares: dict[str, float], found: dict[str, int]) -> None:
     backends = [backend(number, zone) for number, zone in enumerate(zones)] + [backend(99, "a", ready=False)]
 
     told = allocate_zones(backends, shares, {})
@@ -97,12 +97,12 @@ def test_ready_endpoints_are_shared_out_by_cpu(zones: str, shares: dict[str, flo
         (["a", "a", "b", ""], {"a": 0.5, "b": 0.5}, "One or more endpoints do not have a zone specified"),
     ],
 )
-def test_nothing_is_shared_out_where_it_would_overload_somebody(zones: Any, shares: dict[str, float], why: str) -> None:
+def test_no_hints_if_an_endpoint_would_be_overloaded(zones: Any, shares: dict[str, float], why: str) -> None:
     with pytest.raises(NoFairHints, match=why):
         allocate_zones([backend(number, zone) for number, zone in enumerate(zones)], shares, {})
 
 
-def test_what_is_fair_enough_stays_as_it_is() -> None:
+def test_balanced_hints_are_kept() -> None:
     shares = {"a": 0.5, "b": 0.5}
     before = {f"10.0.0.{number}": "ab"[number % 2] for number in range(10)}
 
@@ -110,7 +110,7 @@ def test_what_is_fair_enough_stays_as_it_is() -> None:
     assert Counter(allocate_zones([backend(number, "a") for number in range(11)], shares, before).values())["b"] >= 5
 
 
-def test_a_service_in_automatic_mode_gets_its_hints_and_loses_them_with_its_annotation() -> None:
+def test_auto_mode_annotation_adds_and_removes_hints() -> None:
     mode = "service.kubernetes.io/topology-mode"
 
     async def play() -> tuple[list[list[Any]], list[str]]:

@@ -1,4 +1,4 @@
-"""Jobs: whole stories in tests/scenarios/jobs, played with the real controller, and decisions by themselves."""
+"""Jobs: the scenarios in tests/scenarios/jobs run against the real controller, and the pure decisions."""
 
 import asyncio
 import datetime
@@ -31,7 +31,7 @@ def job(name: str = "work", restart: str = "Never", **spec: Any) -> Object:
 
 
 class Exits:
-    """Exit codes of Pods, one a try, by completion index."""
+    """The exit code of each attempt, by completion index."""
 
     def __init__(self, codes: dict[Any, list[Any]]) -> None:
         self._codes, self._tries = codes, Counter[Any]()
@@ -86,7 +86,7 @@ def test_a_job_of_another_controller_is_left_alone() -> None:
     assert (status, pods) == ({}, [])
 
 
-def test_suspending_takes_the_pods_away_without_counting_them_and_resuming_starts_anew() -> None:
+def test_suspend_deletes_pods_without_counting_them_and_resume_restarts() -> None:
     async def play() -> list[Object]:
         api = MemoryApi()
         await HollowCluster(api).start()
@@ -160,8 +160,8 @@ def test_pods_of_a_job_that_was_deleted_without_them_can_be_deleted() -> None:
     assert "finalizers" not in pod["metadata"]
 
 
-@pytest.mark.parametrize(("policy", "at_once"), [("TerminatingOrFailed", 2), ("Failed", 1)])
-def test_a_terminating_pod_is_replaced_at_once_or_when_it_has_ended(policy: str, at_once: int) -> None:
+@pytest.mark.parametrize(("policy", "initial_pods"), [("TerminatingOrFailed", 2), ("Failed", 1)])
+def test_replacement_policy_controls_when_a_terminating_pod_is_replaced(policy: str, initial_pods: int) -> None:
     async def play() -> tuple[int, int]:
         api = MemoryApi()
         await HollowCluster(api, delay=15.0).start()  # longer than the back-off after a failure
@@ -175,7 +175,7 @@ def test_a_terminating_pod_is_replaced_at_once_or_when_it_has_ended(policy: str,
             await settle(api)
             return soon, len(api.list(resources.PODS))
 
-    assert virtual_time.run(play()) == (at_once, 1)
+    assert virtual_time.run(play()) == (initial_pods, 1)
 
 
 # --- decisions ---------------------------------------------------------------------------------------------------
@@ -194,7 +194,7 @@ def pod(phase: str = "Running", *, restarts: int = 0, **extra: Any) -> Object:
     ("limit", "restarts", "reason"),
     [(2, 1, None), (2, 2, "BackoffLimitExceeded"), (0, 0, None), (0, 1, "BackoffLimitExceeded")],
 )
-def test_restarts_count_where_containers_are_restarted(limit: int, restarts: int, reason: str | None) -> None:
+def test_container_restarts_count_towards_the_backoff_limit(limit: int, restarts: int, reason: str | None) -> None:
     owner = job(restart="OnFailure", backoffLimit=limit)
 
     ending = find_end(take_tally(owner, [pod(restarts=restarts)], NOW), NOW)
@@ -211,7 +211,7 @@ def test_a_deadline_counts_from_the_start_and_not_while_suspended(suspend: bool,
     assert (ending and ending.reason) == reason
 
 
-def test_an_announced_end_stays_what_it_was() -> None:
+def test_interim_condition_is_not_overridden() -> None:
     told = {"type": "FailureTarget", "status": "True", "reason": "DeadlineExceeded", "message": "late"}
     owner = job(backoffLimit=0) | {"status": {"conditions": [told], "failed": 5}}
 
@@ -229,13 +229,13 @@ def test_a_pod_is_counted_once_whatever_happens_between_the_writes() -> None:
     assert [p["metadata"]["uid"] for p in released] == ["u1"]
     assert stored["status"]["uncountedTerminatedPods"] == {"succeeded": ["u1"]}
 
-    # Stopped before the finalizer came off: the next look counts it no second time.
+    # Interrupted before the finalizer was removed: the next sync does not count the Pod twice.
     again = take_tally(stored, [pod("Succeeded")], NOW)
     assert again.succeeded == 1
     note_ended_pods(again, None)
     assert again.job["status"] == stored["status"]
 
-    # Stopped after it: without a finalizer it goes into the count.
+    # Interrupted after it was removed: the Pod is added to the counter.
     status = again.job["status"]
     settle_counts(status, ())
     assert (status["succeeded"], status["uncountedTerminatedPods"]) == (1, {})
@@ -269,7 +269,7 @@ def test_indexes_survive_the_round_trip(text: str) -> None:
     assert job_indexes.format_indexes(job_indexes.parse_indexes(text)) == text
 
 
-def test_indexes_beyond_the_completions_and_nonsense_are_left_out() -> None:
+def test_out_of_range_and_malformed_indexes_are_ignored() -> None:
     assert job_indexes.parse_indexes("0-2,x,5,7-", 6) == {0, 1, 2, 5}
 
 
@@ -280,7 +280,7 @@ def ended(second: int) -> Object:
     return found
 
 
-def test_the_wait_doubles_with_each_failure_and_a_success_ends_it() -> None:
+def test_backoff_doubles_per_failure_and_resets_on_success() -> None:
     once = Backoff().after([], [ended(55)])
     twice = once.after([], [ended(58)])
 

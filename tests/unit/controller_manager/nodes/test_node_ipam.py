@@ -1,4 +1,4 @@
-"""No two Nodes ever get the same range of Pod addresses."""
+"""Pod CIDR allocation never gives two Nodes the same range."""
 
 import pytest
 
@@ -12,14 +12,14 @@ def test_the_lowest_free_range_is_given_first() -> None:
     assert ranges.allocate("b") == "10.244.1.0/24"
 
 
-def test_a_node_seen_late_keeps_the_range_it_was_given() -> None:
+def test_stale_node_keeps_its_allocated_range() -> None:
     ranges = Ranges("10.244.0.0/16", 24)
 
     assert ranges.allocate("a") == ranges.allocate("a") == "10.244.0.0/24"
     assert ranges.allocate("b") == "10.244.1.0/24"
 
 
-def test_a_released_range_is_given_again() -> None:
+def test_released_range_is_reused() -> None:
     ranges = Ranges("10.244.0.0/16", 24)
     ranges.allocate("a")
     ranges.release("a")
@@ -27,7 +27,7 @@ def test_a_released_range_is_given_again() -> None:
     assert ranges.allocate("b") == "10.244.0.0/24"
 
 
-def test_a_full_network_is_refused_with_its_size() -> None:
+def test_exhausted_network_error_includes_its_size() -> None:
     ranges = Ranges("10.244.0.0/23", 24)
     ranges.allocate("a")
     ranges.allocate("b")
@@ -36,7 +36,7 @@ def test_a_full_network_is_refused_with_its_size() -> None:
         ranges.allocate("c")
 
 
-def test_a_range_of_the_other_family_is_no_hindrance() -> None:
+def test_range_of_the_other_family_is_ignored() -> None:
     ranges = Ranges("fd00:10:244::/56", 64)
     ranges.occupy("a", ["10.244.0.0/24", "fd00:10:244::/64"])
 

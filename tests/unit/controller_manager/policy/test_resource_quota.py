@@ -1,4 +1,4 @@
-"""What is counted for a quota, and what is used."""
+"""The resources that a quota counts, and its computed usage."""
 
 import datetime
 from typing import Any
@@ -22,7 +22,7 @@ from cluster.controller_manager.policy.resource_quota import counted_kinds, used
         ([], set()),
     ],
 )
-def test_names_of_a_quota_say_which_kinds_count(hard: list[str], kinds: set[str]) -> None:
+def test_quota_keys_determine_the_counted_kinds(hard: list[str], kinds: set[str]) -> None:
     assert counted_kinds(hard) == kinds
 
 
@@ -31,13 +31,13 @@ def pod(cpu: str, phase: str = "Running", **spec: Any) -> dict[str, Any]:
     return {"metadata": {"name": "p"}, "spec": {"containers": containers, **spec}, "status": {"phase": phase}}
 
 
-def test_what_runs_is_used_and_what_has_ended_is_only_counted_as_an_object() -> None:
+def test_terminated_pods_count_only_as_objects() -> None:
     quota = {"spec": {"hard": {"pods": "10", "requests.cpu": "2", "count/pods": "10", "configmaps": "1"}}}
     found = {"pods": [pod("500m"), pod("0.75"), pod("1", "Succeeded")], "configmaps": [{"metadata": {}}]}
     assert used_of(quota, found) == {"pods": "2", "requests.cpu": "1250m", "count/pods": "3", "configmaps": "1"}
 
 
-def test_a_scope_leaves_others_out() -> None:
+def test_scope_excludes_other_pods() -> None:
     quota = {"spec": {"hard": {"pods": "10"}, "scopes": ["BestEffort"]}}
     assert used_of(quota, {"pods": [pod("500m"), pod("")]}) == {"pods": "1"}
 
@@ -58,7 +58,7 @@ def test_claims_are_counted_by_their_class(operator: str, values: list[str], use
     assert used_of(quota, {"persistentvolumeclaims": claims}) == {"persistentvolumeclaims": used}
 
 
-def test_devices_are_counted_by_class_at_their_worst() -> None:
+def test_devices_are_counted_by_class_at_their_maximum() -> None:
     gpus, tpus = (f"{name}.deviceclass.resource.k8s.io/devices" for name in ("gpu", "tpu"))
 
     def request(name: str, count: int | None) -> dict[str, Any]:
@@ -76,7 +76,7 @@ def test_devices_are_counted_by_class_at_their_worst() -> None:
     assert found == {gpus: "4", tpus: "32"}
 
 
-def test_pods_that_a_lost_node_keeps_make_room_for_others() -> None:
+def test_pods_stuck_terminating_release_their_quota() -> None:
     quota = {"spec": {"hard": {"pods": "10", "count/pods": "10"}}}
     going = pod("1")
     going["metadata"] |= {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 30}
@@ -89,6 +89,6 @@ def test_pods_that_a_lost_node_keeps_make_room_for_others() -> None:
     assert (used(30), used(31)) == ("1", "0")
 
 
-def test_what_could_not_be_counted_is_not_said() -> None:
+def test_uncountable_resources_are_omitted_from_usage() -> None:
     quota = {"spec": {"hard": {"pods": "10", "count/widgets.example.com": "1"}}}
     assert used_of(quota, {"pods": []}) == {"pods": "0"}

@@ -1,4 +1,4 @@
-"""VolumeSnapshots from the wish to the end, with the real controllers, of the class `local` and of a driver."""
+"""The VolumeSnapshot lifecycle with the real controllers, for the class `local` and for a CSI driver."""
 
 import asyncio
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ from tests.unit.controller_manager.volumes.test_local_volumes import add_node, a
 CONTROLLERS = "persistentvolume-binder-controller,local-volume-controller,volume-snapshot-controller"
 ADDON = Path(__file__).parents[4] / "playbooks" / "addons" / "volume-snapshots.yaml"
 SHARE = 13
-"""Of the writes every thirteenth: one story takes half a second."""
+"""Interrupt after every thirteenth write only, because one run takes half a second."""
 
 
 async def install(api: MemoryApi) -> None:
@@ -52,7 +52,7 @@ def source(kind: str, name: str) -> Object:
 
 
 async def story(api: MemoryApi) -> None:
-    """A claim is copied, restored and cloned; then its snapshot goes."""
+    """Snapshot, restore and clone a claim, then delete the snapshot."""
     await add_node(api, "n1")
     await add_node(api, "n2")
     await install(api)
@@ -67,7 +67,7 @@ async def story(api: MemoryApi) -> None:
     await settle(api)
 
 
-def tell(lives: Sequence[Faults]) -> tuple[Object, int]:
+def run_story(lives: Sequence[Faults]) -> tuple[Object, int]:
     async def play() -> tuple[Object, int]:
         api = MemoryApi()
         wrote: list[list[str]] = []
@@ -97,17 +97,17 @@ def tell(lives: Sequence[Faults]) -> tuple[Object, int]:
 
 
 @pytest.mark.timeout(300)
-def test_the_end_is_the_same_after_every_write_at_which_the_controllers_may_die() -> None:
-    expected, writes = tell([Faults()])
+def test_final_state_is_the_same_after_a_crash_at_any_write() -> None:
+    expected, writes = run_story([Faults()])
     assert expected["disks"] == {"n1": ["cloned", "data", "restored"], "n2": []}, "copies are where their source is"
     assert {phase for phase, _ in expected["bound"].values()} == {"Bound"}
     assert expected["left"] == []
     for dies_after in range(1, writes + 1, 1 if LONG else SHARE):
-        found, _ = tell([Faults(dies_after=dies_after), Faults()])
+        found, _ = run_story([Faults(dies_after=dies_after), Faults()])
         assert found == expected, f"after write {dies_after}"
 
 
-def test_a_volume_in_use_is_copied_when_its_pod_is_gone_or_a_class_says_so() -> None:
+def test_volume_in_use_is_copied_after_its_pod_exits_or_if_the_class_allows() -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -134,7 +134,7 @@ def test_a_volume_in_use_is_copied_when_its_pod_is_gone_or_a_class_says_so() -> 
 
 
 @pytest.mark.parametrize("policy", ["Delete", "Retain"])
-def test_a_driver_is_asked_as_upstreams_controller_asks_it(policy: str) -> None:
+def test_content_for_a_csi_driver_matches_upstream(policy: str) -> None:
     async def play() -> None:
         api = MemoryApi()
         await install(api)
@@ -176,7 +176,7 @@ def test_a_driver_is_asked_as_upstreams_controller_asks_it(policy: str) -> None:
     virtual_time.run(play())
 
 
-def test_definitions_of_others_are_left_to_them() -> None:
+def test_controller_is_idle_with_third_party_crds() -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -196,7 +196,7 @@ def test_definitions_of_others_are_left_to_them() -> None:
     virtual_time.run(play())
 
 
-def test_what_cannot_be_copied_is_said() -> None:
+def test_invalid_data_sources_are_reported() -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -210,13 +210,13 @@ def test_what_cannot_be_copied_is_said() -> None:
             await settle(api)
         assert snapshot(api, "lost")["status"]["error"]["message"] == 'persistentvolumeclaim "nowhere" not found'
         assert '"missing" not found' in snapshot(api, "before")["status"]["error"]["message"]
-        assert "needs 2Gi, which is more than the claim asks for" in events(api)["ProvisioningFailed"]
+        assert "needs 2Gi, which is more than the claim requests" in events(api)["ProvisioningFailed"]
 
     virtual_time.run(play())
 
 
-async def test_what_was_just_asked_for_goes_with_its_snapshot() -> None:
-    """Though no watch has told of it yet: nobody else would delete it."""
+async def test_uncached_content_is_deleted_with_its_snapshot() -> None:
+    """The content is not in the cache yet, and nothing else would delete it."""
     api = MemoryApi()
     client = MemoryClient(api)
     await install(api)
@@ -231,8 +231,8 @@ async def test_what_was_just_asked_for_goes_with_its_snapshot() -> None:
     assert api.list(kinds.CONTENTS) == []
 
 
-async def test_a_claim_is_kept_while_any_of_its_snapshots_is_taken() -> None:
-    """Also when another one was done in the moment before it began, and has let the claim go."""
+async def test_claim_is_protected_while_any_snapshot_is_in_progress() -> None:
+    """Even if another snapshot just finished and removed the finalizer."""
     api = MemoryApi()
     client = MemoryClient(api)
     await install(api)

@@ -1,4 +1,4 @@
-"""Volumes on the Nodes that need them, played with the real controller; drivers and kubelets are the tests' own."""
+"""The attach/detach controller, with simulated drivers and kubelets."""
 
 import asyncio
 import contextlib
@@ -25,19 +25,19 @@ CONTROLLER = "persistentvolume-attach-detach-controller"
 NAME = f"kubernetes.io/csi/{DRIVER}^vol-1"
 DATA: Object = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
 LITTLE = 5.0
-"""Seconds in which the controller has done what it can."""
+"""Seconds for the controller to become idle."""
 TAINT = {"key": "node.kubernetes.io/out-of-service", "value": "nodeshutdown", "effect": "NoExecute"}
 
 
 class Attacher:
-    """An external-attacher: it attaches what is asked for, and lets go what is not wanted any more."""
+    """A fake external-attacher that completes attachments and detachments."""
 
     def __init__(self, api: MemoryApi, error: str = "") -> None:
         self._api, self._error = api, error
         self._tasks: set[asyncio.Task[None]] = set()
-        api.store.listeners.append(self._heard)
+        api.store.listeners.append(self._on_change)
 
-    def _heard(self, change: Change) -> None:
+    def _on_change(self, change: Change) -> None:
         if change.place == ATTACHMENTS.qualified and change.type != "DELETED":
             task = asyncio.get_running_loop().create_task(self._serve(change.entry.decode()))
             self._tasks.add(task)
@@ -64,11 +64,11 @@ async def attaching(*nodes: str, modes: tuple[str, ...] = ("ReadWriteOnce",)) ->
 
 
 async def cluster_of(*nodes: str, modes: tuple[str, ...] = ("ReadWriteOnce",)) -> MemoryApi:
-    """With one volume, bound to the claim `data`."""
+    """Return a cluster with one volume, bound to the claim `data`."""
     api = MemoryApi()
     for name in nodes:
         await api.create(resources.NODES, {"metadata": {"name": name}})
-        await node_says(api, name)
+        await report_node_status(api, name)
     holder = {"kind": "PersistentVolumeClaim", "namespace": "default", "name": "data"}
     source = {"driver": DRIVER, "volumeHandle": "vol-1"}
     size, modes_ = {"storage": "1Gi"}, list(modes)
@@ -79,8 +79,8 @@ async def cluster_of(*nodes: str, modes: tuple[str, ...] = ("ReadWriteOnce",)) -
     return api
 
 
-async def node_says(api: MemoryApi, name: str, *in_use: str, ready: str = "True") -> None:
-    """What a kubelet reports."""
+async def report_node_status(api: MemoryApi, name: str, *in_use: str, ready: str = "True") -> None:
+    """Report a node's status as its kubelet would."""
     status = {"conditions": [{"type": "Ready", "status": ready}], "volumesInUse": list(in_use) or None}
     await api.patch(resources.NODES, "", name, {"status": status}, subresource="status")
 
@@ -108,7 +108,7 @@ def may_mount(api: MemoryApi, node: str) -> list[str]:
     return [volume["name"] for volume in found["status"].get("volumesAttached") or ()]
 
 
-def told(api: MemoryApi) -> list[tuple[str, str]]:
+def events(api: MemoryApi) -> list[tuple[str, str]]:
     return [(event["reason"], event["message"]) for event in api.list(EVENTS)]
 
 
@@ -124,12 +124,12 @@ def test_a_volume_is_attached_for_its_pod_and_detached_after_it() -> None:
                 "attacher": DRIVER, "nodeName": "a", "source": {"persistentVolumeName": "pv"},
             }  # fmt: skip
             assert may_mount(api, "a") == [NAME]
-            assert ("SuccessfulAttachVolume", 'AttachVolume.Attach succeeded for volume "pv" ') in told(api)
+            assert ("SuccessfulAttachVolume", 'AttachVolume.Attach succeeded for volume "pv" ') in events(api)
 
-            await node_says(api, "a", NAME)
+            await report_node_status(api, "a", NAME)
             await end_pod(api, "db")
             assert attached_to(api) == ["a"], "its kubelet still has it mounted"
-            await node_says(api, "a")
+            await report_node_status(api, "a")
             await asyncio.sleep(LITTLE)
             assert attached_to(api) == []
             assert may_mount(api, "a") == []
@@ -137,27 +137,27 @@ def test_a_volume_is_attached_for_its_pod_and_detached_after_it() -> None:
     virtual_time.run(play())
 
 
-def test_a_volume_for_one_node_goes_to_the_next_when_the_first_lets_go() -> None:
+def test_single_node_volume_moves_after_it_is_unmounted() -> None:
     async def play() -> None:
         async with attaching("a", "b") as api:
             Attacher(api)
             await run_pod(api, "old", "a")
             await asyncio.sleep(LITTLE)
-            await node_says(api, "a", NAME)
+            await report_node_status(api, "a", NAME)
             await run_pod(api, "new", "b")
             await asyncio.sleep(LITTLE)
             assert attached_to(api) == ["a"]
             text = 'Multi-Attach error for volume "pv" Volume is already used by pod(s) old'
-            assert ("FailedAttachVolume", text) in told(api)
+            assert ("FailedAttachVolume", text) in events(api)
             await end_pod(api, "old")
-            await node_says(api, "a")
+            await report_node_status(api, "a")
             await asyncio.sleep(LITTLE)
             assert attached_to(api) == ["b"]
 
     virtual_time.run(play())
 
 
-def test_a_volume_for_many_nodes_is_attached_to_all_that_need_it() -> None:
+def test_multi_node_volume_is_attached_to_all_nodes_that_need_it() -> None:
     async def play() -> None:
         async with attaching("a", "b", modes=("ReadWriteMany",)) as api:
             Attacher(api)
@@ -170,19 +170,19 @@ def test_a_volume_for_many_nodes_is_attached_to_all_that_need_it() -> None:
 
 
 @pytest.mark.parametrize("taint", [False, True])
-def test_a_dead_node_keeps_a_volume_for_six_minutes_or_until_it_is_declared_dead(taint: bool) -> None:
+def test_dead_node_keeps_a_volume_for_six_minutes_or_until_out_of_service(taint: bool) -> None:
     async def play() -> None:
         async with attaching("a", "b") as api:
             Attacher(api)
             await run_pod(api, "old", "a")
             await asyncio.sleep(LITTLE)
-            await node_says(api, "a", NAME, ready="Unknown")
+            await report_node_status(api, "a", NAME, ready="Unknown")
             await end_pod(api, "old")
             await run_pod(api, "new", "b")
             await asyncio.sleep(LITTLE)
             assert attached_to(api) == ["a"]
             advice = "`kubectl taint node a node.kubernetes.io/out-of-service=nodeshutdown:NoExecute` frees the volume"
-            assert any(advice in text for _, text in told(api))
+            assert any(advice in text for _, text in events(api))
             if taint:
                 await api.patch(resources.NODES, "", "a", {"spec": {"taints": [TAINT]}})
             else:
@@ -195,8 +195,8 @@ def test_a_dead_node_keeps_a_volume_for_six_minutes_or_until_it_is_declared_dead
     virtual_time.run(play())
 
 
-def test_a_node_declared_dead_loses_its_volume_within_half_a_minute() -> None:
-    """Its Pod cannot end there: it is taken out of the API first."""
+def test_out_of_service_node_loses_its_volume_within_30_seconds() -> None:
+    """The Pod cannot terminate on the dead node, so it is force deleted first."""
 
     async def play() -> None:
         api = await cluster_of("a", "b")
@@ -204,7 +204,7 @@ def test_a_node_declared_dead_loses_its_volume_within_half_a_minute() -> None:
         async with managed(api, f"{CONTROLLER},pod-garbage-collector-controller"):
             await run_pod(api, "old", "a")
             await asyncio.sleep(LITTLE)
-            await node_says(api, "a", NAME, ready="Unknown")
+            await report_node_status(api, "a", NAME, ready="Unknown")
             await api.delete(resources.PODS, "default", "old")
             await run_pod(api, "new", "b")
             await asyncio.sleep(120)
@@ -217,13 +217,13 @@ def test_a_node_declared_dead_loses_its_volume_within_half_a_minute() -> None:
     virtual_time.run(play())
 
 
-def test_a_node_that_answers_keeps_its_volume_however_long_it_takes() -> None:
+def test_ready_node_is_never_force_detached() -> None:
     async def play() -> None:
         async with attaching("a") as api:
             Attacher(api)
             await run_pod(api, "db", "a")
             await asyncio.sleep(LITTLE)
-            await node_says(api, "a", NAME)
+            await report_node_status(api, "a", NAME)
             await end_pod(api, "db")
             await asyncio.sleep(3600)
             assert attached_to(api) == ["a"]
@@ -231,7 +231,7 @@ def test_a_node_that_answers_keeps_its_volume_however_long_it_takes() -> None:
     virtual_time.run(play())
 
 
-def test_a_node_that_is_gone_may_still_have_the_volume_for_six_minutes() -> None:
+def test_deleted_node_keeps_its_volume_for_six_minutes() -> None:
     async def play() -> None:
         async with attaching("a") as api:
             Attacher(api)
@@ -246,7 +246,7 @@ def test_a_node_that_is_gone_may_still_have_the_volume_for_six_minutes() -> None
     virtual_time.run(play())
 
 
-def test_a_driver_that_attaches_nothing_is_not_asked() -> None:
+def test_no_attachment_for_a_driver_without_attach_required() -> None:
     async def play() -> None:
         async with attaching("a") as api:
             await api.create(DRIVERS, {"metadata": {"name": DRIVER}, "spec": {"attachRequired": False}})
@@ -258,8 +258,8 @@ def test_a_driver_that_attaches_nothing_is_not_asked() -> None:
     virtual_time.run(play())
 
 
-def test_a_disk_of_a_cloud_that_a_pod_names_itself_is_attached_by_the_driver_of_today() -> None:
-    """Such a VolumeAttachment describes the disk, as external-attacher expects it: there is no PersistentVolume."""
+def test_inline_cloud_disk_is_attached_by_its_csi_driver() -> None:
+    """There is no PersistentVolume, so the VolumeAttachment describes the disk as external-attacher expects."""
     cloud, name = "ebs.csi.aws.com", "kubernetes.io/csi/ebs.csi.aws.com^vol-9"
     disk = {"name": "disk", "awsElasticBlockStore": {"volumeID": "aws://eu-central-1a/vol-9", "fsType": "ext4"}}
 
@@ -275,45 +275,47 @@ def test_a_disk_of_a_cloud_that_a_pod_names_itself_is_attached_by_the_driver_of_
             csi = {"driver": cloud, "volumeHandle": "vol-9", "fsType": "ext4", "volumeAttributes": {"partition": "0"}}
             assert (inline["csi"], inline["accessModes"]) == (csi, ["ReadWriteOnce"])
             assert may_mount(api, "a") == [name]
-            assert ("SuccessfulAttachVolume", f'AttachVolume.Attach succeeded for volume "{cloud}-vol-9" ') in told(api)
+            assert ("SuccessfulAttachVolume", f'AttachVolume.Attach succeeded for volume "{cloud}-vol-9" ') in events(
+                api
+            )
 
-            await node_says(api, "a", name)
+            await report_node_status(api, "a", name)
             await run_pod(api, "second", "b", disk)
             await asyncio.sleep(LITTLE)
             assert attached_to(api) == ["a"], "only one node may have it"
             text = f'Multi-Attach error for volume "{cloud}-vol-9" Volume is already used by pod(s) db'
-            assert ("FailedAttachVolume", text) in told(api)
+            assert ("FailedAttachVolume", text) in events(api)
             await end_pod(api, "second")
             await end_pod(api, "db")
             assert attached_to(api) == ["a"], "its kubelet still has it mounted"
-            await node_says(api, "a")
+            await report_node_status(api, "a")
             await asyncio.sleep(LITTLE)
             assert (attached_to(api), may_mount(api, "a")) == ([], [])
 
     virtual_time.run(play())
 
 
-def test_pods_hear_why_their_volume_is_not_attached() -> None:
+def test_attach_errors_are_reported_on_pods() -> None:
     async def play() -> None:
         async with attaching("a") as api:
             Attacher(api, error="no such disk")
             await run_pod(api, "db", "a")
             await asyncio.sleep(LITTLE)
             text = 'AttachVolume.Attach failed for volume "pv" : no such disk'
-            assert ("FailedAttachVolume", text) in told(api)
+            assert ("FailedAttachVolume", text) in events(api)
             assert may_mount(api, "a") == []
 
     virtual_time.run(play())
 
 
-def test_pods_hear_that_nobody_attaches_their_volume() -> None:
+def test_attach_timeout_is_reported_on_pods() -> None:
     async def play() -> None:
         async with attaching("a") as api:
             await run_pod(api, "db", "a")
             await asyncio.sleep(100)
-            assert told(api) == []
+            assert events(api) == []
             await asyncio.sleep(30)
-            [(reason, text)] = told(api)
+            [(reason, text)] = events(api)
             assert reason == "FailedAttachVolume"
             assert f"timed out waiting for external-attacher of {DRIVER} CSI driver to attach volume vol-1" in text
 
@@ -321,8 +323,8 @@ def test_pods_hear_that_nobody_attaches_their_volume() -> None:
 
 
 @pytest.mark.parametrize("writes", range(1, 9))
-def test_a_controller_that_ends_after_any_write_is_followed_by_another(writes: int) -> None:
-    """The volume of a Pod that moved from a to b is attached to b alone, and only b may mount it."""
+def test_controller_recovers_from_a_crash_at_any_write(writes: int) -> None:
+    """After a Pod moves from a to b, its volume is attached only to b, and only b may mount it."""
 
     async def play() -> None:
         api = await cluster_of("a", "b")
@@ -330,10 +332,10 @@ def test_a_controller_that_ends_after_any_write_is_followed_by_another(writes: i
         async with managed(api, CONTROLLER, Faults(dies_after=writes)):
             await run_pod(api, "old", "a")
             await asyncio.sleep(LITTLE)
-            await node_says(api, "a", NAME)
+            await report_node_status(api, "a", NAME)
             await end_pod(api, "old")
             await run_pod(api, "new", "b")
-            await node_says(api, "a")
+            await report_node_status(api, "a")
             await asyncio.sleep(LITTLE)
         async with managed(api, CONTROLLER):
             await asyncio.sleep(60)
@@ -356,7 +358,7 @@ def test_a_controller_that_ends_after_any_write_is_followed_by_another(writes: i
         ({"deletionTimestamp": "x"}, {}, False),
     ],
 )
-def test_who_needs_volumes(metadata: Object, status: Object, needs: bool) -> None:
+def test_needs_volumes(metadata: Object, status: Object, needs: bool) -> None:
     assert needs_volumes({"metadata": metadata, "status": status}) is needs
 
 
@@ -373,7 +375,7 @@ def pod(name: str, namespace: str = "default") -> dict[str, Any]:
         ([pod("b", "x")], "Volume is already used by 1 pod(s) in different namespaces"),
     ],
 )
-def test_names_of_pods_elsewhere_are_not_told(others: list[Object], text: str) -> None:
+def test_pod_names_from_other_namespaces_are_not_disclosed(others: list[Object], text: str) -> None:
     assert (
         multi_attach_message("pv", pod("a"), copy_object({"o": others})["o"])
         == f'Multi-Attach error for volume "pv" {text}'

@@ -1,4 +1,4 @@
-"""Claims and volumes that find each other, played with the real binder."""
+"""Binding claims to volumes with the real binder."""
 
 import asyncio
 from typing import Any
@@ -53,7 +53,7 @@ def pairs(api: MemoryApi) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("dies_after", range(6))
-def test_a_claim_and_its_volume_are_bound_in_four_writes_whatever_happens_between(dies_after: int) -> None:
+def test_binding_takes_four_writes_and_survives_a_crash_at_any_of_them(dies_after: int) -> None:
     async def play() -> None:
         api = MemoryApi()
         await api.create(VOLUMES, volume("large", "5Gi"))
@@ -100,7 +100,7 @@ def test_many_claims_share_no_volume() -> None:
     virtual_time.run(play())
 
 
-def test_a_volume_whose_claim_is_gone_waits_for_its_administrator() -> None:
+def test_retained_volume_stays_released_after_its_claim_is_deleted() -> None:
     async def play() -> None:
         api = MemoryApi()
         async with managed(api, BINDER):
@@ -120,7 +120,7 @@ def test_a_volume_whose_claim_is_gone_waits_for_its_administrator() -> None:
     virtual_time.run(play())
 
 
-def test_a_hand_made_volume_that_nobody_can_delete_fails() -> None:
+def test_static_volume_without_a_deleter_fails() -> None:
     async def play() -> None:
         api = MemoryApi()
         async with managed(api, BINDER):
@@ -135,7 +135,7 @@ def test_a_hand_made_volume_that_nobody_can_delete_fails() -> None:
     virtual_time.run(play())
 
 
-def test_a_claim_without_its_volume_is_lost_until_that_is_back() -> None:
+def test_claim_is_lost_until_its_volume_returns() -> None:
     async def play() -> None:
         api = MemoryApi()
         async with managed(api, BINDER):
@@ -153,7 +153,7 @@ def test_a_claim_without_its_volume_is_lost_until_that_is_back() -> None:
     virtual_time.run(play())
 
 
-def test_a_claim_gets_the_volume_that_it_names_or_is_told_why_not() -> None:
+def test_claim_binds_to_its_named_volume_or_reports_why_not() -> None:
     async def play() -> None:
         api = MemoryApi()
         async with managed(api, BINDER):
@@ -177,7 +177,7 @@ def test_a_claim_gets_the_volume_that_it_names_or_is_told_why_not() -> None:
     virtual_time.run(play())
 
 
-def test_a_volume_kept_for_a_claim_stays_kept_when_that_chose_another() -> None:
+def test_prebound_volume_stays_reserved_when_its_claim_binds_another() -> None:
     async def play() -> None:
         api = MemoryApi()
         kept = {"claimRef": {"namespace": "default", "name": "data", "uid": ""}}
@@ -248,11 +248,11 @@ def test_late_binding_waits_for_the_scheduler() -> None:
 @pytest.mark.parametrize(
     ("provisioner", "told"),
     [
-        ("kubernetes.io/no-provisioner", "made by hand"),
+        ("kubernetes.io/no-provisioner", "created manually"),
         (None, 'storageclass.storage.k8s.io "disks" not found'),
     ],
 )
-def test_a_class_that_nobody_provisions_is_told(provisioner: str | None, told: str) -> None:
+def test_class_without_a_provisioner_is_reported(provisioner: str | None, told: str) -> None:
     async def play() -> None:
         api = MemoryApi()
         async with managed(api, BINDER):
@@ -265,7 +265,7 @@ def test_a_class_that_nobody_provisions_is_told(provisioner: str | None, told: s
     virtual_time.run(play())
 
 
-def test_a_class_of_a_cloud_is_its_drivers_task_and_so_is_the_end_of_its_volumes() -> None:
+def test_in_tree_cloud_class_is_provisioned_and_deleted_by_its_csi_driver() -> None:
     async def play() -> None:
         api = MemoryApi()
         async with managed(api, BINDER):
@@ -288,7 +288,7 @@ def test_a_class_of_a_cloud_is_its_drivers_task_and_so_is_the_end_of_its_volumes
     virtual_time.run(play())
 
 
-def test_an_ephemeral_volume_has_a_claim_of_its_pod() -> None:
+def test_ephemeral_volume_gets_a_claim_owned_by_its_pod() -> None:
     async def play() -> None:
         api = MemoryApi()
         template = {"metadata": {"labels": {"tier": "scratch"}}, "spec": claim()["spec"]}

@@ -1,4 +1,4 @@
-"""Claims that are to grow hear who has to do it."""
+"""Claims that request expansion get an Event that says what they are waiting for."""
 
 import asyncio
 
@@ -19,7 +19,7 @@ SIZE, MODES = {"storage": "1Gi"}, ["ReadWriteOnce"]
 
 
 async def bound_claim(api: MemoryApi, source: Object, provisioner: str = "") -> None:
-    """The claim `data` of a volume of 1Gi."""
+    """Create the claim `data`, bound to a 1Gi volume."""
     made_by = {"pv.kubernetes.io/provisioned-by": provisioner} if provisioner else {}
     volume = {"capacity": SIZE, "accessModes": MODES, **source}
     await api.create(VOLUMES, {"metadata": {"name": "pv", "annotations": made_by}, "spec": volume})
@@ -28,36 +28,36 @@ async def bound_claim(api: MemoryApi, source: Object, provisioner: str = "") -> 
     await api.patch(CLAIMS, "default", "data", {"status": {"phase": "Bound", "capacity": SIZE}}, subresource="status")
 
 
-async def ask_for_more(api: MemoryApi) -> list[str]:
-    """Returns what Events say then."""
+async def request_expansion(api: MemoryApi) -> list[str]:
+    """Request a larger size and return the Event messages."""
     await api.patch(CLAIMS, "default", "data", {"spec": {"resources": {"requests": {"storage": "2Gi"}}}})
     await asyncio.sleep(5)
     return [event["message"] for event in api.list(EVENTS)]
 
 
 @pytest.mark.parametrize(("provisioner", "told"), [("disks.example.com", True), (LOCAL_PROVISIONER, False)])
-def test_a_claim_that_grows_waits_for_its_driver(provisioner: str, told: bool) -> None:
+def test_expanding_claim_waits_for_its_driver(provisioner: str, told: bool) -> None:
     async def play() -> list[str]:
         api = MemoryApi()
         await bound_claim(api, {"csi": {"driver": "disks.example.com", "volumeHandle": "v"}}, provisioner)
         async with managed(api, "persistentvolume-expander-controller"):
             await asyncio.sleep(5)
             assert api.list(EVENTS) == []
-            return await ask_for_more(api)
+            return await request_expansion(api)
 
     expected = ["waiting for an external controller to expand this PVC"] if told else []
     assert virtual_time.run(play()) == expected
 
 
-def test_a_disk_of_a_clouds_old_kind_names_the_driver_that_makes_it_larger() -> None:
-    """An external-resizer goes by the annotation, since such a volume has no `csi` source."""
+def test_migrated_disk_is_annotated_with_its_resizer() -> None:
+    """The external-resizer relies on the annotation, because such a volume has no `csi` source."""
 
     async def play() -> None:
         api = MemoryApi()
         await bound_claim(api, {"awsElasticBlockStore": {"volumeID": "vol-1"}})
         async with managed(api, "persistentvolume-expander-controller"):
             await asyncio.sleep(5)
-            told = await ask_for_more(api)
+            told = await request_expansion(api)
         assert told == [
             "CSI migration enabled for kubernetes.io/aws-ebs; waiting for external resizer to expand the pvc"
         ]

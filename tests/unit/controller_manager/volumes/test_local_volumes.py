@@ -1,4 +1,4 @@
-"""The class `local`, played with the real controllers and kubelets that only promise."""
+"""The class `local`, with the real controllers and fake kubelets."""
 
 import asyncio
 from collections.abc import Sequence
@@ -39,7 +39,7 @@ async def add_node(api: MemoryApi, name: str, *, port: int = 10250) -> None:
 
 
 async def ask(api: MemoryApi, name: str, node: str, size: str = "1Gi", **spec: Any) -> None:
-    """A claim whose Pod the scheduler wants on `node`."""
+    """Create a claim with `node` as its selected Node."""
     wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}, **spec}
     metadata = {"name": name, "namespace": "default", "finalizers": [GUARDS["persistentvolumeclaims"]]}
     await api.create(CLAIMS, {"metadata": metadata, "spec": {"storageClassName": "local", **wanted}})
@@ -67,7 +67,7 @@ def events(api: MemoryApi) -> dict[str, str]:
 
 
 async def story(api: MemoryApi) -> None:
-    """Two claims get their directories; one is given up, and one grows."""
+    """Provision two claims, then delete one and expand the other."""
     await add_node(api, "n1")
     await add_node(api, "n2")
     for name, node in (("one", "n1"), ("gone", "n2")):
@@ -78,8 +78,8 @@ async def story(api: MemoryApi) -> None:
     await settle(api)
 
 
-def tell(lives: Sequence[Faults]) -> tuple[Object, int]:
-    """The end of the story, and the number of writes of the first life."""
+def run_story(lives: Sequence[Faults]) -> tuple[Object, int]:
+    """Run the scenario. Return the final state and the first controller instance's write count."""
 
     async def play() -> tuple[Object, int]:
         api = MemoryApi()
@@ -116,18 +116,18 @@ def tell(lives: Sequence[Faults]) -> tuple[Object, int]:
 
 
 @pytest.mark.timeout(300)
-def test_the_end_is_the_same_after_every_write_at_which_the_controllers_may_die() -> None:
-    expected, writes = tell([Faults()])
+def test_final_state_is_the_same_after_a_crash_at_any_write() -> None:
+    expected, writes = run_story([Faults()])
     assert expected["disks"] == {"n1": {"one": 2 * 2**30}, "n2": {}}
     assert expected["claims"]["one"] == ("one", "Bound", {"storage": "2Gi"})
     assert expected["volumes"].keys() == {"one"}
     assert not expected["lost"]
     for dies_after in range(1, writes + 1):
-        found, _ = tell([Faults(dies_after=dies_after), Faults()])
+        found, _ = run_story([Faults(dies_after=dies_after), Faults()])
         assert found == expected, f"after write {dies_after}"
 
 
-def test_a_volume_is_where_its_pod_will_be() -> None:
+def test_volume_is_created_on_the_selected_node() -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -153,7 +153,7 @@ def test_a_volume_is_where_its_pod_will_be() -> None:
         (False, "Successfully provisioned volume {}: a directory on host-n1, which may grow beyond 1Gi", "none"),
     ],
 )
-def test_a_claim_hears_whether_its_size_is_a_limit(has_quotas: bool, said: str, limit: str) -> None:
+def test_event_reports_whether_the_size_is_enforced(has_quotas: bool, said: str, limit: str) -> None:
     async def play() -> None:
         api = MemoryApi()
         api.disks.has_quotas = has_quotas
@@ -163,13 +163,13 @@ def test_a_claim_hears_whether_its_size_is_a_limit(has_quotas: bool, said: str, 
             await ask(api, "data", "n1")
             await settle(api)
         volume, told = volume_of(api, "data")["metadata"], events(api)["ProvisioningSucceeded"]
-        assert told.removesuffix(" as its disk keeps no project quotas") == said.format(volume["name"])
+        assert told.removesuffix(" because the disk has no project quotas") == said.format(volume["name"])
         assert volume["annotations"]["hanse.io/size-limit"] == limit
 
     virtual_time.run(play())
 
 
-def test_a_full_node_gives_the_choice_back() -> None:
+def test_full_node_triggers_rescheduling() -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -188,7 +188,7 @@ def test_a_full_node_gives_the_choice_back() -> None:
 
 
 @pytest.mark.parametrize("mode", ["Filesystem", "Block"])
-def test_a_class_with_a_limit_on_disk_has_images(mode: str) -> None:
+def test_image_backed_class_creates_images(mode: str) -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -213,12 +213,12 @@ def test_a_class_with_a_limit_on_disk_has_images(mode: str) -> None:
 @pytest.mark.parametrize(
     ("spec", "why"),
     [
-        ({"accessModes": ["ReadWriteMany"]}, "are on one Node each"),
+        ({"accessModes": ["ReadWriteMany"]}, "are on one Node; use ReadWriteOnce"),
         ({"volumeMode": "Block"}, "volumeMode Block needs a class with backing: image"),
         ({"selector": {"matchLabels": {"a": "b"}}}, "Selector is not supported"),
     ],
 )
-def test_what_a_directory_cannot_be_is_refused_with_a_reason(spec: Object, why: str) -> None:
+def test_unsupported_claims_are_rejected_with_a_reason(spec: Object, why: str) -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -232,7 +232,7 @@ def test_what_a_directory_cannot_be_is_refused_with_a_reason(spec: Object, why: 
     virtual_time.run(play())
 
 
-def test_a_hollow_node_promises_without_a_kubelet() -> None:
+def test_hollow_node_provisions_without_a_kubelet() -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1", port=0)
@@ -251,7 +251,7 @@ def test_a_hollow_node_promises_without_a_kubelet() -> None:
     virtual_time.run(play())
 
 
-def test_data_on_a_node_that_is_gone_waits_until_somebody_gives_it_up() -> None:
+def test_data_on_a_removed_node_is_kept_until_the_claim_is_deleted() -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -266,12 +266,12 @@ def test_data_on_a_node_that_is_gone_waits_until_somebody_gives_it_up() -> None:
             await api.delete(CLAIMS, "default", "data")
             await settle(api)
         assert api.list(VOLUMES) == []
-        assert "its directory is left: /var/lib/hanse/volumes/pvc-" in events(api)["VolumeLeft"]
+        assert "the volume's directory was not deleted: /var/lib/hanse/volumes/pvc-" in events(api)["VolumeLeft"]
 
     virtual_time.run(play())
 
 
-def test_a_silent_node_holds_nobody_else_up() -> None:
+def test_unresponsive_node_does_not_block_others() -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -296,7 +296,7 @@ def test_a_silent_node_holds_nobody_else_up() -> None:
     virtual_time.run(play())
 
 
-def test_a_directory_that_another_node_has_instead_is_removed() -> None:
+def test_leftover_directory_on_another_node_is_removed() -> None:
     async def play() -> None:
         api = MemoryApi()
         await add_node(api, "n1")
@@ -313,7 +313,7 @@ def test_a_directory_that_another_node_has_instead_is_removed() -> None:
     virtual_time.run(play())
 
 
-def test_who_deletes_or_changes_the_class_has_decided() -> None:
+def test_user_changes_to_the_class_are_not_reverted() -> None:
     async def play() -> None:
         api = MemoryApi()
         own = {"metadata": {"name": "own", "annotations": {annotations.DEFAULT_CLASS: "true"}}}
@@ -334,15 +334,15 @@ def test_who_deletes_or_changes_the_class_has_decided() -> None:
 
 
 @pytest.mark.parametrize("said", [b"line of a log\n", b"{}", b"[]"])
-async def test_who_answers_something_else_in_a_kubelets_place_is_no_error_of_ours(said: bytes) -> None:
+async def test_invalid_kubelet_response_raises_an_api_error(said: bytes) -> None:
     client = mock.Mock(request=mock.AsyncMock(return_value=said))
 
     with pytest.raises(ServiceUnavailable):
         await NodeDisks(client).disk_capacity("n1")
 
 
-def test_a_disk_that_is_too_full_has_room_for_nothing() -> None:
-    """A negative capacity is refused by the API, and the scheduler would go by what it was told before."""
+def test_overcommitted_disk_reports_zero_capacity() -> None:
+    """The API rejects a negative capacity, which would leave the scheduler with the stale value."""
 
     async def play() -> None:
         api = MemoryApi()

@@ -1,4 +1,4 @@
-"""The way back to an earlier revision, and Deployments that are changed faster than they can follow."""
+"""Deployment rollbacks, and Deployments that change faster than they can roll out."""
 
 import asyncio
 import random
@@ -20,7 +20,7 @@ CONTROLLERS = "deployment-controller,replicaset-controller,garbage-collector-con
 CAUSE = "kubernetes.io/change-cause"
 
 
-def test_the_revisions_that_a_template_had_are_not_kept_for_ever() -> None:
+def test_revision_history_annotation_is_bounded() -> None:
     history = ""
     for revision in range(1, 1000):
         history = append_history(history, str(revision))
@@ -38,7 +38,7 @@ def test_the_revisions_that_a_template_had_are_not_kept_for_ever() -> None:
         ("7", "v3", "third", "DeploymentRollbackRevisionNotFound"),
     ],
 )
-def test_an_annotation_asks_for_an_earlier_revision(asked: str, template: str, cause: str, told: str) -> None:
+def test_rollback_annotation_restores_an_earlier_revision(asked: str, template: str, cause: str, told: str) -> None:
     async def play() -> tuple[Object, list[str]]:
         api = MemoryApi()
         await HollowCluster(api).start()
@@ -66,7 +66,7 @@ def test_an_annotation_asks_for_an_earlier_revision(asked: str, template: str, c
 
 
 @pytest.mark.parametrize("seed", [4, 9])
-def test_a_deployment_that_is_changed_all_the_time_is_complete_in_the_end(seed: int) -> None:
+def test_constantly_changed_deployment_eventually_completes(seed: int) -> None:
     chance = random.Random(seed)
 
     def scale(deployment: Object) -> None:

@@ -1,4 +1,4 @@
-"""Rollout decisions: the folder tests/scenarios/rollout, and what must hold whatever happens."""
+"""Rollout planning: the scenarios in tests/scenarios/rollout, and invariants."""
 
 import pathlib
 from typing import Any
@@ -47,7 +47,7 @@ def test_scenario(case: dict[str, Any]) -> None:
     st.data(),
 )
 @settings(max_examples=150, deadline=None)
-def test_a_rollout_reaches_its_end_and_never_breaks_its_limits(
+def test_rollout_completes_and_never_exceeds_its_limits(
     desired: int, surge: int, unavailable: int, start: list[int], data: st.DataObject
 ) -> None:
     limits = Limits(surge, min(max(unavailable, 0 if surge else 1), desired))
@@ -80,13 +80,13 @@ def test_percentages_round_surge_up_and_unavailability_down() -> None:
     assert limits_of(spec, 1) == Limits(1, 0)
 
 
-def test_neither_surge_nor_unavailability_would_never_move_and_becomes_one() -> None:
+def test_zero_surge_and_zero_unavailable_becomes_one_unavailable() -> None:
     spec = {"strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": "1%"}}}
 
     assert limits_of(spec, 3) == Limits(0, 1)
 
 
-def test_scaling_in_the_middle_of_a_rollout_is_shared_out() -> None:
+def test_scaling_during_a_rollout_is_proportional() -> None:
     old, new = ReplicaSetScale("old", 8, 8, max_replicas=13), ReplicaSetScale("new", 5, 0, max_replicas=13)
 
     plan = plan_proportional(20, new, [old], Limits(5, 2), rolling=True)
@@ -104,7 +104,7 @@ def test_recreate_waits_for_the_last_old_pod() -> None:
     assert plan_recreate(3, new, [ReplicaSetScale("old", 0, 0, 0)]) == {"new": 3}
 
 
-def test_history_keeps_the_newest_and_whatever_still_has_pods() -> None:
+def test_history_keeps_the_newest_and_those_with_pods() -> None:
     old = [
         ReplicaSetScale("r1", 0),
         ReplicaSetScale("r2", 2, pods=2),

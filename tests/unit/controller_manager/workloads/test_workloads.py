@@ -1,4 +1,4 @@
-"""StatefulSets, DaemonSets, Deployments and what owns what: stories played with the real controllers."""
+"""StatefulSets, DaemonSets, Deployments and garbage collection, with the real controllers."""
 
 import asyncio
 import datetime
@@ -38,7 +38,7 @@ def names(objects: list[Object]) -> list[str]:
     return sorted(o["metadata"]["name"] for o in objects)
 
 
-def there(api: MemoryApi, resource: Resource, name: str) -> Object:
+def stored(api: MemoryApi, resource: Resource, name: str) -> Object:
     found = api.get(resource, "default", name)
     assert found is not None
     return found
@@ -58,7 +58,7 @@ async def config_map(api: MemoryApi, name: str, *owners: Object, namespace: str 
     return await api.create(resources.CONFIG_MAPS, {"metadata": metadata})
 
 
-def test_a_circle_of_owners_that_block_each_other_goes() -> None:
+def test_cycle_of_blocking_owners_is_deleted() -> None:
     async def play() -> list[Object]:
         api = MemoryApi()
         made = [await config_map(api, name) for name in ("one", "two", "three")]
@@ -74,8 +74,8 @@ def test_a_circle_of_owners_that_block_each_other_goes() -> None:
     assert virtual_time.run(play()) == []
 
 
-def test_only_references_that_are_true_in_all_they_say_decide() -> None:
-    """What a wrong one says of its owner's uid must not reach those who have it right."""
+def test_owner_references_must_match_in_every_field() -> None:
+    """An invalid reference with the owner's UID must not affect dependents with valid references."""
 
     async def play() -> list[str]:
         api = MemoryApi()
@@ -88,7 +88,7 @@ def test_only_references_that_are_true_in_all_they_say_decide() -> None:
         await api.create(ROLES, {"metadata": {"name": "cluster-wide", "ownerReferences": [reference(owner)]}})
         async with managed(api, "garbage-collector-controller"):
             await settle(api)
-        half = there(api, resources.CONFIG_MAPS, "half")
+        half = stored(api, resources.CONFIG_MAPS, "half")
         assert [o["uid"] for o in half["metadata"]["ownerReferences"]] == [owner["metadata"]["uid"]]
         return names([*api.list(resources.CONFIG_MAPS), *api.list(ROLES)])
 
@@ -121,13 +121,13 @@ def stateful_set(**spec: Any) -> Object:
     ("replicas", "ready", "deleted"),
     [
         (0, [True, True, True], [2]),
-        (0, [False, False, False], []),  # a quorum that is ill loses nobody …
-        (0, [True, True, False], [2]),  # … but the one that is ill alone may go
+        (0, [False, False, False], []),  # nothing is deleted while several Pods are unhealthy
+        (0, [True, True, False], [2]),  # the only unhealthy Pod may be deleted
         (0, [False, True, True], [2]),
         (1, [False, True, True], []),
     ],
 )
-def test_a_set_shrinks_from_the_top_and_halts_while_members_are_ill(
+def test_scale_down_starts_at_the_highest_ordinal_and_halts_on_unhealthy_pods(
     replicas: int, ready: list[bool], deleted: list[int]
 ) -> None:
     pods = {i: member(i, ready=well) for i, well in enumerate(ready)}
@@ -140,7 +140,7 @@ def test_a_set_shrinks_from_the_top_and_halts_while_members_are_ill(
 @pytest.mark.parametrize(
     ("limit", "down", "deleted"), [(2, [], [4, 3]), ("50%", [], [4, 3]), (2, [0], [4]), ("1%", [], [4])]
 )
-def test_as_many_old_members_go_as_may_be_unavailable(limit: Any, down: list[int], deleted: list[int]) -> None:
+def test_update_deletes_up_to_max_unavailable_pods(limit: Any, down: list[int], deleted: list[int]) -> None:
     pods = {i: member(i, ready=i not in down) for i in range(5)}
     owner = stateful_set(replicas=5, podManagementPolicy="Parallel", rolling={"maxUnavailable": limit})
 
@@ -161,7 +161,7 @@ def test_as_many_old_members_go_as_may_be_unavailable(limit: Any, down: list[int
         ("Delete", "Delete", True, ["Pod"]),
     ],
 )
-def test_claims_belong_to_whom_they_shall_go_with(deleted: str, scaled: str, surplus: bool, owners: list[str]) -> None:
+def test_claim_owners_follow_the_retention_policy(deleted: str, scaled: str, surplus: bool, owners: list[str]) -> None:
     owner = stateful_set(persistentVolumeClaimRetentionPolicy={"whenDeleted": deleted, "whenScaled": scaled})
     owner["metadata"]["uid"] = "set"
     pod = {"kind": "Pod", **member(0)}
@@ -173,7 +173,7 @@ def test_claims_belong_to_whom_they_shall_go_with(deleted: str, scaled: str, sur
     assert wanted_owners(settled, owner, pod, surplus=surplus) is None
 
 
-def test_claims_go_with_the_members_that_are_too_many_and_come_back_new() -> None:
+def test_claims_are_deleted_on_scale_down_and_recreated_on_scale_up() -> None:
     claim = {"metadata": {"name": "data"}, "spec": {"resources": {"requests": {"storage": "1Gi"}}}}
     claim["spec"]["accessModes"] = ["ReadWriteOnce"]
     policy = {"whenDeleted": "Retain", "whenScaled": "Delete"}
@@ -186,18 +186,18 @@ def test_claims_go_with_the_members_that_are_too_many_and_come_back_new() -> Non
         async with managed(api, "statefulset-controller,garbage-collector-controller"):
             await api.create(STATEFUL_SETS, wanted)
             await settle(api)
-            first = there(api, CLAIMS, "data-db-1")["metadata"]["uid"]
+            first = stored(api, CLAIMS, "data-db-1")["metadata"]["uid"]
             await api.patch(STATEFUL_SETS, "default", "db", {"spec": {"replicas": 1}})
             await settle(api)
             fewer = names(api.list(CLAIMS))
             await api.patch(STATEFUL_SETS, "default", "db", {"spec": {"replicas": 2}})
             await settle(api)
-            return fewer, names(api.list(CLAIMS)), there(api, CLAIMS, "data-db-1")["metadata"]["uid"] != first
+            return fewer, names(api.list(CLAIMS)), stored(api, CLAIMS, "data-db-1")["metadata"]["uid"] != first
 
     assert virtual_time.run(play()) == (["data-db-0"], ["data-db-0", "data-db-1"], True)
 
 
-def test_a_member_that_lost_its_name_label_gets_it_back() -> None:
+def test_pod_name_label_is_restored() -> None:
     async def play() -> Object:
         api = MemoryApi()
         await HollowCluster(api).start()
@@ -207,7 +207,7 @@ def test_a_member_that_lost_its_name_label_gets_it_back() -> None:
             lost = {"metadata": {"labels": {"statefulset.kubernetes.io/pod-name": None}}}
             await api.patch(resources.PODS, "default", "db-0", lost)
             await settle(api)
-            return there(api, resources.PODS, "db-0")
+            return stored(api, resources.PODS, "db-0")
 
     assert virtual_time.run(play())["metadata"]["labels"]["statefulset.kubernetes.io/pod-name"] == "db-0"
 
@@ -215,7 +215,7 @@ def test_a_member_that_lost_its_name_label_gets_it_back() -> None:
 # --- DaemonSets --------------------------------------------------------------------------------------------------
 
 
-def test_a_daemon_that_a_node_refuses_is_tried_less_and_less_often() -> None:
+def test_failing_daemon_pod_is_retried_with_backoff() -> None:
     async def play() -> int:
         api = MemoryApi()
         made = 0
@@ -234,7 +234,7 @@ def test_a_daemon_that_a_node_refuses_is_tried_less_and_less_often() -> None:
     assert 10 <= virtual_time.run(play()) <= 15  # 1 s, 2 s, 4 s … 15 min
 
 
-def test_a_revision_has_the_bytes_that_clients_compare_with() -> None:
+def test_revision_data_has_sorted_keys() -> None:
     async def play() -> Object:
         api = MemoryApi()
         async with managed(api, "daemonset-controller"):
@@ -249,7 +249,7 @@ def test_a_revision_has_the_bytes_that_clients_compare_with() -> None:
     assert list(template["spec"]["containers"][0]) == sorted(template["spec"]["containers"][0])
 
 
-def test_a_daemon_beside_the_old_one_comes_first_where_surge_is_allowed() -> None:
+def test_surge_starts_the_new_daemon_pod_before_deleting_the_old() -> None:
     async def play() -> int:
         api = MemoryApi()
         await HollowCluster(api, nodes=3).start()
@@ -301,13 +301,15 @@ def deployment(strategy: str = "RollingUpdate", *, replicas: int = 1, reason: st
         ("Recreate", 0, 0, "True"),
     ],
 )
-def test_available_means_that_enough_run(strategy: str, replicas: int, available: int, holds: str) -> None:
+def test_available_condition_requires_minimum_replicas(
+    strategy: str, replicas: int, available: int, holds: str
+) -> None:
     told = available_condition(deployment(strategy, replicas=replicas), {"availableReplicas": available}, NOW)
 
     assert told["status"] == holds
 
 
-def test_a_settled_deployment_that_grows_is_no_rollout_that_could_be_late() -> None:
+def test_scaling_a_complete_deployment_cannot_exceed_the_deadline() -> None:
     owner = deployment(replicas=5, reason="NewReplicaSetAvailable")
     status = {"replicas": 5, "updatedReplicas": 5, "availableReplicas": 3}
 
@@ -323,14 +325,14 @@ def test_a_settled_deployment_that_grows_is_no_rollout_that_could_be_late() -> N
         ("ReplicaSetUpdated", (3, 3, 3), ("True", "NewReplicaSetAvailable")),
         ("", (3, 3, 3), ("True", "NewReplicaSetAvailable")),
         ("ReplicaSetUpdated", (3, 2, 2), ("True", "ReplicaSetUpdated")),  # one more than before
-        ("ProgressDeadlineExceeded", (3, 2, 2), ("True", "ReplicaSetUpdated")),  # late, and moving after all
+        ("ProgressDeadlineExceeded", (3, 2, 2), ("True", "ReplicaSetUpdated")),  # progressing again after the deadline
         ("ReplicaSetUpdated", (3, 1, 1), ("False", "ProgressDeadlineExceeded")),
         ("ProgressDeadlineExceeded", (3, 1, 1), ("False", "ProgressDeadlineExceeded")),
         ("NewReplicaSetAvailable", (3, 1, 1), ("True", "NewReplicaSetAvailable")),  # a new rollout has just begun
         ("", (3, 1, 1), None),
     ],
 )
-def test_where_a_rollout_is(before: str, counts: tuple[int, int, int], told: tuple[str, str] | None) -> None:
+def test_progressing_condition(before: str, counts: tuple[int, int, int], told: tuple[str, str] | None) -> None:
     replicas, updated, available = counts
     owner = deployment(replicas=3, reason=before)
     owner["status"] |= {"replicas": 3, "updatedReplicas": 1, "readyReplicas": 1, "availableReplicas": 1}
@@ -341,7 +343,7 @@ def test_where_a_rollout_is(before: str, counts: tuple[int, int, int], told: tup
     assert (found and (found["status"], found["reason"])) == told
 
 
-def test_a_replica_set_that_is_refused_is_told() -> None:
+def test_rejected_replica_set_is_reported() -> None:
     async def play() -> Object:
         api = MemoryApi()
         await api.create(resources.DEPLOYMENTS, workload("web"))
@@ -352,7 +354,7 @@ def test_a_replica_set_that_is_refused_is_told() -> None:
         with mock.patch.object(api, "create", refuse):
             async with managed(api, "deployment-controller"):
                 await asyncio.sleep(1)
-        return there(api, resources.DEPLOYMENTS, "web")["status"]
+        return stored(api, resources.DEPLOYMENTS, "web")["status"]
 
     (told,) = virtual_time.run(play())["conditions"]
 
@@ -360,13 +362,13 @@ def test_a_replica_set_that_is_refused_is_told() -> None:
     assert told["message"].endswith("exceeded quota: sets")
 
 
-def test_a_rollout_without_progress_is_late_after_its_deadline() -> None:
+def test_stalled_rollout_exceeds_its_deadline() -> None:
     async def play() -> Object:
         api = MemoryApi()
-        async with managed(api, "deployment-controller,replicaset-controller"):  # nobody runs the Pods
+        async with managed(api, "deployment-controller,replicaset-controller"):  # no kubelet runs the Pods
             await api.create(resources.DEPLOYMENTS, workload("web", progressDeadlineSeconds=60))
             await settle(api)
-        return there(api, resources.DEPLOYMENTS, "web")["status"]
+        return stored(api, resources.DEPLOYMENTS, "web")["status"]
 
     told = {c["type"]: (c["status"], c["reason"]) for c in virtual_time.run(play())["conditions"]}
 
@@ -376,7 +378,7 @@ def test_a_rollout_without_progress_is_late_after_its_deadline() -> None:
     }
 
 
-def test_conditions_of_others_stay() -> None:
+def test_other_conditions_are_preserved() -> None:
     async def play() -> set[str]:
         api = MemoryApi()
         await HollowCluster(api).start()
@@ -387,12 +389,12 @@ def test_conditions_of_others_stay() -> None:
             await api.patch(resources.DEPLOYMENTS, "default", "web", theirs, "strategic", "status")
             await api.patch(resources.DEPLOYMENTS, "default", "web", {"spec": {"replicas": 2}})
             await settle(api)
-        return {c["type"] for c in there(api, resources.DEPLOYMENTS, "web")["status"]["conditions"]}
+        return {c["type"] for c in stored(api, resources.DEPLOYMENTS, "web")["status"]["conditions"]}
 
     assert virtual_time.run(play()) == {"Available", "Progressing", "Checked"}
 
 
-def test_pods_on_their_way_out_are_told() -> None:
+def test_terminating_replicas_are_reported() -> None:
     async def play() -> tuple[int, int]:
         api = MemoryApi()
         await HollowCluster(api, delay=5.0).start()
@@ -401,8 +403,8 @@ def test_pods_on_their_way_out_are_told() -> None:
             await settle(api)
             await api.patch(resources.DEPLOYMENTS, "default", "web", {"spec": {"replicas": 1}})
             await asyncio.sleep(2)
-            during = there(api, resources.DEPLOYMENTS, "web")["status"]["terminatingReplicas"]
+            during = stored(api, resources.DEPLOYMENTS, "web")["status"]["terminatingReplicas"]
             await settle(api)
-            return during, there(api, resources.DEPLOYMENTS, "web")["status"]["terminatingReplicas"]
+            return during, stored(api, resources.DEPLOYMENTS, "web")["status"]["terminatingReplicas"]
 
     assert virtual_time.run(play()) == (2, 0)

@@ -1,4 +1,4 @@
-"""Which devices of a Node claims get: from drivers' slices and the claims' wishes to allocations."""
+"""Device allocation from ResourceSlices and claim requests."""
 
 from typing import Any
 
@@ -46,7 +46,7 @@ def allocate(slices: list[Object], *claims: Object, in_use: str = "", node: str 
 
 
 def given(found: list[Object] | None) -> list[str] | None:
-    """Of each claim its requests with their devices."""
+    """Return each claim's requests with their allocated devices."""
     if found is None:
         return None
     return [" ".join(f"{r['request']}={r['device']}" for r in one["devices"]["results"]) for one in found]
@@ -75,10 +75,10 @@ APART = {"constraints": [{"distinctAttribute": f"{DRIVER}/numa"}]}
         ([claim(exactly(count=2), **APART)], "", ["a=g0 a=g1"]),
         ([claim(exactly("a"), exactly("b", selectors=cel(LARGE)), **SAME)], "g2", ["a=g1 b=g3"]),
         ([claim(exactly("a"), exactly("b"), constraints=[{"requests": ["b"], "matchAttribute": "x/y"}])], "", None),
-        # Who only looks at devices takes them from nobody.
+        # Admin access does not consume devices.
         ([claim(exactly(count=2, adminAccess=True))], "g0 g1 g2 g3", ["a=g0 a=g1"]),
         ([claim(exactly(count=4, adminAccess=True)), claim(exactly(count=4))], "", ["a=g0 a=g1 a=g2 a=g3"] * 2),
-        # The best that there is, and the first claim gives way to the second.
+        # The best available alternative is used, and the first claim backtracks for the second.
         (
             [
                 claim(
@@ -97,7 +97,9 @@ APART = {"constraints": [{"distinctAttribute": f"{DRIVER}/numa"}]}
         ),
     ],
 )
-def test_claims_get_what_they_ask_for_or_nothing(claims: list[Object], in_use: str, found: list[str] | None) -> None:
+def test_claims_are_allocated_completely_or_not_at_all(
+    claims: list[Object], in_use: str, found: list[str] | None
+) -> None:
     assert given(allocate(FOUR, *claims, in_use=in_use)) == found
 
 
@@ -115,7 +117,7 @@ def test_claims_get_what_they_ask_for_or_nothing(claims: list[Object], in_use: s
         ([sliced(device("g0", nodeName="n2"), device("g1", nodeName="n1"), perDeviceNodeSelection=True)], ["a=g1"]),
     ],
 )
-def test_only_devices_that_the_node_can_have_now_count(slices: list[Object], found: list[str] | None) -> None:
+def test_only_current_reachable_devices_are_allocated(slices: list[Object], found: list[str] | None) -> None:
     assert given(allocate(slices, claim(exactly()))) == found
 
 
@@ -130,7 +132,7 @@ def test_a_pool_of_a_zone_binds_the_pod_to_that_zone() -> None:
     assert local["nodeSelector"]["nodeSelectorTerms"][0]["matchFields"][0]["values"] == ["n1"]
 
 
-def test_parts_of_one_device_share_what_it_has() -> None:
+def test_device_partitions_share_counters() -> None:
     def part(name: str, memory: str) -> Object:
         uses = [{"counterSet": "gpu", "counters": {"memory": {"value": memory}}}]
         return device(name, consumesCounters=uses)
@@ -146,7 +148,7 @@ def test_parts_of_one_device_share_what_it_has() -> None:
     assert allocate(slices, claim(exactly(count=2)), in_use="half0") is None
 
 
-def test_drivers_are_told_what_class_and_claim_configure() -> None:
+def test_allocation_includes_class_and_claim_configuration() -> None:
     opaque = {"opaque": {"driver": DRIVER, "parameters": {"mode": "shared"}}}
     wanted = claim(exactly("a"), exactly("b"), config=[{"requests": ["b"], **opaque}, {"requests": ["c"], **opaque}])
     configured = {**CLASS, "spec": {**CLASS["spec"], "config": [opaque]}}  # type: ignore[dict-item]
@@ -165,9 +167,9 @@ def test_drivers_are_told_what_class_and_claim_configure() -> None:
     ("asked", "said"),
     [
         ({"name": "a", "exactly": {"deviceClassName": "tpu"}}, "device class tpu does not exist"),
-        (exactly(capacity={"requests": {"memory": "1Gi"}}), "devices are given out whole"),
+        (exactly(capacity={"requests": {"memory": "1Gi"}}), "devices are allocated exclusively"),
     ],
 )
-def test_what_nobody_can_give_is_refused_with_the_reason(asked: Object, said: str) -> None:
+def test_unsatisfiable_request_is_rejected_with_a_reason(asked: Object, said: str) -> None:
     with pytest.raises(CannotAllocate, match=said):
         alternatives_of(claim(asked), {"gpu": CLASS}.get)

@@ -1,4 +1,4 @@
-"""Points of single plugins, in numbers that kube-scheduler gives for the same Nodes and Pods."""
+"""Individual plugin scores. The expected numbers are kube-scheduler's for the same Nodes and Pods."""
 
 import random
 from typing import Any
@@ -17,7 +17,7 @@ GPU = "example.com/gpu"
 def pod(
     cpu: int | None = None, memory: int = 0, gpu: int = 0, *, on: str = "", images: list[str] | None = None
 ) -> PodInfo:
-    """Without `cpu` it has no containers."""
+    """Return a Pod, which has no containers if `cpu` is None."""
     requests = {"cpu": f"{cpu}m", "memory": str(memory), **({GPU: str(gpu)} if gpu else {})}
     containers: list[dict[str, Any]] = [] if cpu is None else [{"name": "c", "resources": {"requests": requests}}]
     containers += [{"name": image, "image": image} for image in images or ()]
@@ -26,7 +26,7 @@ def pod(
 
 
 def state_of(*nodes: tuple[int, int, int], images: list[dict[str, int]] | None = None) -> ClusterState:
-    """Nodes a, b … with millicores, bytes and devices."""
+    """Return a state with Nodes a, b and so on, each given as (millicores, bytes, devices)."""
     state = ClusterState()
     for at, (cpu, memory, gpu) in enumerate(nodes):
         room = {"cpu": f"{cpu}m", "memory": str(memory), "pods": "10", **({GPU: str(gpu)} if gpu else {})}
@@ -97,7 +97,7 @@ def test_balanced_allocation(room: Any, used: Any, wanted: Any, points: int) -> 
     assert found == points
 
 
-def test_the_usual_points_are_the_sum_of_the_plugins() -> None:
+def test_fast_path_equals_the_sum_of_the_plugins() -> None:
     rng = random.Random(1)
     for _ in range(500):
         state = state_of((rng.choice([0, 1000, 3000]), rng.choice([0, 10000, 7777]), 0))

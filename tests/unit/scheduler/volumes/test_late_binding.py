@@ -1,4 +1,4 @@
-"""The real scheduler on a MemoryApi: what it writes for Pods with claims, and what it waits for."""
+"""Delayed volume binding with the real scheduler on a MemoryApi."""
 
 import asyncio
 import contextlib
@@ -20,12 +20,12 @@ STORAGE_CLASSES = resources.named("storageclasses.storage.k8s.io")
 EVENTS = resources.named("events")
 SELECTED = "volume.kubernetes.io/selected-node"
 LITTLE = 5.0
-"""Seconds in which the scheduler has done what it can."""
+"""Seconds for the scheduler to become idle."""
 
 
 @contextlib.asynccontextmanager
 async def scheduler_of(api: MemoryApi, faults: Faults | None = None) -> AsyncIterator[MemoryClient]:
-    """It runs while the block does."""
+    """Run a scheduler until the block exits."""
     client = MemoryClient(api, faults, user="system:kube-scheduler")
     running = asyncio.ensure_future(Scheduler(client).run())  # type: ignore[arg-type]
     await asyncio.sleep(LITTLE)
@@ -47,7 +47,7 @@ async def scheduling(*nodes: str) -> AsyncIterator[MemoryApi]:
 
 
 async def cluster_of(*nodes: str) -> MemoryApi:
-    """With Nodes, and a class that makes volumes late and one whose volumes are made by hand."""
+    """Return a cluster with Nodes, a class with dynamic provisioning and one with static volumes."""
     api = MemoryApi()
     for name in nodes:
         metadata = {"name": name, "labels": {"kubernetes.io/hostname": name}}
@@ -88,7 +88,7 @@ async def make_volume(api: MemoryApi, name: str, class_name: str, node: str, **s
 
 
 async def bind(api: MemoryApi, claim: str, volume: str) -> None:
-    """As the binder does in the end."""
+    """Complete a binding as the binder does."""
     done = {"metadata": {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}}, "spec": {"volumeName": volume}}
     await api.patch(CLAIMS, "default", claim, done)
 
@@ -107,19 +107,19 @@ def node_of(api: MemoryApi, pod: str) -> str:
     return str(found(api, resources.PODS, pod)["spec"].get("nodeName") or "")
 
 
-def told(api: MemoryApi) -> list[str]:
+def event_messages(api: MemoryApi) -> list[str]:
     return [event["message"] for event in api.list(EVENTS)]
 
 
 async def make_for(api: MemoryApi, claim: str) -> None:
-    """As a provisioner and the binder do."""
+    """Provision and bind a volume, as a provisioner and the binder do."""
     uid = found(api, CLAIMS, claim)["metadata"]["uid"]
     holder = {"kind": "PersistentVolumeClaim", "namespace": "default", "name": claim, "uid": uid}
     await make_volume(api, f"pvc-{claim}", "made", selected(api, claim), claimRef=holder)
     await bind(api, claim, f"pvc-{claim}")
 
 
-def test_a_pod_gets_its_node_when_its_volume_is_made_there() -> None:
+def test_pod_is_bound_once_its_volume_is_provisioned() -> None:
     async def play() -> None:
         async with scheduling("a", "b") as api:
             await make_claim(api, "data", "made")
@@ -146,12 +146,12 @@ def test_pods_that_share_a_claim_wait_for_one_volume() -> None:
             await make_for(api, "data")
             await asyncio.sleep(LITTLE)
             assert {node_of(api, name) for name in ("one", "two", "three")} == {chosen}
-            assert not [text for text in told(api) if "assigned" not in text]
+            assert not [text for text in event_messages(api) if "assigned" not in text]
 
     virtual_time.run(play())
 
 
-def test_when_the_provisioner_gives_up_the_pod_is_scheduled_again() -> None:
+def test_pod_is_rescheduled_when_provisioning_fails() -> None:
     async def play() -> None:
         async with scheduling("a") as api:
             await make_claim(api, "data", "made")
@@ -161,14 +161,14 @@ def test_when_the_provisioner_gives_up_the_pod_is_scheduled_again() -> None:
             await asyncio.sleep(LITTLE)
             assert selected(api, "data") == "a"
             text = 'running PreBind plugin "VolumeBinding": binding volumes: provisioning failed for PVC "data"'
-            assert text in told(api)
+            assert text in event_messages(api)
             condition = found(api, resources.PODS, "db")["status"]["conditions"][0]
             assert (condition["reason"], condition["message"]) == ("SchedulerError", text)
 
     virtual_time.run(play())
 
 
-def test_a_volume_made_by_hand_is_kept_for_the_claim_and_the_pod_follows_it() -> None:
+def test_static_volume_is_reserved_and_determines_the_node() -> None:
     async def play() -> None:
         async with scheduling("a", "b") as api:
             await make_volume(api, "disk", "by-hand", "b")
@@ -184,7 +184,9 @@ def test_a_volume_made_by_hand_is_kept_for_the_claim_and_the_pod_follows_it() ->
             await bind(api, "data", "disk")
             await asyncio.sleep(LITTLE)
             assert node_of(api, "db") == "b"
-            assert any("2 node(s) didn't find available persistent volumes to bind" in text for text in told(api))
+            assert any(
+                "2 node(s) didn't find available persistent volumes to bind" in text for text in event_messages(api)
+            )
 
             await make_volume(api, "disk-2", "by-hand", "a")
             await asyncio.sleep(LITTLE)
@@ -193,7 +195,7 @@ def test_a_volume_made_by_hand_is_kept_for_the_claim_and_the_pod_follows_it() ->
     virtual_time.run(play())
 
 
-def test_two_claims_that_want_the_last_volume_at_once() -> None:
+def test_two_claims_compete_for_the_last_volume() -> None:
     async def play() -> None:
         async with scheduling("a") as api:
             await make_volume(api, "disk", "by-hand", "a")
@@ -210,7 +212,7 @@ def test_two_claims_that_want_the_last_volume_at_once() -> None:
 
 
 @pytest.mark.parametrize("ends", ["deleted", "never"])
-def test_what_was_kept_for_a_pod_is_free_again_when_it_does_not_come(ends: str) -> None:
+def test_assumed_volume_is_released_when_the_pod_is_not_bound(ends: str) -> None:
     async def play() -> None:
         async with scheduling("a") as api:
             await make_claim(api, "data", "made")
@@ -222,7 +224,7 @@ def test_what_was_kept_for_a_pod_is_free_again_when_it_does_not_come(ends: str) 
                 await make_pod(api, "db", "data")
             else:
                 await asyncio.sleep(600)
-                assert any("binding volumes: context deadline exceeded" in text for text in told(api))
+                assert any("binding volumes: context deadline exceeded" in text for text in event_messages(api))
             await asyncio.sleep(LITTLE)
             await make_for(api, "data")
             await asyncio.sleep(LITTLE)
@@ -231,15 +233,15 @@ def test_what_was_kept_for_a_pod_is_free_again_when_it_does_not_come(ends: str) 
     virtual_time.run(play())
 
 
-def test_a_pod_comes_back_as_soon_as_its_claim_can_be_bound() -> None:
+def test_pod_is_retried_as_soon_as_its_claim_can_be_bound() -> None:
     async def play() -> None:
         async with scheduling("a") as api:
             await make_pod(api, "db", "data")
             await asyncio.sleep(60)
-            assert any('persistentvolumeclaim "data" not found' in text for text in told(api))
+            assert any('persistentvolumeclaim "data" not found' in text for text in event_messages(api))
             await make_claim(api, "data", "unknown")
             await asyncio.sleep(60)
-            assert any("pod has unbound immediate PersistentVolumeClaims" in text for text in told(api))
+            assert any("pod has unbound immediate PersistentVolumeClaims" in text for text in event_messages(api))
             await make_volume(api, "disk", "unknown", "a")
             await bind(api, "data", "disk")
             await asyncio.sleep(LITTLE)
@@ -249,14 +251,14 @@ def test_a_pod_comes_back_as_soon_as_its_claim_can_be_bound() -> None:
 
 
 class Provisioner:
-    """Makes a volume for each claim that the binder hands to it."""
+    """A fake provisioner that creates a volume for each claim assigned to it."""
 
     def __init__(self, api: MemoryApi) -> None:
         self._api, self._made = api, set[str]()
         self._tasks: set[asyncio.Task[None]] = set()
-        api.store.listeners.append(self._heard)
+        api.store.listeners.append(self._on_change)
 
-    def _heard(self, change: Change) -> None:
+    def _on_change(self, change: Change) -> None:
         if change.place != CLAIMS.qualified or change.type == "DELETED":
             return
         claim = change.entry.decode()
@@ -271,8 +273,8 @@ class Provisioner:
 
 
 @pytest.mark.parametrize("writes", range(1, 7))
-def test_a_scheduler_that_ends_after_any_write_is_followed_by_another(writes: int) -> None:
-    """With the real binder. Both Pods run in the end, each where its volume is."""
+def test_scheduler_recovers_from_a_crash_at_any_write(writes: int) -> None:
+    """With the real binder, both Pods end up on the Nodes of their volumes."""
 
     async def play() -> None:
         api = await cluster_of("a", "b")

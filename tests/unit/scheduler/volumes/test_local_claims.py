@@ -1,4 +1,4 @@
-"""Many claims of the class `local` at once: real scheduler, binder and provisioner, disks that only promise."""
+"""Many concurrent `local` claims, with the real scheduler, binder and provisioner and fake disks."""
 
 import asyncio
 
@@ -23,7 +23,7 @@ async def add_node(api: MemoryApi, name: str) -> None:
 
 
 def play(claims: int, size: str) -> MemoryApi:
-    """So many claims with their Pods, and a minute."""
+    """Create claims with their Pods and run for a minute."""
 
     async def run() -> MemoryApi:
         api = MemoryApi()
@@ -41,12 +41,12 @@ def play(claims: int, size: str) -> MemoryApi:
 
 
 def waiting(api: MemoryApi) -> set[str]:
-    """What Pods without a Node were told."""
+    """Return the scheduling messages of the pending Pods."""
     pods = [pod for pod in api.list(resources.PODS) if not pod["spec"].get("nodeName")]
     return {pod["status"]["conditions"][0]["message"].partition(". ")[0] for pod in pods}
 
 
-def test_many_claims_at_once_get_a_volume_each() -> None:
+def test_concurrent_claims_each_get_a_volume() -> None:
     api = play(40, "1Gi")
     assert waiting(api) == set()
     names = {claim["spec"]["volumeName"] for claim in api.list(CLAIMS)}
@@ -54,7 +54,7 @@ def test_many_claims_at_once_get_a_volume_each() -> None:
     assert {volume["metadata"]["name"] for volume in api.list(VOLUMES)} == names
 
 
-def test_as_many_claims_as_there_is_room_for_get_a_volume_and_the_others_hear_why_not() -> None:
+def test_claims_beyond_the_capacity_report_insufficient_storage() -> None:
     api = play(20, "20Gi")
     assert {node: len(volumes) for node, volumes in api.disks.volumes.items()} == dict.fromkeys(NODES, 5)
     assert len(api.list(VOLUMES)) == 15

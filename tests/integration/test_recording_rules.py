@@ -1,4 +1,4 @@
-"""What Prometheus writes down for the stock boards, and that our own boards ask for what it understands."""
+"""Check the recording rules that standard dashboards use, and the queries of Hanse's dashboards."""
 
 import json
 import pathlib
@@ -18,7 +18,7 @@ STATE = 'job="kube-state-metrics",namespace="a"'
 CADVISOR = 'job="kubelet",metrics_path="/metrics/cadvisor",namespace="a",pod="web-1-x",container="c",image="i"'
 REQUESTS = "apiserver_request_sli_duration_seconds"
 GIVEN = {
-    # A Pod of a Deployment that has moved, one without an owner, one that has ended.
+    # A Deployment's Pod that was rescheduled, a Pod without an owner, and a terminated Pod.
     f'kube_pod_info{{{STATE},pod="web-1-x",node="n1"}}': "1x20",
     f'kube_pod_owner{{{STATE},pod="web-1-x",owner_kind="ReplicaSet",owner_name="web-1"}}': "1x20",
     f'kube_replicaset_owner{{{STATE},replicaset="web-1",owner_kind="Deployment",owner_name="web"}}': "1x20",
@@ -30,7 +30,7 @@ GIVEN = {
     f'kube_pod_container_resource_requests{{{STATE},pod="done",container="c",resource="cpu"}}': "4x20",
     f'container_cpu_usage_seconds_total{{{CADVISOR},cpu="total"}}': "0+15x20",
     f"container_memory_rss{{{CADVISOR}}}": "7x20",
-    # 60 reads a minute of which 6 are slow, and 30 writes of which 3 fail.
+    # 60 reads per minute of which 6 are slow, and 30 writes of which 3 fail.
     f'{REQUESTS}_count{{job="apiserver",verb="LIST",scope="namespace"}}': "0+60x20",
     f'{REQUESTS}_bucket{{job="apiserver",verb="LIST",scope="namespace",le="5"}}': "0+54x20",
     f'{REQUESTS}_count{{job="apiserver",verb="POST",scope="resource"}}': "0+30x20",
@@ -65,7 +65,7 @@ def samples() -> Iterator[dict[str, Any]]:
         yield {"expr": rounded, "eval_time": "15m", "exp_samples": [{"labels": told, "value": value}]}
 
 
-def test_what_is_written_down_is_what_the_boards_mean(promtool: str, tmp_path: pathlib.Path) -> None:
+def test_recording_rules_produce_the_expected_values(promtool: str, tmp_path: pathlib.Path) -> None:
     series = [{"series": name, "values": values} for name, values in GIVEN.items()]
     test = {"interval": "1m", "input_series": series, "promql_expr_test": list(samples())}
     file = tmp_path / "tests.yml"
@@ -74,7 +74,7 @@ def test_what_is_written_down_is_what_the_boards_mean(promtool: str, tmp_path: p
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_own_boards_ask_what_prometheus_understands(promtool: str, tmp_path: pathlib.Path) -> None:
+def test_dashboard_queries_are_valid_promql(promtool: str, tmp_path: pathlib.Path) -> None:
     asked = [
         target["expr"].replace("$__rate_interval", "5m")
         for name in render.FEDERATION_DASHBOARDS
@@ -88,7 +88,7 @@ def test_own_boards_ask_what_prometheus_understands(promtool: str, tmp_path: pat
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_prometheus_takes_the_configuration_that_is_written_for_it(promtool: str, tmp_path: pathlib.Path) -> None:
+def test_generated_prometheus_configuration_is_valid(promtool: str, tmp_path: pathlib.Path) -> None:
     file = tmp_path / "prometheus.yml"
     written = rendered("monitoring", "prometheus.yml.j2")
     file.write_text(written.replace(json.dumps(WRITES), '"http://192.0.2.9:8086/write"'))

@@ -1,4 +1,4 @@
-"""`promtool check metrics`: what our services tell is as Prometheus wants it."""
+"""Check the services' metrics with `promtool check metrics`."""
 
 import asyncio
 import subprocess
@@ -16,9 +16,9 @@ from tests.integration.conftest import Api
 from tests.integration.test_alerts import promtool as promtool
 
 LOADED = (certificates, controller, dns, ingress, logs, proxy, request_metrics, scheduler, series)
-"""Each registers what it counts."""
+"""Modules that register metrics on import."""
 UPSTREAMS = "kubelet_certificate_manager_client_expiration_renew_errors"
-"""A name that is upstream's, and wrong."""
+"""An upstream metric name that violates the naming conventions."""
 
 
 def complaints(promtool: str, page: str) -> list[str]:
@@ -26,7 +26,7 @@ def complaints(promtool: str, page: str) -> list[str]:
     return [line for line in (done.stdout + done.stderr).splitlines() if line and not line.startswith(UPSTREAMS)]
 
 
-async def test_nobody_complains_of_a_page(api: Api, promtool: str) -> None:
+async def test_metrics_pass_promtool(api: Api, promtool: str) -> None:
     await api.namespace("shop")
     status, of_the_api = await api.call("GET", "/metrics")
     assert status == 200

@@ -1,4 +1,6 @@
-"""What verbs change of Nodes through the API: Pods of a dead host serve nobody, masters take Pods or do not."""
+"""
+Node changes that `provision` makes through the API: removing a dead host's Pods from service, and tainting masters.
+"""
 
 import asyncio
 import itertools
@@ -27,11 +29,11 @@ def small() -> Iterator[ControlPlane]:
         yield running
 
 
-async def test_pods_of_a_host_that_is_given_up_count_no_longer_and_are_replaced(small: ControlPlane) -> None:
+async def test_pods_of_a_dead_host_leave_service_and_are_replaced(small: ControlPlane) -> None:
     async with ApiClient.from_kubeconfig(str(small.kubeconfig)) as client:
 
         async def nodes() -> list[str]:
-            """Of Pods that Services name."""
+            """Return the nodes of the Pods that are Service endpoints."""
             pods = (await client.list(resources.PODS, namespace="default"))["items"]
             ready = [pod for pod in pods if pod["status"].get("phase") == "Running"]
             return sorted(pod["spec"]["nodeName"] for pod in ready if not pod["metadata"].get("deletionTimestamp"))
@@ -59,7 +61,7 @@ async def test_pods_of_a_host_that_is_given_up_count_no_longer_and_are_replaced(
         await drain.cordon(client, dead, unschedulable=False)
 
 
-async def test_masters_are_reserved_while_another_node_takes_pods(small: ControlPlane) -> None:
+async def test_masters_are_tainted_while_a_worker_exists(small: ControlPlane) -> None:
     async with ApiClient.from_kubeconfig(str(small.kubeconfig)) as client:
         master, worker = [node["metadata"]["name"] for node in (await client.list(resources.NODES))["items"]]
         await client.patch(resources.NODES, master, {"spec": {"taints": [{"key": "mine", "effect": "NoSchedule"}]}})
@@ -72,7 +74,7 @@ async def test_masters_are_reserved_while_another_node_takes_pods(small: Control
 
         async def change(before: ClusterSpec, after: ClusterSpec) -> None:
             for step in taint_steps(client, taint_actions(before, after)).values():
-                for _ in range(2):  # a run that was cut off does it again
+                for _ in range(2):  # an interrupted run repeats the step
                     await step.do()
                     assert await step.done()
 
@@ -83,8 +85,8 @@ async def test_masters_are_reserved_while_another_node_takes_pods(small: Control
         assert taint_actions(both, both) == ()
 
 
-async def test_a_kubelet_that_reports_is_told_from_the_node_of_a_dead_one(small: ControlPlane) -> None:
-    """Both are Ready: the second has no kubelet behind it, and nobody has noticed yet."""
+async def test_live_kubelet_is_distinguished_from_a_stale_ready_node(small: ControlPlane) -> None:
+    """Both Nodes are Ready, but the second has no kubelet and has not timed out yet."""
     condition = {"type": "Ready", "status": "True"}
 
     async def renew(client: ApiClient) -> None:

@@ -1,4 +1,4 @@
-"""A run that is killed anywhere: `provision status` alone names the command that ends it well."""
+"""After a run is killed at any point, `provision status` shows the command that completes it."""
 
 import os
 import random
@@ -38,10 +38,10 @@ def site(folder: Path) -> Iterator[StubbedSite]:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_status_names_what_ends_a_killed_run(site: StubbedSite, folder: Path, command: str) -> None:
+def test_status_shows_the_command_that_completes_a_killed_run(site: StubbedSite, folder: Path, command: str) -> None:
     typed = command.format(folder=folder)
     points = random.Random(f"{SEED} {command}").sample(range(1, site.edges(typed) + 1), POINTS_EACH)
-    in_the_end = [one["command"] for one in site.unfinished()]  # CAs wait for the operator once more
+    in_the_end = [one["command"] for one in site.unfinished()]  # CA rotation needs one more manual step
 
     for point in points:
         where = f"killed at edge {point}"

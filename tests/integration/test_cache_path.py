@@ -1,4 +1,4 @@
-"""The cache may lie in a folder with any name, though apt takes no path with a quote."""
+"""The cache directory can have any name, although apt rejects paths that contain quotes."""
 
 import os
 import pathlib
@@ -11,7 +11,7 @@ from provisioner.machines.programs import ending_with_us, run_program
 
 @pytest.mark.needs_root
 @pytest.mark.skipif(os.geteuid() != 0, reason="mounts need root")
-def test_the_program_that_makes_the_image_sees_the_cache_in_a_plain_place_and_nobody_else_does(
+def test_cache_is_mounted_at_a_safe_path_only_for_the_image_build(
     tmp_path: pathlib.Path,
 ) -> None:
     cache = tmp_path / 'it\'s a "cache" of 100% $HOME'
