@@ -16,6 +16,9 @@ INSTALL_ROOT = PurePosixPath("/opt/hanse")
 RELEASES = INSTALL_ROOT / "releases"
 CURRENT_RELEASE = INSTALL_ROOT / "current"
 """A symlink to releases/<digest>: an upgrade swaps it, a rollback swaps it back."""
+RUNTIMES = INSTALL_ROOT / "c"
+"""A symlink to releases/.runtimes. The name is short because it replaces paths that are compiled into programs."""
+RUNTIMES_IN_RELEASES = ".runtimes"
 
 KUBERNETES_DIR = PurePosixPath("/etc/kubernetes")
 PKI_DIR = KUBERNETES_DIR / "pki"

@@ -45,15 +45,30 @@ def _by_path(content: Content) -> Content:
     return {"renewed": content}
 
 
+def _with_checksums(content: Content) -> Content:
+    """Format 1 has the checksum of a single archive, which is for amd64."""
+    checksum = content.get("sha256")
+    others = {key: value for key, value in content.items() if key != "sha256"}
+    return {**others, "checksums": {"amd64": checksum} if checksum else {}}
+
+
+def _releases_with_checksums(content: Content) -> Content:
+    return content | {key: _with_checksums(content[key]) for key in ("current", "earlier") if content.get(key)}
+
+
+def _for_amd64(content: Content) -> Content:
+    return {"architecture": "amd64", "replaced_packages": {}, **content}
+
+
 HOME = Format("the layout of $HANSE_HOME")
 CLUSTER = Format("a cluster's inventory")
 CHANGE = Format("a pending change")
 JOURNAL = Format("a cluster's journal")
 LEDGER = Format("a cluster's ledger")
 HOST_FILES = Format("the record of files on a host")
-RELEASES = Format("the releases of a cluster")
-RELEASE = Format("a release's metadata")
-BUNDLE = Format("an exported bundle's metadata")
+RELEASES = Format("the releases of a cluster", (_releases_with_checksums,))
+RELEASE = Format("a release's metadata", (_for_amd64,))
+BUNDLE = Format("an exported bundle's metadata", (_with_checksums,))
 INSTALLED_FILES = Format("the record of files installed on hosts", (_by_host,))
 SHOWN_CERTIFICATES = Format("the certificates that a host renewed", (_by_path,))
 SNAPSHOT_LABEL = Format("a snapshot's label")

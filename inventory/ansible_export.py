@@ -47,6 +47,10 @@ class ExportContext:
     """Host name -> interface that holds its address."""
     etcd_releases: Mapping[str, str] = field(default_factory=dict)
     """Host name -> release that its etcd member runs, if it differs from `release`."""
+    interpreters: Mapping[str, str] = field(default_factory=dict)
+    """Host name -> the Python that runs Ansible's modules there."""
+    uses_host_libraries: bool = False
+    """The release has no runtime of its own."""
     renewed: Sequence[str] = ()
     """The value of `hanse_renewed`."""
     provider_ids: Mapping[str, str] = field(default_factory=dict)
@@ -64,6 +68,7 @@ def ansible_inventory(spec: ClusterSpec, context: ExportContext) -> dict[str, An
     shared = {
         "hanse_cluster": cluster_variables(spec),
         "hanse_release": context.release,
+        "hanse_uses_host_libraries": context.uses_host_libraries,
         "hanse_renewed": list(context.renewed),
     }
     return {
@@ -172,7 +177,7 @@ def _host_variables(spec: ClusterSpec, host: HostSpec, context: ExportContext) -
         "ansible_host": host.reached_at,
         "ansible_port": host.ssh.port,
         "ansible_user": host.ssh.user,
-        "ansible_python_interpreter": "/usr/bin/python3",
+        "ansible_python_interpreter": context.interpreters.get(host.name, "/usr/bin/python3"),
         "ansible_ssh_common_args": _ssh_options(host, context),
         "hanse_host": {
             "name": host.name,

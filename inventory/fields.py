@@ -254,6 +254,44 @@ LOGS: Final[Mapping[str, Field]] = {
     "ca": Field(kind="string", default="", meaning="File with the CA certificate that verifies the receiver."),
 }
 
+DOWNLOAD: Final[Mapping[str, Field]] = {
+    "url": Field(
+        kind="string",
+        required=True,
+        pattern=r"(https?|file)://\S+",
+        words="an http, https or file URL",
+        meaning="Where the operator's machine downloads the file.",
+    ),
+    "sha256": Field(
+        kind="string",
+        required=True,
+        pattern=r"[0-9a-fA-F]{64}",
+        words="64 hexadecimal digits",
+        meaning="The checksum of the file.",
+    ),
+}
+
+
+def _component(description: str, pattern: str, oldest: str) -> Field:
+    section = {
+        "version": Field(
+            kind="string",
+            required=True,
+            pattern=pattern,
+            words=f"a version of the form {oldest}, and not older than that",
+            meaning="The version of the build.",
+        ),
+        "amd64": Field(kind="section", section=DOWNLOAD, meaning="The build for x86-64 hosts."),
+        "arm64": Field(kind="section", section=DOWNLOAD, meaning="The build for arm64 hosts."),
+    }
+    return Field(kind="section", section=section, meaning=description)
+
+
+COMPONENTS: Final[Mapping[str, Field]] = {
+    "containerd": _component("Upstream's containerd-VERSION-linux-ARCH.tar.gz.", r"v?2\.[0-9]+\.[0-9]+", "2.0.0"),
+    "runc": _component("Upstream's runc.ARCH.", r"v?1\.([2-9]|[1-9][0-9])\.[0-9]+", "1.2.0"),
+}
+
 CLUSTER: Final[Mapping[str, Field]] = {
     "name": Field(
         kind="string",
@@ -274,6 +312,11 @@ CLUSTER: Final[Mapping[str, Field]] = {
         kind="section",
         section=BGP,
         meaning="Announce Service addresses to routers with BGP instead of on the host network.",
+    ),
+    "components": Field(
+        kind="section",
+        section=COMPONENTS,
+        meaning="Upstream builds to use instead of Debian's. A change takes effect with the next `provision upgrade`.",
     ),
     "logs": Field(
         kind="section", section=LOGS, meaning="Where to send container and service logs. By default they are not sent."

@@ -17,6 +17,8 @@ from inventory.model import (
     BgpRouter,
     BgpSettings,
     ClusterSpec,
+    ComponentBuild,
+    ComponentDownload,
     ControlPlaneSettings,
     EtcdSettings,
     FederationSettings,
@@ -251,7 +253,17 @@ def _build(given: Mapping[str, Any], name: str) -> ClusterSpec:
         addons=tuple(given.get("addons", [])),
         monitoring=_monitoring(given["monitoring"]) if "monitoring" in given else None,
         bgp=_bgp(given["bgp"]) if "bgp" in given else None,
+        components=tuple(_component(name, build) for name, build in given.get("components", {}).items()),
     )
+
+
+def _component(name: str, given: Mapping[str, Any]) -> ComponentBuild:
+    downloads = tuple(
+        ComponentDownload(architecture=key, url=download["url"], sha256=download["sha256"].lower())
+        for key, download in given.items()
+        if key != "version"
+    )
+    return ComponentBuild(name=name, version=given["version"].removeprefix("v"), downloads=downloads)
 
 
 def _bgp(given: Mapping[str, Any]) -> BgpSettings:

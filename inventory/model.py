@@ -309,6 +309,24 @@ class MonitoringSettings:
     """URLs of remote write endpoints that also receive every sample."""
 
 
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ComponentDownload:
+    """The file of an upstream build for one architecture."""
+
+    architecture: str
+    url: str
+    sha256: str
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ComponentBuild:
+    """An upstream build of containerd or runc that replaces Debian's in the release. Read from `components:`."""
+
+    name: str
+    version: str
+    downloads: tuple[ComponentDownload, ...]
+
+
 @dataclass(frozen=True, slots=True)
 class CloudAccess:
     """The cloud whose API the masters may call to look up nodes and manage load balancers."""
@@ -339,6 +357,7 @@ class ClusterSpec:
     """None if monitoring is disabled."""
     bgp: BgpSettings | None = None
     """None if nodes announce Service addresses on the host network instead."""
+    components: tuple[ComponentBuild, ...] = ()
     cloud: CloudAccess | None = None
     """None outside a cloud, or if the masters have no cloud role."""
     quorum_formed: bool = False

@@ -25,6 +25,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import psutil
+
 import playbooks
 from provisioner.errors import HostUnfitError, HostUnreachableError, ProvisionError
 from provisioner.execution.fan_out import raise_together
@@ -36,6 +38,7 @@ OnLine = Callable[[str, str], None]
 """Hears a host's name and a sentence."""
 
 _PROGRAM = Path(__file__).with_name("start_ansible.py")
+_UTF8_LOCALE = "en_US.UTF-8" if sys.platform == "darwin" else "C.UTF-8"  # macOS before 15 has no C.UTF-8
 _PREFIX = "hanse-ansible-"
 _PLAIN = re.compile(r"[\w./-]+", re.ASCII)
 _SHORT = 50
@@ -200,14 +203,14 @@ def environment(inherited: Mapping[str, str], ours: Mapping[str, str], operators
         if name not in operators and not any("\ud800" <= letter <= "\udfff" for letter in name + value)
     }
     # Ansible refuses to start without UTF-8, and some shells have a locale that this machine has not.
-    return {**kept, **ours, "LC_ALL": "C.UTF-8", "PYTHONUTF8": "1", "PYTHONIOENCODING": "utf-8"}
+    return {**kept, **ours, "LC_ALL": _UTF8_LOCALE, "PYTHONUTF8": "1", "PYTHONIOENCODING": "utf-8"}
 
 
 def _remove_remains(base: str) -> None:
     """What killed runs left."""
     for folder in Path(base).glob(f"{_PREFIX}*"):
         process = folder.name.removeprefix(_PREFIX).partition("-")[0]
-        if not Path("/proc", process).exists():
+        if process.isdigit() and not psutil.pid_exists(int(process)):
             _end_connections(folder)
             shutil.rmtree(folder, ignore_errors=True)  # another run may be at it
 

@@ -1,23 +1,30 @@
 """
-Which release a cluster is meant to run, and its archive: kept beside the cluster, so that it can be converged, and get
-more hosts, from an operator's machine on which another release of ours is installed meanwhile.
+The release that a cluster should run, and its archives.
 
-    clusters/NAME/release.json           what it runs, what it ran before, where a begun upgrade goes and where it waits
-    clusters/NAME/bundle/DIGEST.tar.zst  archives of the first two
+Both are stored with the cluster, so that it can be reconciled and get more hosts after another version of Hanse has
+been installed on the operator's machine.
+
+    clusters/NAME/release.json   the current and the previous release, and the state of an upgrade in progress
+    clusters/NAME/bundle/        the archives of the current and the previous release
 """
 
 import contextlib
 import os
 import shutil
 import tempfile
-from collections.abc import Mapping
-from dataclasses import asdict, dataclass, replace
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import overload
 
 from cluster.stored_formats import RELEASES, Content
-from provisioner.bundle.build import Bundle, Report, built_bundle, ensure_bundle
-from provisioner.bundle.files import imported
+from inventory.model import ComponentBuild
+from provisioner.bundle.architectures import Architecture, architecture_of
+from provisioner.bundle.build import built_bundle, ensure_bundle, ensure_runtime_archive
+from provisioner.bundle.download import file_sha256
+from provisioner.bundle.files import imported, imported_digests
+from provisioner.bundle.layers import Report
+from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, ReleaseVersions
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.state import ClusterHome
@@ -25,233 +32,291 @@ from provisioner.state_files import read_stored, write_stored
 
 
 @dataclass(frozen=True, slots=True)
-class Release:
-    """One release, as a cluster remembers it. Digests are empty where there is none."""
-
-    digest: str
-    kubernetes: str
-    """Version that it serves, as in 1.36.2."""
-    sha256: str
-    """Of its archive; empty when there was none at hand."""
-    etcd: str = ""
-    """Version that it carries; empty when that was not remembered."""
-
-
-@dataclass(frozen=True, slots=True)
 class Kept:
-    """What a cluster is meant to run."""
+    """The content of a cluster's release.json."""
 
-    current: Release
-    earlier: Release | None = None
-    """What it ran before the last upgrade."""
+    current: Bundle
+    earlier: Bundle | None = None
+    """The release before the last upgrade."""
     going_to: str = ""
-    """Digest that a begun upgrade goes to; hosts may run either until it has come to its end."""
+    """The target of an upgrade in progress. Hosts may run either release until it finishes."""
     paused: bool = False
-    """It waits for the operator."""
     paused_after: str = ""
-    """Where it waited last, in the operator's word for it."""
+    """The value of --pause-after at which the upgrade last paused."""
     back: bool = False
-    """The begun upgrade is a way back, so that `--back` goes on with it."""
+    """The upgrade in progress is a rollback, so `--back` resumes it."""
 
 
 def read_kept(home: ClusterHome) -> Kept | None:
-    """None until the cluster was whole for the first time. Raises ProvisionError."""
+    """Return None until the cluster has been created completely. Raise ProvisionError for a damaged file."""
     return read_stored(
-        _note(home),
+        _state_file(home),
         RELEASES,
-        _kept_of,
-        next_step=f"Remove it, and run `{home.command('upgrade')} --to` the release that `status` shows.",
+        lambda content: _parse_state(content, _archives(home)),
+        next_step=f"Delete the file, then run `{home.command('upgrade')} --to` with the release that `status` shows.",
     )
 
 
-def _kept_of(told: Content) -> Kept:
-    earlier = Release(**told["earlier"]) if told.get("earlier") else None
-    current, going_to = Release(**told["current"]), told.get("going_to", "")
-    back = told.get("back", going_to == current.digest)
-    return Kept(current, earlier, going_to, told.get("paused", False), told.get("paused_after", ""), back)
+def _parse_state(content: Content, archives: Path) -> Kept:
+    earlier = Bundle.from_record(content["earlier"], archives) if content.get("earlier") else None
+    current, going_to = Bundle.from_record(content["current"], archives), content.get("going_to", "")
+    back = content.get("back", going_to == current.digest)
+    return Kept(current, earlier, going_to, content.get("paused", False), content.get("paused_after", ""), back)
 
 
 def keep_release(home: ClusterHome, bundle: Bundle) -> None:
-    """The cluster runs this one from now on. The archive is there before the note names it."""
-    kept = read_kept(home)
-    if kept and kept.current.digest == bundle.digest and not kept.going_to:
+    """Record that the cluster runs this release. The archives are stored before the record refers to them."""
+    state = read_kept(home)
+    if state and state.current.digest == bundle.digest and not state.going_to:
         return
-    _keep_archive(home, bundle)
-    release = Release(bundle.digest, bundle.kubernetes, bundle.archive_sha256, bundle.etcd)
     earlier = None
-    if kept:
-        earlier = kept.earlier if kept.current.digest == bundle.digest else kept.current
+    if state:
+        earlier = state.earlier if state.current.digest == bundle.digest else state.current
+    release = _store_archives(home, bundle)
     _write(home, Kept(release, earlier))
-    stay = {_archive(home, one.digest).name for one in (release, earlier) if one}
-    for path in _folder(home).glob("*"):
-        if path.name not in stay:
+    for path in _archives(home).glob("*"):
+        if path.name.partition(".")[0] not in (release.digest, earlier and earlier.digest):
             path.unlink()
 
 
 def begin_upgrade(home: ClusterHome, bundle: Bundle, *, back: bool = False) -> None:
-    """Until `keep_release` or `end_upgrade` the cluster is on its way, and nothing else may converge it."""
-    if kept := read_kept(home):
-        goes_on = kept.going_to == bundle.digest
-        waited, back = (kept.paused_after, back or kept.back) if goes_on else ("", back)
-        _write(home, replace(kept, going_to=bundle.digest, paused=False, paused_after=waited, back=back))
+    """Mark an upgrade as in progress. Other changes are rejected until `keep_release` or `end_upgrade`."""
+    if state := read_kept(home):
+        resumed = state.going_to == bundle.digest
+        paused_after, back = (state.paused_after, back or state.back) if resumed else ("", back)
+        _write(home, replace(state, going_to=bundle.digest, paused=False, paused_after=paused_after, back=back))
 
 
 def pause_upgrade(home: ClusterHome, after: str) -> None:
-    """It waits for the operator, who calls the place `after`."""
-    if kept := read_kept(home):
-        _write(home, replace(kept, paused=True, paused_after=after))
+    """`after` is the value of --pause-after."""
+    if state := read_kept(home):
+        _write(home, replace(state, paused=True, paused_after=after))
 
 
 def end_upgrade(home: ClusterHome) -> None:
-    """Every host runs the recorded release again."""
-    if kept := read_kept(home):
-        _write(home, Kept(kept.current, kept.earlier))
+    """Record that every host runs the current release again."""
+    if state := read_kept(home):
+        _write(home, Kept(state.current, state.earlier))
 
 
 def earlier_release(home: ClusterHome) -> str:
-    """Digest of what the cluster ran before its last upgrade, or a half one. Raises InventoryError."""
-    kept = read_kept(home)
-    if kept and kept.going_to:
-        return kept.going_to if kept.back else kept.current.digest
-    if kept is None or kept.earlier is None:
+    """Return the digest that `--back` goes to. Raise InventoryError if there is none."""
+    state = read_kept(home)
+    if state and state.going_to:
+        return state.going_to if state.back else state.current.digest
+    if state is None or state.earlier is None:
         raise InventoryError(
             f"{home.kind} {home.name} has no earlier release",
-            why="it was not upgraded from here",
-            next_step="Name one with --to RELEASE.",
+            why="it has not been upgraded from this machine",
+            next_step="Specify a release with --to RELEASE.",
         )
-    return kept.earlier.digest
+    return state.earlier.digest
 
 
-def ways_on(home: ClusterHome, kept: Kept) -> str:
-    """Of an upgrade that was begun: what goes on with it and, where that is another thing, what goes back."""
-    upgrade = home.command("upgrade")
-    if kept.back:
-        other = f", or with --to {kept.current.digest}, which returns to that" if _goes_elsewhere(kept) else ""
-        return f"`{upgrade} --back`, which goes on{other}"
-    other = f", or with --back, which goes back to {kept.current.digest}" if _goes_elsewhere(kept) else ""
-    return f"`{upgrade}`, which goes on{other}"
-
-
-def _goes_elsewhere(kept: Kept) -> bool:
-    """Whether a begun upgrade goes to another release than the one that the cluster is to run without it."""
-    return kept.going_to != kept.current.digest
+def ways_on(home: ClusterHome, state: Kept) -> str:
+    """Describe the commands that resume an upgrade in progress and, if that is possible, revert it."""
+    upgrade, current = home.command("upgrade"), state.current.digest
+    revertible = state.going_to != current
+    if state.back:
+        return f"`{upgrade} --back` to resume" + (f", or with --to {current} to return to that release" * revertible)
+    return f"`{upgrade}` to resume" + (f", or with --back to roll back to {current}" * revertible)
 
 
 def recorded_bundle(home: ClusterHome) -> Bundle | None:
-    """What hosts should run; None for a cluster that was never whole. Raises ProvisionError in a half upgrade."""
-    kept = read_kept(home)
-    if kept is None:
+    """Return the release that hosts should run, or None for a new cluster. Raise ProvisionError during an upgrade."""
+    state = read_kept(home)
+    if state is None:
         return None
-    if kept.going_to:
-        stands = f"is paused after {kept.paused_after}" if kept.paused else "did not come to its end"
-        way = "way back" if kept.back else "upgrade"
+    if state.going_to:
+        progress = f"is paused after {state.paused_after}" if state.paused else "did not finish"
         raise ProvisionError(
-            f"{home.kind} {home.name} is half upgraded", why=f"the {way} to {kept.going_to} {stands}",
-            next_step=f"Run {ways_on(home, kept)}.",
-        )  # fmt: skip
-    return _bundle(home, kept.current)
+            f"{home.kind} {home.name} is partly upgraded",
+            why=f"the {'rollback' if state.back else 'upgrade'} to {state.going_to} {progress}",
+            next_step=f"Run {ways_on(home, state)}.",
+        )
+    return state.current
 
 
 @overload
-def bundle_of(home: ClusterHome, report: Report, *, made_with: str = "") -> Bundle: ...
+def bundle_of(
+    home: ClusterHome,
+    report: Report,
+    components: Sequence[ComponentBuild] = (),
+    *,
+    made_with: str = "",
+    architectures: Collection[Architecture] = (),
+) -> Bundle: ...
 
 
 @overload
-def bundle_of(home: ClusterHome, report: Report, *, made_with: str = "", build: bool) -> Bundle | None: ...
+def bundle_of(
+    home: ClusterHome, report: Report, components: Sequence[ComponentBuild] = (), *, made_with: str = "", build: bool
+) -> Bundle | None: ...
 
 
-def bundle_of(home: ClusterHome, report: Report, *, made_with: str = "", build: bool = True) -> Bundle | None:
+def bundle_of(
+    home: ClusterHome,
+    report: Report,
+    components: Sequence[ComponentBuild] = (),
+    *,
+    made_with: str = "",
+    architectures: Collection[Architecture] = (),
+    build: bool = True,
+) -> Bundle | None:
     """
-    What hosts of this cluster, or federation, should run: its own release, however new the one is that is installed
-    here; that one, or what its record names, where it was never whole.
+    Return the release that hosts should run: the recorded one, or the installed one for a new cluster.
 
     Args:
-        report: Is told when they differ, and of what takes time.
-        made_with: Digest of an imported release for one that is new; empty for the one that is installed here.
-        build: It is built if need be; else None is returned then.
+        report: Called for slow steps, and if the recorded release differs from the installed one.
+        components: The inventory's upstream builds.
+        made_with: The digest of an imported release to use for a new cluster.
+        architectures: The architectures to build for.
+        build: If false, return None instead of building.
     """
     recorded = recorded_bundle(home)
+    if recorded is None and made_with:
+        return find_bundle(home, made_with, {})
+    if recorded is None and build:
+        return ensure_bundle(home.cache, report, architectures, components)
+    installed = built_bundle(home.cache, components)
     if recorded is None:
-        if made_with:
-            return find_bundle(home, made_with, {})
-        return ensure_bundle(home.cache, report) if build else built_bundle(home.cache)
-    if (ours := built_bundle(home.cache)) is None or ours.digest != recorded.digest:
+        return installed
+    if installed is None or installed.digest != recorded.digest:
         report(
             f"{home.kind} {home.name} stays on its release {recorded.digest}; "
-            f"`{home.command('upgrade')}` brings it to the one that is installed here"
+            f"run `{home.command('upgrade')}` to upgrade it to the installed one"
         )
     return recorded
 
 
-def find_bundle(home: ClusterHome, digest: str, everywhere: Mapping[str, ReleaseVersions]) -> Bundle:
+def with_architectures(
+    home: ClusterHome,
+    bundle: Bundle,
+    architectures: Collection[Architecture],
+    components: Sequence[ComponentBuild],
+    report: Report,
+) -> Bundle:
     """
-    One that is named: kept with the cluster, imported, or unpacked on all hosts.
+    Return the same release with archives for these architectures. They are imported ones, or are built now.
 
-    Args:
-        everywhere: Digest -> what it carries, of the releases that all hosts have.
-
-    Raises:
-        InventoryError: there is none.
+    Raise ProvisionError if an archive is missing and the release is not the installed one.
     """
-    kept = read_kept(home)
-    for release in (kept.current, kept.earlier) if kept else ():
-        if release and release.digest == digest and (_archive(home, digest).exists() or digest in everywhere):
-            etcd = release.etcd or everywhere.get(digest, UNKNOWN_VERSIONS).etcd
-            return _bundle(home, replace(release, etcd=etcd))
+    missing = set(architectures) - set(bundle.architectures)
+    if not missing:
+        return bundle
+    source = imported(home.cache, bundle.digest)
+    if source is None or missing - set(source.architectures):
+        source = built_bundle(home.cache, components)
+        if source is None or source.digest != bundle.digest:
+            raise ProvisionError(
+                f"release {bundle.digest} is not available for {', '.join(sorted(missing))}",
+                why=f"{bundle.archive(min(missing))} does not exist, and a host needs it",
+                next_step=f"Import it with `provision bundle import FILE`, or run `{home.command('upgrade')}` to move "
+                "to the installed release, which can be built for every architecture.",
+            )
+        source = ensure_bundle(home.cache, report, missing, components)
+    _link_archives(home, bundle)
+    _link_archives(home, source)
+    checksums = {**source.checksums, **{one: bundle.checksums[one] for one in bundle.architectures}}
+    if (state := read_kept(home)) and state.current.digest == bundle.digest:
+        _write(home, replace(state, current=replace(state.current, checksums=checksums)))
+    return replace(bundle, directory=_archives(home), checksums=checksums)
+
+
+def runtime_archive(home: ClusterHome, machine: str, report: Report) -> Path | None:
+    """
+    Return a runtime for a host without Python or zstd, preferably from a release that needs no download.
+
+    `machine` is the output of `uname -m`. Return None for an unsupported architecture.
+    """
+    if (architecture := architecture_of(machine)) is None:
+        return None
+    state = read_kept(home)
+    candidates = [
+        state.current if state else None,
+        built_bundle(home.cache),
+        *(imported(home.cache, digest) for digest in imported_digests(home.cache)),
+    ]
+    return ensure_runtime_archive(home.cache, architecture, [one for one in candidates if one], report)
+
+
+def find_bundle(
+    home: ClusterHome,
+    digest: str,
+    everywhere: Mapping[str, ReleaseVersions],
+    components: Sequence[ComponentBuild] = (),
+) -> Bundle:
+    """
+    Find a release by digest: stored with the cluster, imported, unpacked on all hosts, or built here.
+
+    `everywhere` has the versions of the releases that all hosts have. Raise InventoryError if there is no such release.
+    """
+    state = read_kept(home)
+    for release in (state.current, state.earlier) if state else ():
+        if release and release.digest == digest and (release.architectures or digest in everywhere):
+            return replace(release, versions=everywhere.get(digest, release.versions))
     if found := imported(home.cache, digest):
         return found
+    if (installed := built_bundle(home.cache, components)) is not None and installed.digest == digest:
+        return installed
     if digest in everywhere:
         return unpacked_bundle(home, digest, everywhere[digest])
-    if (ours := built_bundle(home.cache)) is not None and ours.digest == digest:
-        return ours
     raise InventoryError(
         f"there is no release {digest}",
-        why=f"neither {home.cache / 'imported'} nor every host holds it",
-        next_step="Bring it in with `provision bundle import FILE`.",
+        why=f"it is not in {home.cache / 'imported'}, and not unpacked on every host",
+        next_step="Import it with `provision bundle import FILE`.",
     )
 
 
-def unpacked_bundle(home: ClusterHome, digest: str, carried: ReleaseVersions = UNKNOWN_VERSIONS) -> Bundle:
-    """A release that hosts have already."""
-    return _bundle(home, Release(digest, carried.kubernetes, "", carried.etcd))
+def unpacked_bundle(home: ClusterHome, digest: str, versions: ReleaseVersions = UNKNOWN_VERSIONS) -> Bundle:
+    """Return a release that the hosts already have, and that therefore needs no archive."""
+    return Bundle(digest, _archives(home), {}, versions)
 
 
-def _bundle(home: ClusterHome, release: Release) -> Bundle:
-    """Without its archive it does where hosts have it already."""
-    archive = _archive(home, release.digest)
-    size = archive.stat().st_size if archive.exists() else 0
-    return Bundle(release.digest, archive, size, release.sha256, release.kubernetes, release.etcd)
+def _store_archives(home: ClusterHome, bundle: Bundle) -> Bundle:
+    """Store the archives, and include those that `with_architectures` added while the release was being installed."""
+    _link_archives(home, bundle)
+    stored = replace(bundle, directory=_archives(home))
+    added = [one for one in Architecture if one not in bundle.checksums and stored.archive(one).exists()]
+    checksums = {**bundle.checksums, **{one: file_sha256(stored.archive(one)) for one in added}}
+    return replace(stored, checksums=checksums)
 
 
-def _keep_archive(home: ClusterHome, bundle: Bundle) -> None:
-    target = _archive(home, bundle.digest)
-    if target.exists() or not bundle.archive.exists():
-        return
-    target.parent.mkdir(parents=True, exist_ok=True)
-    for killed in target.parent.glob(".*"):
-        killed.unlink()
-    with contextlib.suppress(OSError):  # another filesystem
-        os.link(bundle.archive, target)
+def _link_archives(home: ClusterHome, bundle: Bundle) -> None:
+    for architecture in bundle.architectures:
+        source = bundle.archive(architecture)
+        target = _archives(home) / source.name
+        if not target.exists():
+            target.parent.mkdir(parents=True, exist_ok=True)
+            _link_or_copy(source, target)
+
+
+def _link_or_copy(source: Path, target: Path) -> None:
+    for incomplete in target.parent.glob(".*"):
+        incomplete.unlink()
+    with contextlib.suppress(OSError):  # the cache may be on another file system
+        os.link(source, target)
         return
     with (
-        bundle.archive.open("rb") as source,
+        source.open("rb") as content,
         tempfile.NamedTemporaryFile(dir=target.parent, prefix=f".{target.name}.", delete=False) as out,
     ):
-        shutil.copyfileobj(source, out)
+        shutil.copyfileobj(content, out)
     Path(out.name).replace(target)
 
 
-def _write(home: ClusterHome, kept: Kept) -> None:
-    write_stored(_note(home), RELEASES, asdict(kept))
+def _write(home: ClusterHome, state: Kept) -> None:
+    content = {
+        "current": state.current.to_record(),
+        "earlier": state.earlier and state.earlier.to_record(),
+        **{name: getattr(state, name) for name in ("going_to", "paused", "paused_after", "back")},
+    }
+    write_stored(_state_file(home), RELEASES, content)
 
 
-def _note(home: ClusterHome) -> Path:
+def _state_file(home: ClusterHome) -> Path:
     return home.path / "release.json"
 
 
-def _folder(home: ClusterHome) -> Path:
+def _archives(home: ClusterHome) -> Path:
     return home.path / "bundle"
-
-
-def _archive(home: ClusterHome, digest: str) -> Path:
-    return _folder(home) / f"{digest}.tar.zst"

@@ -9,12 +9,14 @@ import ctypes
 import gc
 import importlib
 import os
-import select
 import signal
 import sys
+import threading
+import time
 from pathlib import Path
 
-_LOOK_AGAIN = 10  # ms
+_INVENTORY_POLL_INTERVAL = 0.01  # seconds
+_PARENT_POLL_INTERVAL = 0.2  # seconds
 _PR_SET_PDEATHSIG = 1  # of linux/prctl.h
 
 _FIRST_TASK = (
@@ -29,15 +31,28 @@ _FIRST_TASK = (
 
 
 def end_with_parent() -> None:
-    """However that ends: the operator's process may be killed, and ansible-runner kills what it cancels."""
-    ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
+    """Exit when the parent process does. The operator may kill `provision` at any time."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
+    else:
+        poll_parent()
+
+
+def poll_parent() -> None:
+    """Send SIGTERM to this process when its parent changes, on systems without prctl."""
+    parent = os.getppid()
+
+    def watch() -> None:
+        while os.getppid() == parent:
+            time.sleep(_PARENT_POLL_INTERVAL)
+        os.kill(os.getpid(), signal.SIGTERM)
+
+    threading.Thread(target=watch, name="parent watcher", daemon=True).start()
 
 
 def main() -> None:
     end_with_parent()
     os.register_at_fork(after_in_child=end_with_parent)  # each task, which would go on with its host alone
-    terminal = select.poll()  # ansible-runner's, which hangs up when that ends
-    terminal.register(sys.stdin, 0)
     # Ansible would import paramiko for machines without the program ssh: a quarter of its start.
     sys.modules["paramiko"] = None  # type: ignore[assignment]
     from ansible.cli.playbook import main as ansible_playbook
@@ -46,9 +61,11 @@ def main() -> None:
         importlib.import_module(name)
     gc.freeze()  # what is there stays, so forked processes need not look through it, and copy it by that
     inventory = Path(sys.argv[sys.argv.index("-i") + 1])
-    while not terminal.poll(_LOOK_AGAIN):  # the parent may have ended before it mattered
+    # The parent may have exited before `end_with_parent` was called. Then its terminal has hung up.
+    while os.isatty(sys.stdin.fileno()):
         if inventory.exists():
-            ansible_playbook()  # and ends with it
+            ansible_playbook()  # exits the process
+        time.sleep(_INVENTORY_POLL_INTERVAL)
 
 
 if __name__ == "__main__":

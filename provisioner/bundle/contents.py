@@ -1,176 +1,53 @@
 """
-What goes into a bundle: package names and images, as data.
+The Debian packages and programs in a release.
 
-The Python packages are pinned in `requirements.lock` beside this file (`make lock` renews it).
+`make lock` resolves PACKAGES to packages.lock. The Python packages are pinned in requirements.lock.
 """
 
-import re
-from pathlib import Path
+PYTHON = "3.13"
+"""The version of the release's own Python."""
 
-from provisioner.bundle.images import Image, ImageFile
+PYTHON_PACKAGES = (f"python{PYTHON}-minimal", f"libpython{PYTHON}-minimal", f"libpython{PYTHON}-stdlib")
 
-HOST_PYTHON = (3, 11)
-"""Minor version of /usr/bin/python3 on the hosts (Debian 12); compiled files fit this one alone."""
-
-UNPACKED_PACKAGES: dict[str, tuple[str, ...]] = {
-    "bookworm": (
+PACKAGES: dict[str, tuple[str, ...]] = {
+    "trixie": (
+        *PYTHON_PACKAGES,
         "bird2",
+        # Not busybox-static: a static glibc cannot resolve host names.
+        "busybox",
+        "ca-certificates",
+        "catatonit",
         "conntrack",
-        "containerd",
-        "containernetworking-plugins",
+        "curl",
         "haproxy",
         "iproute2",
-        "libbpf1",
-        "libbsd0",
-        "libedit2",
-        "libelf1",
-        "libgmp10",
-        "libjansson4",
-        "liblua5.3-0",
-        "libmd0",
-        "libmnl0",
-        "libnetfilter-conntrack3",
-        "libnfnetlink0",
-        "libnftables1",
-        "libnftnl11",
-        "libopentracing-c-wrapper0",
-        "libopentracing1",
-        "libpcre2-8-0",
         "libseccomp2",
-        "libssh-gcrypt-4",
-        "libtirpc3",
-        "libxtables12",
+        "libstdc++6",
         "nftables",
-        "prometheus",
         "prometheus-node-exporter",
-        "runc",
+        "zstd",
     ),
-    # Debian 12's etcd 3.4.23 lacks watch-correctness fixes; this one runs there as well (libc 2.34).
-    "trixie": ("etcd-client", "etcd-server"),
+    # Upstream no longer supports the versions of these that Debian 13 has.
+    "forky": ("containerd", "containernetworking-plugins", "etcd-client", "etcd-server", "prometheus", "runc"),
 }
-"""Debian release -> packages whose files become part of the release tree; nothing is installed on a host."""
+"""Package names by Debian release. The libraries that they depend on are added when the lock file is generated."""
 
-IMAGE_PACKAGES: dict[str, tuple[str, ...]] = {
-    # Debian 12's busybox crashes at `wget -T`; this one needs its own libc.
-    "trixie": ("busybox", "libc6"),
-    "bookworm": (
-        "catatonit",
-        # curl and what it links
-        "curl",
-        "libbrotli1",
-        "libcom-err2",
-        "libcurl4",
-        "libffi8",
-        "libgmp10",
-        "libgnutls30",
-        "libgssapi-krb5-2",
-        "libhogweed6",
-        "libidn2-0",
-        "libk5crypto3",
-        "libkeyutils1",
-        "libkrb5-3",
-        "libkrb5support0",
-        "libldap-2.5-0",
-        "libnettle8",
-        "libnghttp2-14",
-        "libp11-kit0",
-        "libpsl5",
-        "librtmp1",
-        "libsasl2-2",
-        "libssh2-1",
-        "libssl3",
-        "libtasn1-6",
-        "libunistring2",
-        "libzstd1",
-        "zlib1g",
-    ),
+PROGRAMS: dict[str, str] = {
+    **{f"bin/{name}": name for name in ("etcd", "etcdctl", "etcdutl", "prometheus")},
+    **{f"bin/{name}": name for name in ("containerd", "containerd-shim-runc-v2", "ctr", "runc")},
+    **{f"bin/{name}": name for name in ("nft", "conntrack", "haproxy", "bird", "birdcl", "ip", "bridge")},
+    "bin/node-exporter": "prometheus-node-exporter",
+    **{f"cni/bin/{name}": f"cni/{name}" for name in ("bridge", "host-local", "loopback", "portmap", "ptp")},
 }
-"""What the images are made of. Not busybox-static: a static glibc cannot look names up without the dynamic one."""
+"""Path in the release -> name in Debian. A missing program fails the build."""
 
-BUSYBOX = "usr/bin/busybox"
-LOADER = "usr/lib/x86_64-linux-gnu/ld-linux-x86-64.so.2"
-"""Of the images' libc, whose libraries lie beside it."""
-
-BINARIES: dict[str, str] = {
-    "usr/bin/etcd": "bin/etcd",
-    "usr/bin/etcdctl": "bin/etcdctl",
-    "usr/bin/etcdutl": "bin/etcdutl",
-    "usr/bin/containerd": "bin/containerd",
-    "usr/bin/containerd-shim-runc-v2": "bin/containerd-shim-runc-v2",
-    "usr/bin/ctr": "bin/ctr",
-    "usr/bin/prometheus": "bin/prometheus",
-    "usr/bin/prometheus-node-exporter": "bin/node-exporter",
-    "usr/sbin/runc": "bin/runc",
-    "usr/sbin/nft": "bin/nft",
-    "usr/sbin/conntrack": "bin/conntrack",
-    "usr/sbin/haproxy": "bin/haproxy",
-    "usr/sbin/bird": "bin/bird",
-    "usr/sbin/birdcl": "bin/birdcl",
-    "bin/ip": "bin/ip",
-    "sbin/bridge": "bin/bridge",
-}
-"""Path in an unpacked package -> path in the release. The list is exact: one that is missing fails the build."""
-
-CNI_PLUGINS = ("bridge", "host-local", "loopback", "portmap", "ptp")
-
-_WEB_PAGE = """#!/bin/sh
-# What the demo answers: enough to see which pod and node served the request.
-printf 'Content-Type: text/plain\\r\\n\\r\\n'
-printf 'hello from %s\\n' "$(hostname)"
-printf 'address %s\\n' "$(hostname -i | cut -d' ' -f1)"
-printf 'client %s\\n' "$REMOTE_ADDR"
-"""
-
-
-def images(unpacked: Path, applets: tuple[str, ...]) -> tuple[Image, ...]:
-    """
-    The images every cluster has: the sandbox's pause, and a web demo with a shell and curl.
-
-    Args:
-        unpacked: folder that holds the files of IMAGE_PACKAGES.
-        applets: what busybox can be called as.
-    """
-    pause = Image(
-        name="hanse.local/pause:1",
-        files=(ImageFile("pause", (unpacked / "usr/bin/catatonit").read_bytes(), 0o755),),
-        entrypoint=("/pause", "-P"),
-    )
-    web = Image(
-        name="hanse.local/web:1",
-        files=(
-            ImageFile("bin/busybox", (unpacked / BUSYBOX).read_bytes(), 0o755),
-            *(ImageFile(f"bin/{name}", link="busybox") for name in applets if name != "busybox"),
-            # As process 1 it passes signals on; httpd itself would not end at SIGTERM there.
-            ImageFile("bin/catatonit", (unpacked / "usr/bin/catatonit").read_bytes(), 0o755),
-            ImageFile("bin/curl", (unpacked / "usr/bin/curl").read_bytes(), 0o755),
-            *(ImageFile(f"lib/{name}", content, 0o755) for name, content in _libraries(unpacked).items()),
-            ImageFile("lib64/ld-linux-x86-64.so.2", (unpacked / LOADER).read_bytes(), 0o755),
-            ImageFile("etc/passwd", b"root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n"),
-            ImageFile("etc/group", b"root:x:0:\nnobody:x:65534:\n"),
-            ImageFile("etc/nsswitch.conf", b"hosts: files dns\n"),
-            ImageFile("www/cgi-bin/index.cgi", _WEB_PAGE.encode(), 0o755),
-        ),
-        directories=(("root", 0o700), ("tmp", 0o1777), ("var/log", 0o755)),
-        entrypoint=("/bin/catatonit", "--", "/bin/busybox", "httpd", "-f", "-p", "80", "-h", "/www"),
-        environment=("PATH=/bin",),
-        ports=("80/tcp",),
-    )
-    return (pause, web)
-
-
-_LIBRARY_FOLDERS = ("lib/x86_64-linux-gnu", "usr/lib/x86_64-linux-gnu")
-_SONAME = re.compile(r"lib[\w+.-]+?\.so\.\d+")
-# Parts of glibc that nothing in the images links.
-_UNUSED = re.compile(
-    r"lib(BrokenLocale|anl|c_malloc_debug|dl|memusage|mvec|nsl|nss_\w+|pcprofile|pthread|rt|thread_db|util)\.so"
+LOADED_LIBRARIES = (
+    # kube-proxy loads this one with ctypes.
+    "libnftables.so.1",
+    # glibc loads this one for `compat` in /etc/nsswitch.conf. Support for `files` and `dns` is built in.
+    "libnss_compat.so.2",
+    # Python wheels and upstream builds of containerd may link these without including them.
+    *("libdl.so.2", "libgcc_s.so.1", "libm.so.6", "libpthread.so.0", "libresolv.so.2", "librt.so.1"),
+    *("libstdc++.so.6", "libutil.so.1", "libz.so.1"),
 )
-
-
-def _libraries(unpacked: Path) -> dict[str, bytes]:
-    """soname -> content of every shared library of the packages, under the names that programs link."""
-    return {
-        path.name: path.read_bytes()
-        for folder in _LIBRARY_FOLDERS
-        for path in sorted((unpacked / folder).glob("lib*.so.*"))
-        if _SONAME.fullmatch(path.name) and not _UNUSED.match(path.name)
-    }
+"""Libraries that the release needs although none of the Debian programs links them."""

@@ -1,165 +1,167 @@
 """
-A bundle as one file that is carried to where no registry is: `export_bundle` and `import_bundle`.
+Export a release to one file and import it, for air-gapped sites.
 
-The file is a tar of `bundle.json` (digest, sha256 and size of the archive, version) and `release.tar.zst`.
+The file is a tar archive of bundle.json (the digest and checksums) and one release archive for each architecture.
 """
 
+import contextlib
 import hashlib
 import io
 import json
-import subprocess
 import tarfile
 import tempfile
 from pathlib import Path
 from typing import IO, Any
 
 from cluster.stored_formats import BUNDLE, RELEASE, marked, migrate_to_current
-from provisioner.bundle.build import Bundle
-from provisioner.bundle.versions import ReleaseVersions, etcd_in
+from provisioner.bundle.architectures import Architecture
+from provisioner.bundle.archive import read_members
+from provisioner.bundle.model import Bundle, archive_name
+from provisioner.bundle.versions import ReleaseVersions, versions_in
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.state_files import known_format, read_stored, write_stored
 
-_NOTE, _ARCHIVE = "bundle.json", "release.tar.zst"
-_MAX_NOTE = 4096
-_SAYING = _RELEASE, _PACKAGES = "./release.json", "./packages.json"
-"""Files of a release that say what it carries; its archive is sorted by name, so they are near its beginning."""
+_MANIFEST, _STEM = "bundle.json", "release"
+_MAX_METADATA = 1 << 16
+_METADATA = _RELEASE, _PACKAGES = "./release.json", "./packages.json"
+_EXPORT_AGAIN = "Create one with `provision bundle export FILE` on a machine with Internet access."
 
 
 def export_bundle(bundle: Bundle, target: Path) -> None:
-    """Whole or not at all."""
-    told = {"digest": bundle.digest, "sha256": bundle.archive_sha256, "size": bundle.size}
-    note = json.dumps(marked(BUNDLE, told)).encode()
+    """Write all archives of the bundle to one file, atomically."""
+    checksums = {architecture: bundle.checksums[architecture] for architecture in bundle.architectures}
+    manifest = json.dumps(marked(BUNDLE, {"digest": bundle.digest, "checksums": checksums})).encode()
     partial = target.with_name(f".{target.name}.part")
     try:
         with tarfile.open(partial, "w") as tar:
-            entry = tarfile.TarInfo(_NOTE)
-            entry.size = len(note)
-            tar.addfile(entry, io.BytesIO(note))
-            tar.add(bundle.archive, _ARCHIVE)
+            entry = tarfile.TarInfo(_MANIFEST)
+            entry.size = len(manifest)
+            tar.addfile(entry, io.BytesIO(manifest))
+            for architecture in checksums:
+                tar.add(bundle.archive(architecture), archive_name(_STEM, architecture))
         partial.rename(target)
     except OSError as error:
         partial.unlink(missing_ok=True)
         raise ProvisionError(
-            f"cannot write {target}", why=str(error), next_step="Give a place with room for it."
+            f"cannot write {target}", why=str(error), next_step="Choose a writable directory with enough free space."
         ) from error
 
 
 def import_bundle(source: Path, cache: Path) -> Bundle:
-    """Check the file and keep its bundle. Raises InventoryError for what is no bundle, or not whole."""
-    folder = cache / "imported"
-    folder.mkdir(parents=True, exist_ok=True)
-    try:
-        with tarfile.open(source) as tar:
-            note = _read_note(tar, source)
-            with tempfile.NamedTemporaryFile(dir=folder, delete=False) as out:
-                found = _copy(_member(tar, _ARCHIVE), out)
-            if found != note["sha256"]:
-                Path(out.name).unlink()
-                raise InventoryError(
-                    f"{source} is no bundle that could be used",
-                    why=f"its sha256 is {found}, it says {note['sha256']}",
-                    next_step="Export it again, and compare the files' digests after carrying them.",
-                )
-    except (OSError, tarfile.TarError, ValueError, KeyError) as error:
-        raise InventoryError(
-            f"{source} is no bundle",
-            why=str(error) or type(error).__name__,
-            next_step="Make one with `provision bundle export FILE` where registries can be reached.",
-        ) from error
-    try:
-        note |= _carried_in(Path(out.name), source)._asdict()
-        archive = folder / f"{note['digest']}.tar.zst"
-        Path(out.name).rename(archive)
-    except BaseException:
-        Path(out.name).unlink(missing_ok=True)
-        raise
-    write_stored(folder / f"{note['digest']}.json", BUNDLE, note, mode=0o644)
-    return _bundle(note, archive)
-
-
-def _carried_in(archive: Path, source: Path) -> ReleaseVersions:
-    """What the release itself says. Raises InventoryError."""
-    told: dict[str, Any] = {}
-    try:
-        with subprocess.Popen(["zstd", "-dcq", str(archive)], stdout=subprocess.PIPE) as unpacking:
-            with tarfile.open(fileobj=unpacking.stdout, mode="r|") as tar:
-                for one in tar:
-                    if one.name in _SAYING and (file := tar.extractfile(one)) is not None:
-                        told[one.name] = json.loads(file.read(_MAX_NOTE))
-                    if len(told) == len(_SAYING):
-                        break
-            unpacking.kill()
-        with known_format():
-            release = migrate_to_current(RELEASE, told[_RELEASE], str(source))
-        return ReleaseVersions(str(release["kubernetes"]), etcd_in(told.get(_PACKAGES, {})))
-    except (OSError, tarfile.TarError, ValueError, TypeError, KeyError) as error:
-        raise InventoryError(
-            f"{source} holds no release",
-            why=f"its release.json cannot be read: {str(error) or type(error).__name__}",
-            next_step="Make one with `provision bundle export FILE` where registries can be reached.",
-        ) from error
+    """Verify a bundle file and store its archives. Raise InventoryError if it is invalid or damaged."""
+    directory = cache / "imported"
+    directory.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=directory, prefix=".importing-") as scratch:
+        extracted = _extract(source, Path(scratch))
+        versions = [_read_versions(extracted.archive(one), source) for one in extracted.checksums]
+        # The same release may have been imported before for another architecture.
+        earlier = imported(cache, extracted.digest)
+        checksums = {**(earlier.checksums if earlier else {}), **extracted.checksums}
+        for archive in Path(scratch).iterdir():
+            archive.replace(directory / archive.name)
+    bundle = Bundle(extracted.digest, directory, checksums, versions[0])
+    write_stored(directory / f"{bundle.digest}.json", BUNDLE, bundle.to_record(), mode=0o644)
+    return bundle
 
 
 def imported(cache: Path, digest: str) -> Bundle | None:
-    """One that was imported before."""
-    archive, note = cache / "imported" / f"{digest}.tar.zst", cache / "imported" / f"{digest}.json"
-    if not archive.exists():
+    """Return a release that was imported earlier."""
+    directory = cache / "imported"
+    if not any((directory / archive_name(digest, one)).exists() for one in Architecture):
         return None
     return read_stored(
-        note,
+        directory / f"{digest}.json",
         BUNDLE,
-        lambda told: _bundle(told, archive),
-        next_step="Import it again with `provision bundle import FILE`.",
+        lambda record: Bundle.from_record(record, directory),
+        next_step="Import the release again with `provision bundle import FILE`.",
     )
+
+
+def imported_digests(cache: Path) -> list[str]:
+    return sorted(path.stem for path in (cache / "imported").glob("*.json"))
 
 
 def forget_imported(cache: Path, digest: str) -> None:
-    """Clusters that run it keep an archive of their own. Raises InventoryError for one that was not imported."""
-    folder = cache / "imported"
-    if not (folder / f"{digest}.tar.zst").exists():
-        known = ", ".join(sorted(path.stem for path in folder.glob("*.json"))) or "none"
+    """Delete an imported release. Clusters that run it keep their own copy. Raise InventoryError if it is unknown."""
+    directory = cache / "imported"
+    archives = [directory / archive_name(digest, one) for one in Architecture]
+    if not any(archive.exists() for archive in archives):
         raise InventoryError(
             f"release {digest} was not imported",
-            why=f"releases in {folder}: {known}",
-            next_step="Name one of these.",
+            why=f"releases in {directory}: {', '.join(imported_digests(cache)) or 'none'}",
+            next_step="Specify one of these releases.",
         )
-    for ending in ("json", "tar.zst"):
-        (folder / f"{digest}.{ending}").unlink(missing_ok=True)
+    for path in (directory / f"{digest}.json", *archives):
+        path.unlink(missing_ok=True)
 
 
-def _bundle(note: dict[str, Any], archive: Path) -> Bundle:
-    return Bundle(
-        note["digest"], archive, archive.stat().st_size, note["sha256"], note["kubernetes"], note.get("etcd", "")
-    )
+def _extract(source: Path, directory: Path) -> Bundle:
+    try:
+        with tarfile.open(source) as tar:
+            bundle = _read_manifest(tar, source, directory)
+            for architecture, expected in bundle.checksums.items():
+                with bundle.archive(architecture).open("wb") as out:
+                    actual = _copy(_member(tar, archive_name(_STEM, architecture)), out)
+                if actual != expected:
+                    raise InventoryError(
+                        f"{source} is damaged",
+                        why=f"its sha256 is {actual}, expected {expected}",
+                        next_step="Export the release again, and compare checksums after copying the file.",
+                    )
+    except (OSError, tarfile.TarError, ValueError, KeyError, AttributeError) as error:
+        raise InventoryError(
+            f"{source} is not a bundle", why=str(error) or type(error).__name__, next_step=_EXPORT_AGAIN
+        ) from error
+    return bundle
 
 
-def _read_note(tar: tarfile.TarFile, source: Path) -> dict[str, Any]:
-    told: Any = json.loads(_member(tar, _NOTE).read(_MAX_NOTE))
-    if not isinstance(told, dict):
-        raise ValueError(f"{_NOTE} is no JSON object")
+def _read_versions(archive: Path, source: Path) -> ReleaseVersions:
+    metadata: dict[str, Any] = {}
+    try:
+        with contextlib.closing(read_members(archive)) as members:
+            for member, content in members:
+                if member.name in _METADATA and content is not None:
+                    metadata[member.name] = json.loads(content.read(_MAX_METADATA))
+                if len(metadata) == len(_METADATA):
+                    break
+        with known_format():
+            release = migrate_to_current(RELEASE, metadata[_RELEASE], str(source))
+        return versions_in({"kubernetes": release["kubernetes"]}, metadata.get(_PACKAGES, {}))
+    except (OSError, tarfile.TarError, ValueError, TypeError, KeyError) as error:
+        raise InventoryError(
+            f"{source} does not contain a release",
+            why=f"its release.json cannot be read: {str(error) or type(error).__name__}",
+            next_step=_EXPORT_AGAIN,
+        ) from error
+
+
+def _read_manifest(tar: tarfile.TarFile, source: Path, directory: Path) -> Bundle:
+    content: Any = json.loads(_member(tar, _MANIFEST).read(_MAX_METADATA))
+    if not isinstance(content, dict):
+        raise ValueError(f"{_MANIFEST} is not a JSON object")
     with known_format():
-        note = migrate_to_current(BUNDLE, told, str(source))
-    # It becomes a file's name here and a folder's on hosts.
-    if not all(isinstance(note.get(key), str) for key in ("digest", "sha256")):
-        raise ValueError(f"{_NOTE} names no digest")
-    if not (8 <= len(note["digest"]) <= 64 and set(note["digest"]) <= set("0123456789abcdef")):
-        raise ValueError(f"{note['digest'][:80]!r} is no digest")
-    return note
+        manifest = migrate_to_current(BUNDLE, content, str(source))
+    digest = manifest.get("digest")
+    if not isinstance(digest, str) or not manifest.get("checksums"):
+        raise ValueError(f"{_MANIFEST} has no digest or no checksum")
+    # The digest becomes a file name here and a directory name on hosts.
+    if not (8 <= len(digest) <= 64 and set(digest) <= set("0123456789abcdef")):
+        raise ValueError(f"{digest[:80]!r} is not a valid digest")
+    return Bundle.from_record(manifest, directory)
 
 
 def _member(tar: tarfile.TarFile, name: str) -> IO[bytes]:
     member = tar.getmember(name)
     content = tar.extractfile(member) if member.isreg() else None
     if content is None:
-        raise ValueError(f"{name} is no file in it")
+        raise ValueError(f"{name} is not a regular file")
     return content
 
 
 def _copy(source: IO[bytes], target: IO[bytes]) -> str:
-    """Returns the sha256 of what was copied."""
+    """Return the sha256 of the copied content."""
     digest = hashlib.sha256()
-    while piece := source.read(1 << 20):
-        digest.update(piece)
-        target.write(piece)
-    target.flush()
+    while chunk := source.read(1 << 20):
+        digest.update(chunk)
+        target.write(chunk)
     return digest.hexdigest()

@@ -14,6 +14,8 @@ import tarfile
 from dataclasses import dataclass
 from typing import Any
 
+from provisioner.bundle.architectures import Architecture
+
 
 @dataclass(frozen=True, slots=True)
 class ImageFile:
@@ -37,6 +39,7 @@ class Image:
     """Directories that need another mode than 0755, or would be empty."""
     environment: tuple[str, ...] = ("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",)
     ports: tuple[str, ...] = ()
+    architecture: Architecture = Architecture.AMD64
 
 
 def image_archive(images: tuple[Image, ...]) -> bytes:
@@ -55,7 +58,7 @@ def _add_image(image: Image, blobs: dict[str, bytes]) -> dict[str, Any]:
     layer = _tar(sorted(image.files, key=lambda f: f.path), image.directories)
     packed = gzip.compress(layer, compresslevel=6, mtime=0)
     config = {
-        "architecture": "amd64",
+        "architecture": image.architecture,
         "os": "linux",
         "config": {
             "Entrypoint": list(image.entrypoint),
@@ -74,7 +77,7 @@ def _add_image(image: Image, blobs: dict[str, bytes]) -> dict[str, Any]:
     tag = image.name.rpartition(":")[2]
     return {
         **descriptor,
-        "platform": {"architecture": "amd64", "os": "linux"},
+        "platform": {"architecture": image.architecture, "os": "linux"},
         "annotations": {"io.containerd.image.name": image.name, "org.opencontainers.image.ref.name": tag},
     }
 

@@ -1,8 +1,7 @@
 """
-The services' part of a release: our Python packages, their dependencies, and one launcher a service.
+The services in a release: Hanse's own Python packages, their dependencies, and one launcher for each service.
 
-A launcher is a four-line script that points Python at its own release, so a running service keeps its modules
-while `current` already points at the next release.
+A launcher imports from its own release, so a running service keeps its modules when `current` changes.
 """
 
 import importlib.metadata
@@ -11,9 +10,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import cluster
 from cluster.cli_support.extras import install_command
-from provisioner.bundle.contents import HOST_PYTHON
-from provisioner.errors import ProvisionError
+from provisioner.bundle.architectures import Architecture
+from provisioner.bundle.contents import PYTHON
+from provisioner.bundle.errors import BundleBuildError
+from provisioner.bundle.runtime import CA_CERTIFICATES
 
 LOCK_FILE = Path(__file__).with_name("requirements.lock")
 
@@ -35,43 +37,46 @@ LAUNCHERS = {
 }
 
 AWS_SERVICES = ("ec2", "elbv2", "route53", "sts")
-"""
-What hosts ask Amazon for: how their nodes are, load balancers, zones, and credentials of a role. The others'
-descriptions are nine tenths of boto3.
-"""
+"""The AWS APIs that hosts call. The models of the other APIs are nine tenths of boto3 and are deleted."""
 
-_LAUNCHER = """#!/usr/bin/python3 -ISXutf8
+_HOST_CA_FILES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem")
+"""The trust stores of the Debian, RHEL and SUSE families. The release's OpenSSL only knows Debian's location."""
+
+_LAUNCHER = """#!{runtime}/bin/python3 -ISXutf8
 import os, runpy, sys
 os.umask(0o022)
+os.environ.setdefault("SSL_CERT_FILE", next(filter(os.path.exists, {ca_files!r})))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.realpath(__file__))), "site-packages"))
 runpy.run_module({module!r}, run_name="__main__", alter_sys=True)
 """
 
-_LEFT_OUT = shutil.ignore_patterns("__pycache__", "*.pyc", "decisions", "*.proto", ".gitkeep")
+_EXCLUDED = shutil.ignore_patterns("__pycache__", "*.pyc", "decisions", "*.proto", ".gitkeep")
 
 
-class BundleBuildError(ProvisionError):
-    """The bundle cannot be built here. Remedy: what the message says, then run again."""
+def own_packages() -> list[Path]:
+    """Return the directories of the packages that hosts run. The provisioner must not import the federation."""
+    services = Path(cluster.__file__).parent
+    return [services, services.with_name("federation")]
 
 
-def install_dependencies(target: Path) -> None:
-    """Put every pinned package into `target`, compiled. Takes the packages for the hosts' Python, not for ours."""
-    version = ".".join(map(str, HOST_PYTHON))
+def install_dependencies(target: Path, architecture: Architecture) -> None:
+    """Install the locked wheels for the release's Python into `target`."""
     argv = [
         _uv(), "pip", "install", "--quiet", "--no-config", "--target", str(target), "--requirements", str(LOCK_FILE),
-        # The lock names all there is, and some of it where a package's own limits are narrower than they need be.
-        "--no-deps", "--require-hashes", "--only-binary", ":all:", "--python-version", version,
-        "--python-platform", "x86_64-manylinux_2_34", "--link-mode", "copy", "--python", sys.executable,
+        # The lock file is complete, and overrides some needlessly narrow requirements of its packages.
+        "--no-deps", "--require-hashes", "--only-binary", ":all:", "--python-version", PYTHON,
+        "--python-platform", f"{architecture.machine}-manylinux_2_34", "--link-mode", "copy",
+        "--python", sys.executable,
     ]  # fmt: skip
-    done = subprocess.run(argv, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
+    result = subprocess.run(argv, capture_output=True, text=True, check=False)
+    if result.returncode != 0:
         raise BundleBuildError(
-            "cannot fetch the services' Python packages",
-            why=" / ".join(done.stderr.strip().splitlines()[-3:]),
-            next_step="Check that the package index is reachable, then run again.",
+            "cannot download the services' Python packages",
+            why=" / ".join(result.stderr.strip().splitlines()[-3:]),
+            next_step="Check that the Python package index is reachable, then run the command again.",
         )
-    described = [path for path in (target / "botocore" / "data").iterdir() if path.is_dir()]
-    unused = [path for path in described if path.name not in AWS_SERVICES]
+    models = [path for path in (target / "botocore" / "data").iterdir() if path.is_dir()]
+    unused = [path for path in models if path.name not in AWS_SERVICES]
     for path in (*(target / name for name in ("bin", ".lock", "boto3/data", "boto3/examples")), *unused):
         if path.is_dir():
             shutil.rmtree(path)
@@ -79,36 +84,17 @@ def install_dependencies(target: Path) -> None:
             path.unlink(missing_ok=True)
 
 
-def copy_services(source: Path, target: Path) -> None:
-    """Copy a package of ours from `source` (its folder) into `target`."""
-    shutil.copytree(source, target / source.name, ignore=_LEFT_OUT)
+def copy_services(package: Path, target: Path) -> None:
+    shutil.copytree(package, target / package.name, ignore=_EXCLUDED)
 
 
-def compile_modules(target: Path) -> None:
-    """
-    Compile everything below `target`, if a Python of the hosts' minor version is at hand.
-
-    Unchecked: no file time is looked at when a service starts. Without such a Python hosts compile in memory at
-    every start, slower and not wrong.
-    """
-    python = _host_python()
-    if python is None:
-        return
-    argv = [python, "-IS", "-m", "compileall", "-qq", "-j", "0", "--invalidation-mode", "unchecked-hash"]
-    done = subprocess.run([*argv, "-s", str(target), str(target)], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise BundleBuildError(
-            "cannot compile the services",
-            why=(done.stdout + done.stderr).strip()[-400:] or f"compileall ended with {done.returncode}",
-            next_step="Correct the module that the message names.",
-        )
-
-
-def write_launchers(target: Path) -> None:
+def write_launchers(target: Path, runtime: str) -> None:
+    """`runtime` is the path of the release's runtime on a host."""
     target.mkdir(parents=True, exist_ok=True)
+    ca_files = (*_HOST_CA_FILES, f"{runtime}/{CA_CERTIFICATES}")
     for name, module in LAUNCHERS.items():
         path = target / name
-        path.write_text(_LAUNCHER.format(module=module))
+        path.write_text(_LAUNCHER.format(runtime=runtime, ca_files=ca_files, module=module))
         path.chmod(0o755)
 
 
@@ -117,20 +103,12 @@ def version() -> str:
 
 
 def _uv() -> str:
-    beside = Path(sys.executable).with_name("uv")
-    found = str(beside) if beside.exists() else shutil.which("uv")
+    installed = Path(sys.executable).with_name("uv")
+    found = str(installed) if installed.exists() else shutil.which("uv")
     if not found:
         raise BundleBuildError(
-            "cannot build the bundle",
-            why="the program `uv` is not beside this Python nor on PATH",
+            "cannot build the release",
+            why="the program `uv` is neither in this Python environment nor on the PATH",
             next_step=f"Install the operator's packages: `{install_command('operator')}`.",
         )
     return found
-
-
-def _host_python() -> str | None:
-    wanted = "import sys; sys.exit(sys.version_info[:2] != ({}, {}))".format(*HOST_PYTHON)
-    for candidate in ("/usr/bin/python3", f"/usr/bin/python{HOST_PYTHON[0]}.{HOST_PYTHON[1]}", sys.executable):
-        if Path(candidate).exists() and subprocess.run([candidate, "-c", wanted], check=False).returncode == 0:
-            return candidate
-    return None

@@ -1,20 +1,42 @@
-"""What a release carries, as far as it matters for who may follow whom. Pure."""
+"""The versions of the components in a release."""
 
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from provisioner.bundle.contents import PYTHON
+from provisioner.bundle.debian.versions import upstream_version
+
+_PACKAGES = {
+    "etcd": "etcd-server",
+    "prometheus": "prometheus",
+    "bird": "bird2",
+    "containerd": "containerd",
+    "runc": "runc",
+    "cni_plugins": "containernetworking-plugins",
+    "haproxy": "haproxy",
+    "nftables": "nftables",
+    "python": f"python{PYTHON}-minimal",
+}
+
 
 class ReleaseVersions(NamedTuple):
-    """Versions in one release; empty where it does not say."""
+    """Upstream versions such as 3.5.30. A version is empty if it is unknown or the release lacks the component."""
 
     kubernetes: str = ""
-    """That it serves, as in 1.36.2."""
     etcd: str = ""
-    """As in 3.5.16."""
     prometheus: str = ""
-    """As in 2.42.0; empty where it has none."""
     bird: str = ""
-    """As in 2.0.12; empty where it has none."""
+    containerd: str = ""
+    runc: str = ""
+    cni_plugins: str = ""
+    haproxy: str = ""
+    nftables: str = ""
+    python: str = ""
+
+    @property
+    def has_runtime(self) -> bool:
+        """Whether the release is self-contained. Older releases use the host's Python and C library."""
+        return bool(self.python)
 
     def __str__(self) -> str:
         return f"Kubernetes {self.kubernetes or 'unknown'}, etcd {self.etcd or 'unknown'}"
@@ -23,19 +45,13 @@ class ReleaseVersions(NamedTuple):
 UNKNOWN_VERSIONS = ReleaseVersions()
 
 
-def etcd_in(packages: Mapping[str, str]) -> str:
-    """Version of etcd among a release's packages (its packages.json), without what Debian adds: 3.5.16-4 is 3.5.16."""
-    return packages.get("etcd-server", "").partition("-")[0]
-
-
 def versions_in(release: Mapping[str, Any], packages: Mapping[str, str]) -> ReleaseVersions:
-    """From what a release says of itself, and its packages.json."""
-    prometheus = packages.get("prometheus", "").partition("+")[0]
-    bird = packages.get("bird2", "").partition("-")[0]
-    return ReleaseVersions(str(release.get("kubernetes", "")), etcd_in(packages), prometheus, bird)
+    """Read the versions from the content of a release's release.json and packages.json."""
+    versions = {component: upstream_version(packages.get(package, "")) for component, package in _PACKAGES.items()}
+    return ReleaseVersions(str(release.get("kubernetes", "")), **versions)
 
 
 def minor_of(version: str) -> tuple[int, int]:
-    """3.5.16 -> (3, 5). Raises ValueError for what is no version."""
+    """Return (3, 5) for 3.5.16. Raise ValueError if the string is not a version."""
     major, minor = version.split(".")[:2]
     return int(major), int(minor)

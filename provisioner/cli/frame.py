@@ -41,6 +41,7 @@ from provisioner.phases.choose_bastion import with_reachable_bastion
 from provisioner.phases.connect import disconnect
 from provisioner.preflight.run import require_known
 from provisioner.progress import JsonProgress, LiveProgress, PlainProgress, Progress
+from provisioner.releases import runtime_archive
 from provisioner.run import Run
 from provisioner.state import ClusterHome, ClusterRecord, cluster_names, hanse_home
 from provisioner.transports.login import SshAccess
@@ -165,6 +166,7 @@ def new_run(
         known_hosts=home.known_hosts,
         accept_new_host_keys=how.accept_new_host_keys,
         become_password=how.password or password_in_file(),
+        runtime_archive=lambda machine: runtime_archive(home, machine, progress.line),
     )
     return Run(
         spec=with_reachable_bastion(cluster.spec),

@@ -2,11 +2,14 @@
 
 import asyncio
 import contextlib
+import dataclasses
 from collections.abc import Iterator
 from pathlib import Path
 
 import click
 
+from inventory.load import load_cluster
+from provisioner.actions.inventory_file import read_inventory
 from provisioner.actions.upgrade.apply import (
     Way,
     check_versions,
@@ -15,8 +18,10 @@ from provisioner.actions.upgrade.apply import (
     upgrade as apply_upgrade,
 )
 from provisioner.actions.upgrade.state import told, upgrade_state
-from provisioner.bundle.build import Bundle, ensure_bundle
-from provisioner.bundle.files import export_bundle, forget_imported, import_bundle
+from provisioner.bundle.architectures import Architecture
+from provisioner.bundle.build import ensure_bundle
+from provisioner.bundle.files import export_bundle, forget_imported, import_bundle, imported_digests
+from provisioner.bundle.model import Bundle
 from provisioner.cli.frame import (
     ASK_BECOME_PASS,
     JSON,
@@ -30,6 +35,7 @@ from provisioner.cli.frame import (
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.execution.actions import ActionPlan
 from provisioner.phases.gather_facts import find_releases, releases_everywhere
+from provisioner.phases.push_bundle import architectures_of
 from provisioner.releases import earlier_release, find_bundle, read_kept
 from provisioner.run import Run
 
@@ -88,7 +94,7 @@ def upgrade(
         if back:
             release = earlier_release(work.home)
         elif file is not None:
-            before = {path.stem for path in (work.home.cache / "imported").glob("*.json")}
+            before = imported_digests(work.home.cache)
             release = import_bundle(file, work.home.cache).digest
             temporary = release not in before
         elif not release and kept is not None:
@@ -136,9 +142,12 @@ async def _upgrade(
     with run.progress.phase("Inspect the current state"):
         await find_releases(run)
         if release:
-            bundle = find_bundle(run.home, release, releases_everywhere(run))
+            bundle = find_bundle(run.home, release, releases_everywhere(run), run.spec.components)
         else:
-            bundle = await asyncio.to_thread(ensure_bundle, run.home.cache, run.progress.line)
+            architectures = architectures_of(run, run.spec.hosts)
+            bundle = await asyncio.to_thread(
+                ensure_bundle, run.home.cache, run.progress.line, architectures, run.spec.components
+            )
     check_versions(run, bundle)
     plan = planned_upgrade(run, bundle, way) if needs_upgrade(run, bundle) else ActionPlan("upgrade", run.spec.name)
     if not should_execute_plan(plan, digest, dry_run=dry_run, as_json=as_json):
@@ -153,17 +162,31 @@ def bundle() -> None:
 
 @bundle.command("export")
 @click.argument("file", type=click.Path(path_type=Path))
+@click.option(
+    "--arch",
+    "architectures",
+    type=click.Choice([architecture.value for architecture in Architecture]),
+    multiple=True,
+    default=[Architecture.AMD64.value],
+    show_default=True,
+    help="The architecture of the hosts. Repeat the option for a mixed cluster.",
+)
+@click.option(
+    "--inventory", type=click.Path(path_type=Path), help="Include the upstream builds that this inventory specifies."
+)
 @JSON
-def export(file: Path, as_json: bool) -> None:
+def export(file: Path, architectures: tuple[str, ...], inventory: Path | None, as_json: bool) -> None:
     """Export the installed release to one file that contains everything the hosts need."""
     with reported(as_json) as progress:
-        found = run_to_end(asyncio.to_thread(ensure_bundle, home_of("none").cache, progress.line))
-        export_bundle(found, file)
+        components = load_cluster(read_inventory(inventory).text, str(inventory)).components if inventory else ()
+        wanted = set(map(Architecture, architectures))
+        found = run_to_end(asyncio.to_thread(ensure_bundle, home_of("none").cache, progress.line, wanted, components))
+        export_bundle(dataclasses.replace(found, checksums={one: found.checksums[one] for one in sorted(wanted)}), file)
         progress.end()
         if as_json:
-            print_json({"event": "done", "release": found.digest, **found.carried._asdict(), "file": str(file)})
+            print_json({"event": "done", "release": found.digest, **found.versions._asdict(), "file": str(file)})
         else:
-            click.echo(f"Release {found.digest} ({found.carried}) was exported to {file}.")
+            click.echo(f"Release {found.digest} ({found.versions}) was exported to {file}.")
 
 
 @bundle.command("import")
@@ -175,9 +198,9 @@ def import_(file: Path, as_json: bool) -> None:
         found = import_bundle(file, home_of("none").cache)
         progress.end()
         if as_json:
-            print_json({"event": "done", "release": found.digest, **found.carried._asdict()})
+            print_json({"event": "done", "release": found.digest, **found.versions._asdict()})
         else:
-            click.echo(f"Release {found.digest} ({found.carried}) was imported.")
+            click.echo(f"Release {found.digest} ({found.versions}) was imported.")
 
 
 @bundle.command("remove")

@@ -292,6 +292,7 @@ def main() -> None:
     has_systemd = os.path.isdir("/run/systemd/system")
     facts: dict[str, Any] = {
         "os": os_release(),
+        "python_path": shutil.which("python3"),
         "architecture": platform.machine(),
         "cgroup_version": 2 if os.path.exists("/sys/fs/cgroup/cgroup.controllers") else 1,
         "cgroup_driver": cgroup_driver(),

@@ -94,6 +94,8 @@ class HostFacts:
     os_version: str = ""
     os_name: str = ""
     architecture: str = ""
+    python_path: str = "/usr/bin/python3"
+    """The Python that gathered the facts. It belongs to a runtime if the host has none of its own."""
     cgroup_version: int = 0
     cgroup_driver: str = ""
     """The driver that the node was installed with; empty if the host is not a node yet."""
@@ -182,6 +184,7 @@ def parse_facts(data: Mapping[str, Any], before: float, after: float) -> HostFac
         os_version=data["os"].get("VERSION_ID", ""),
         os_name=data["os"].get("PRETTY_NAME", ""),
         architecture=data["architecture"],
+        python_path=data.get("python_path") or FRESH.python_path,
         cgroup_version=data["cgroup_version"],
         cgroup_driver=data.get("cgroup_driver", ""),
         resolv_conf=data.get("resolv_conf", FRESH.resolv_conf),

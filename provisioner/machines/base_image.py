@@ -1,8 +1,8 @@
 """
-The root filesystem that all local machines share: a bare Debian, as a fresh host would be.
+The root file system that local machines share: a minimal Debian, like a freshly installed host.
 
-Built once by mmdebstrap (about 25 s, 210 MB), kept in the cache under a key of all that goes into it. Machines
-lay their own layer over it and never write to it.
+mmdebstrap builds it once (about 25 s, 210 MB), and it is cached under a hash of its inputs. Each machine mounts its own
+overlay on top and never writes to the image.
 """
 
 import contextlib
@@ -12,37 +12,37 @@ import json
 import os
 import shutil
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
+from provisioner.bundle.debian.mirrors import MIRROR_VARIABLE
 from provisioner.machines.base import Report
 from provisioner.machines.programs import ending_with_us, run_program
 
-SUITE = "bookworm"
+REQUIRED_PACKAGES = ("dbus", "openssh-server", "systemd", "systemd-sysv")
+"""The packages that a machine needs to boot and accept SSH connections."""
+_TOOLS = ("ca-certificates", "iproute2", "procps", "python3", "zstd")
 
-PACKAGES = (
-    "ca-certificates",
-    "dbus",
-    "iproute2",
-    "openssh-server",
-    "procps",
-    "python3",
-    "systemd",
-    "systemd-sysv",
-    "zstd",
-)
-"""What a host must have, and what makes it answer. Everything else comes with the bundle."""
+
+@dataclass(frozen=True, slots=True)
+class BaseImage:
+    suite: str = "bookworm"
+    packages: tuple[str, ...] = tuple(sorted((*REQUIRED_PACKAGES, *_TOOLS)))
+
+
+DEFAULT_IMAGE = BaseImage()
 
 _RECIPE = "2"
-"""Raise it when something below changes, so that the image is made anew."""
+"""Increase this when the build steps change, so that cached images are rebuilt."""
 
-_LEFT_OUT = ("/usr/share/man/*", "/usr/share/doc/*", "/usr/share/locale/*")
+_EXCLUDED = ("/usr/share/man/*", "/usr/share/doc/*", "/usr/share/locale/*")
 
-_PLAIN_PLACE = Path("/mnt")
-_IN_PLAIN_PLACE = f'mount --bind "$1" {_PLAIN_PLACE}; shift; exec "$@"'
-"""apt takes no path with a quote. Nobody but the program sees the cache there: it has mounts of its own."""
+_MOUNT_POINT = Path("/mnt")
+_WITH_CACHE_MOUNTED = f'mount --bind "$1" {_MOUNT_POINT}; shift; exec "$@"'
+"""apt rejects paths that contain quotes. The bind mount exists only in mmdebstrap's own mount namespace."""
 
 _MASKED = (
-    # A machine lives for minutes and has no console, no e2fs and nobody who reads mail about updates.
+    # A local machine is short-lived and has no console and no ext4 file system of its own.
     "apt-daily.timer",
     "apt-daily-upgrade.timer",
     "console-getty.service",
@@ -52,28 +52,29 @@ _MASKED = (
 )
 
 
-def ensure_base_image(cache: Path, report: Report) -> Path:
-    """The image's folder; built first when the cache has none. Several runs at once build it once."""
-    key = hashlib.sha256(json.dumps([_RECIPE, SUITE, PACKAGES, _LEFT_OUT, _MASKED]).encode()).hexdigest()[:12]
-    image = cache / f"machine-{key}"
-    if image.exists():
-        return image
+def ensure_base_image(cache: Path, report: Report, image: BaseImage = DEFAULT_IMAGE) -> Path:
+    """Return the image's directory, and build it if it is not cached. Concurrent runs build it only once."""
+    inputs = [_RECIPE, image.suite, image.packages, _EXCLUDED, _MASKED]
+    key = hashlib.sha256(json.dumps(inputs).encode()).hexdigest()[:12]
+    root = cache / f"machine-{key}"
+    if root.exists():
+        return root
     cache.mkdir(parents=True, exist_ok=True)
     with _lock(cache / "machine.lock"):
-        if image.exists():
-            return image
-        report(f"Building the machines' base image (Debian {SUITE}, about half a minute, once)")
-        for remains in cache.glob(".machine-*"):
-            shutil.rmtree(remains)
+        if root.exists():
+            return root
+        report(f"Building the machines' base image (Debian {image.suite}, about half a minute, once)")
+        for incomplete in cache.glob(".machine-*"):
+            shutil.rmtree(incomplete)
         partial = cache / f".machine-{key}"
-        excluded = [f"--dpkgopt=path-exclude={pattern}" for pattern in _LEFT_OUT]
-        mirror = os.environ.get("HANSE_DEBIAN_MIRROR", "")
-        argv = ["mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", f"--include={','.join(PACKAGES)}"]
-        argv += [*excluded, SUITE, str(_PLAIN_PLACE / partial.name), *([mirror] if mirror else [])]
-        run_program(ending_with_us(["sh", "-ec", _IN_PLAIN_PLACE, "sh", str(cache), *argv]))
+        excluded = [f"--dpkgopt=path-exclude={pattern}" for pattern in _EXCLUDED]
+        mirror = os.environ.get(MIRROR_VARIABLE, "")
+        argv = ["mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", f"--include={','.join(image.packages)}"]
+        argv += [*excluded, image.suite, str(_MOUNT_POINT / partial.name), *([mirror] if mirror else [])]
+        run_program(ending_with_us(["sh", "-ec", _WITH_CACHE_MOUNTED, "sh", str(cache), *argv]))
         _prepare(partial)
-        partial.rename(image)
-    return image
+        partial.rename(root)
+    return root
 
 
 def _prepare(root: Path) -> None:
@@ -84,7 +85,7 @@ def _prepare(root: Path) -> None:
     wants = units / "multi-user.target.wants"
     wants.mkdir(exist_ok=True)
     (wants / "systemd-networkd.service").symlink_to("/lib/systemd/system/systemd-networkd.service")
-    # Each machine gets its own keys and identity.
+    # Each machine gets its own host keys and machine ID.
     for key in (root / "etc/ssh").glob("ssh_host_*"):
         key.unlink()
     (root / "etc/machine-id").write_text("")

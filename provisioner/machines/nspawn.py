@@ -27,7 +27,7 @@ from provisioner.errors import HostUnfitError
 from provisioner.journal import Journal
 from provisioner.machines import local_network, nspawn_process
 from provisioner.machines.base import MachineState, Report
-from provisioner.machines.base_image import ensure_base_image
+from provisioner.machines.base_image import DEFAULT_IMAGE, BaseImage, ensure_base_image
 from provisioner.machines.local_network import BRIDGE_PREFIX, LocalNetwork
 from provisioner.machines.programs import require_programs, run_program
 from provisioner.machines.ssh_keys import ensure_key, ensure_operator_key
@@ -77,12 +77,21 @@ DuplicateAddressDetection=none
 class NspawnMachines:
     """The local machines of one cluster."""
 
-    def __init__(self, home: ClusterHome, subnet: str, *, ipv6_subnet: str = "", share_releases: bool = True) -> None:
+    def __init__(
+        self,
+        home: ClusterHome,
+        subnet: str,
+        *,
+        ipv6_subnet: str = "",
+        share_releases: bool = True,
+        image: BaseImage = DEFAULT_IMAGE,
+    ) -> None:
         """
         Without `share_releases` the machines are as bare as anybody's hosts. With `ipv6_subnet` they have addresses
         there, too, or there alone.
         """
         self._home = home
+        self._image = image
         self._journal = Journal(home.journal)
         # Two $HANSE_HOMEs may each have a cluster "dev" on this machine.
         tag = hashlib.sha256(str(home.path).encode()).hexdigest()[:5]
@@ -117,7 +126,7 @@ class NspawnMachines:
 
     async def create(self, hosts: Sequence[HostSpec], report: Report) -> None:
         require_programs()
-        base = await asyncio.to_thread(ensure_base_image, self._home.cache, report)
+        base = await asyncio.to_thread(ensure_base_image, self._home.cache, report, self._image)
         await asyncio.to_thread(self._prepare)
         states = await asyncio.to_thread(self.observe, hosts)
         todo = [host for host in hosts if states[host.name] is not MachineState.RUNNING]

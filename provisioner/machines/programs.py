@@ -9,14 +9,15 @@ from pathlib import Path
 
 from provisioner.errors import HostUnfitError, ProvisionError
 
-ALWAYS = {"ssh": "openssh-client", "zstd": "zstd"}
-"""Program -> Debian package, whatever the hosts are: Ansible calls the one, the bundle is packed by the other."""
+ALWAYS = {"ssh": "openssh-client"}
+"""Program -> Debian package, for all providers. Ansible runs ssh."""
 FOR_MACHINES = {
     "systemd-nspawn": "systemd-container",
     "mmdebstrap": "mmdebstrap",
     "nft": "nftables",
     "ip": "iproute2",
     "mount": "mount",
+    "tar": "tar",
 }
 """The same, to make local machines."""
 

@@ -14,12 +14,16 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from cluster import settings
 from cluster.pki.catalogue import CERTIFICATES, Renewal
 from cluster.stored_formats import INSTALLED_FILES, migrate_to_current
 from inventory.ansible_export import ExportContext, ansible_inventory
 from inventory.model import HostSpec
 from provisioner.ansible_runs import PLAYBOOKS, Ansible, HostResult, raise_failed, start_ansible
+from provisioner.bundle import runtime
+from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.facts.collect_facts import inputs_in
+from provisioner.facts.host_facts import HostFacts
 from provisioner.facts.role_variables import role_variables
 from provisioner.phases.addon_files import addon_files
 from provisioner.phases.gather_facts import gather_facts
@@ -52,6 +56,10 @@ def export_inventory(
         known_hosts=name(run.home.known_hosts),
         pki={host.name: host_files(host, pki) for host in hosts},
         interfaces=interfaces,
+        interpreters={host.name: _interpreter(run.facts_of(host), release) for host in hosts},
+        uses_host_libraries=any(
+            not facts.releases[release].has_runtime for facts in run.facts.values() if release in facts.releases
+        ),
         etcd_releases=run.etcd_releases,
         renewed=[entry.path for entry in CERTIFICATES if entry.renewal is not Renewal.OPERATOR],
         provider_ids=run.provider.provider_ids,
@@ -68,6 +76,13 @@ def export_inventory(
     for group in everyone["children"].values():
         group["hosts"] = {name: known for name, known in group["hosts"].items() if name in names}
     return inventory
+
+
+def _interpreter(facts: HostFacts, release: str) -> str:
+    """Prefer the release's Python: the one that gathered the facts may be a temporary copy."""
+    if facts.releases.get(release, UNKNOWN_VERSIONS).has_runtime:
+        return f"{settings.RELEASES}/{release}/{runtime.DIRECTORY}/portable/python3"
+    return facts.python_path
 
 
 def wanted_inputs(run: Run, release: str) -> dict[str, str]:

@@ -1,13 +1,12 @@
-"""
-Transport: how a command reaches a host.
-
-Implemented by   ssh.py; tests/fakes/fake_transport.py.
-Used by          facts, operations, phases.
-"""
+"""The interface for running commands on a host. ssh.py implements it."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
+from pathlib import Path
 from typing import NamedTuple, Protocol
+
+CHUNK_SIZE = 1 << 20
+"""Bytes per write. paramiko takes quadratic time for larger writes, and smaller ones cost round trips."""
 
 
 class CommandResult(NamedTuple):
@@ -16,10 +15,18 @@ class CommandResult(NamedTuple):
     stderr: str
 
 
+def file_chunks(path: Path) -> Iterator[bytes]:
+    """Read a file for `Transport.stream_in`."""
+    with path.open("rb") as file:
+        while chunk := file.read(CHUNK_SIZE):
+            yield chunk
+
+
 class Transport(Protocol):
     """
-    One host, reached. No timeouts: the caller writes `async with asyncio.timeout(30):` around a call, and being
-    cancelled ends the remote command too.
+    A connection to one host.
+
+    Calls have no timeout of their own. Wrap them in `asyncio.timeout`; cancelling a call also kills the remote command.
     """
 
     host: str
@@ -27,42 +34,41 @@ class Transport(Protocol):
 
     async def run(self, argv: Sequence[str], *, stdin: bytes = b"", once: bool = False) -> CommandResult:
         """
-        Run one command as root, without a shell. Several may run at once.
+        Run a command as root, without a shell. Several commands can run concurrently.
 
-        An exit code other than 0 is no error here; 127 means that there is no such program.
+        A non-zero exit code does not raise; 127 means that the program was not found. `python3` is always available.
 
         Args:
-            once: It may not be run again. Any other is, when the connection is lost meanwhile and the host comes back.
+            once: Do not repeat the command after a lost connection has been restored.
 
         Raises:
-            ConnectionLostError: The connection ended, and what became of a command that may run once is unknown.
-            HostUnreachableError: The host did not come back.
+            ConnectionLostError: The connection was lost, and the outcome of a command with `once` is unknown.
+            HostUnreachableError: Reconnecting failed.
         """
 
     async def stream_in(self, argv: Sequence[str], content: Iterator[bytes]) -> CommandResult:
         """
-        Run one command as root and feed it `content`, whose pieces are read as they are sent.
+        Run a command as root with `content` as its standard input. Chunks are read while they are sent.
 
         Raises:
-            ConnectionLostError, HostUnreachableError: As `run` with `once`.
+            ConnectionLostError, HostUnreachableError: As for `run` with `once`.
         """
 
     async def stream_out(self, argv: Sequence[str], take: Callable[[bytes], None]) -> CommandResult:
         """
-        Run one command as root and hand what it writes to `take`, piece by piece, in another thread. The result's
-        stdout is empty.
+        Run a command as root and pass each chunk of its output to `take`, in another thread.
 
         Raises:
-            ConnectionLostError, HostUnreachableError: As `run` with `once`; `take` may have had a part.
+            ConnectionLostError, HostUnreachableError: As for `run` with `once`. The output may be incomplete.
         """
 
     def hold_lock(self, path: str) -> AbstractAsyncContextManager[None]:
         """
-        Hold a lock on the host for the length of the block; it falls with the connection.
+        Hold a lock on the host during the block. The lock is also released when the connection closes.
 
         Raises:
-            LockedError: Another operator holds it.
+            LockedError: Another operator holds the lock.
         """
 
     async def close(self) -> None:
-        """End the connection and what runs over it."""
+        """Close the connection and kill the commands that use it."""

@@ -117,6 +117,8 @@ def unlock(request: "dict[str, Any]") -> None:
 def finish(*_: object) -> None:
     for process in list(_running.values()):
         end(process)
+    for temporary_runtime in sys.argv[1:]:
+        subprocess.run(["rm", "-rf", temporary_runtime], check=False)
     os._exit(0)
 
 

@@ -27,6 +27,7 @@ from cluster.shell_quoting import pasted
 from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError
 from provisioner.transports.host_keys import with_pin
+from provisioner.transports.host_python import RuntimeArchives
 from provisioner.transports.key_file import KeyFileError, is_encrypted, public_half, require_usable
 
 CONNECT_PATIENCE = 10  # seconds for TCP, banner and login each
@@ -60,6 +61,8 @@ class SshAccess:
     """Of the one changed key that somebody vouches for: it is pinned in the place of the old one."""
     become_password: str = ""
     """For sudo; sent over the connection's input only."""
+    runtime_archive: RuntimeArchives = lambda machine: None
+    """Provides Python and zstd for hosts that have none."""
 
     def __repr__(self) -> str:
         return f"SshAccess(known_hosts={self.known_hosts}, become_password=<{len(self.become_password)} letters>)"

@@ -30,19 +30,15 @@ from inventory.model import HostSpec
 from provisioner.errors import ConnectionLostError, HostUnfitError, HostUnreachableError
 from provisioner.state import LockedError
 from provisioner.transports import host_agent
-from provisioner.transports.base import CommandResult
+from provisioner.transports.base import CHUNK_SIZE, CommandResult
+from provisioner.transports.host_python import PYTHON_CHECK, HostRuntime, provide_runtime
 from provisioner.transports.login import NoLoginError, SshAccess, find_become, hang_up, log_in
 
-PIECE = 1 << 20
-"""Bytes sent at once. Larger ones make paramiko quadratic, smaller ones cost round trips."""
 BEAT = 10.0
 """Seconds between signs of life. The helper answers each, and ends by itself when it hears none for a minute."""
 SILENT_BEATS = 4
 """So long without a word means that the connection is dead: TCP alone would find out after a quarter of an hour."""
 OPEN_PATIENCE = 30.0  # seconds for a channel, and for Python to start at the other end of it
-
-_WITH_OUR_UMASK = ("sh", "-c", 'umask 022; exec "$@"', "sh")
-"""Before a command: whatever the login's umask is, what it makes has the modes that services need."""
 
 _ResultT = TypeVar("_ResultT")
 
@@ -65,6 +61,7 @@ class SshTransport:
         self._ended = ""
         self._sending = threading.Lock()
         self._channel: Any = None
+        self._runtime: HostRuntime | None = None
         self._silent = 0
         self._signed = 0.0
         self._watch: asyncio.TimerHandle | None = None
@@ -95,7 +92,12 @@ class SshTransport:
                 if stopped.is_set():
                     channel.close()  # the remote command gets its end of input early and fails
                     break
-                channel.sendall(piece)
+                try:
+                    channel.sendall(piece)
+                except OSError:
+                    if not channel.exit_status_ready() or channel.exit_status < 0:
+                        raise
+                    break  # the command failed before it had read its input, and its output has the reason
             channel.shutdown_write()
             out, err = channel.makefile("rb").read(), channel.makefile_stderr("rb").read()
             return CommandResult(_exit_code(channel), out.decode(errors="replace"), err.decode(errors="replace"))
@@ -113,7 +115,7 @@ class SshTransport:
         try:
             channel = self._open(argv)
             channel.shutdown_write()
-            while (piece := channel.recv(PIECE)) and not stopped.is_set():
+            while (piece := channel.recv(CHUNK_SIZE)) and not stopped.is_set():
                 take(piece)
             if stopped.is_set():
                 channel.close()
@@ -151,6 +153,10 @@ class SshTransport:
         await self._ask({"op": "replace", **before.helper})
 
     async def close(self) -> None:
+        if self._runtime and self._runtime.temporary and not self._ended:
+            # The helper deletes the directory when it exits, too, but the caller could not rely on when.
+            with contextlib.suppress(HostUnreachableError):
+                await self.run(["rm", "-rf", self._runtime.temporary])
         self._ended = self._ended or "it was closed"
         if self._watch is not None:
             self._watch.cancel()
@@ -173,11 +179,13 @@ class SshTransport:
             # Not in the pool, whose threads may all wait for such connections.
             threading.Thread(target=self._hang_up, daemon=True).start()
 
-    def start_helper(self) -> None:
-        """Blocks. Raises HostUnfitError when the host has no usable Python."""
+    def start_helper(self, runtime: HostRuntime | None = None) -> None:
+        """Start the helper with the host's Python or with `runtime`. Blocks. Raise HostUnfitError if that fails."""
+        self._runtime = runtime
         source = inspect.getsource(host_agent).encode()
-        starter = f"import sys;exec(sys.stdin.buffer.read({len(source)}))"
-        self._channel = self._open(["python3", "-I", "-c", starter])
+        starter = f"{PYTHON_CHECK};exec(sys.stdin.buffer.read({len(source)}))"
+        temporary = [runtime.temporary] if runtime and runtime.temporary else []
+        self._channel = self._open(["python3", "-IB", "-c", starter, *temporary])
         self._channel.settimeout(OPEN_PATIENCE)
         with contextlib.suppress(OSError):  # it ended at once; its exit code says more
             self._channel.sendall(source)
@@ -189,9 +197,9 @@ class SshTransport:
                 raise  # the connection ended, not Python
             said = self._channel.makefile_stderr("rb").read().decode(errors="replace").strip()
             raise HostUnfitError(
-                "the host cannot run our helper",
+                "cannot start Python on the host",
                 why=said or f"python3 ended with exit code {code}",
-                next_step="Install Python there (`apt-get install python3`), then run again.",
+                next_step="Check that the host runs Linux 4.18 or later on x86-64 or arm64.",
                 host=self.host,
             ) from error
         self.helper = {"process": hello["process"], "started": hello["started"]}
@@ -200,7 +208,9 @@ class SshTransport:
 
     def _open(self, argv: Sequence[str]) -> Any:
         channel = self._open_session()
-        channel.exec_command(shlex.join([*self._become, *_WITH_OUR_UMASK, *argv]))
+        path = f'PATH={shlex.quote(self._runtime.programs)}:"$PATH"; ' if self._runtime else ""
+        # The login's umask may be 077, but services must be able to read the files that commands create.
+        channel.exec_command(shlex.join([*self._become, "sh", "-c", f'umask 022; {path}exec "$@"', "sh", *argv]))
         if self._become and "-S" in self._become:
             channel.sendall(f"{self._password}\n".encode())
         return channel
@@ -237,8 +247,8 @@ class SshTransport:
         frame = _frame(request)
         try:
             with self._sending:
-                for start in range(0, len(frame), PIECE):
-                    self._channel.sendall(frame[start : start + PIECE])
+                for start in range(0, len(frame), CHUNK_SIZE):
+                    self._channel.sendall(frame[start : start + CHUNK_SIZE])
         except OSError as error:
             raise self._lost(str(error)) from error
 
@@ -311,13 +321,17 @@ async def connect(spec: HostSpec, access: SshAccess) -> SshTransport:
     Raises:
         HostUnreachableError: No answer.
         AuthenticationFailedError, HostKeyError: It answers, but.
-        HostUnfitError: It has no Python.
+        HostUnfitError: Python cannot be started on the host.
     """
     connection = await _in_thread(functools.partial(log_in, spec, access))
     try:
         become = await _in_thread(functools.partial(find_become, connection, spec, access))
         transport = SshTransport(spec, access, connection, become)
-        await _in_thread(transport.start_helper)
+        try:
+            await _in_thread(transport.start_helper)
+        except HostUnfitError:
+            runtime = await provide_runtime(transport, access.runtime_archive)
+            await _in_thread(functools.partial(transport.start_helper, runtime))
     except (EOFError, OSError, paramiko.SSHException) as error:
         _POOL.submit(hang_up, connection)
         raise NoLoginError(

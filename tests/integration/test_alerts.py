@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 import playbooks
-from provisioner.bundle import debian
+from provisioner.bundle.debian.fetch import unpack_packages
 
 ALERTS = pathlib.Path(playbooks.__path__[0]) / "roles" / "monitoring" / "files" / "alerts.yml"
 STATE = 'job="kube-state-metrics"'
@@ -173,7 +173,7 @@ def promtool(tmp_path_factory: pytest.TempPathFactory) -> str:
     home = pathlib.Path(os.environ.get("HANSE_TEST_HOME", "/var/tmp/hanse-test-home"))
     folder = home / "cache" / "promtool"
     if not (folder / "usr/bin/promtool").exists():
-        debian.unpack_packages({"bookworm": ("prometheus",)}, tmp_path_factory.mktemp("apt"), folder)
+        unpack_packages({"bookworm": ("prometheus",)}, tmp_path_factory.mktemp("apt"), folder)
     return str(folder / "usr/bin/promtool")
 
 

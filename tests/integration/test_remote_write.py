@@ -9,7 +9,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from provisioner.bundle import debian
+from provisioner.bundle.debian.fetch import unpack_packages
 from tests.integration.conftest import release_program
 from tests.integration.control_plane_processes import process
 from tests.ports import free_ports
@@ -29,7 +29,7 @@ def influxd(tmp_path_factory: pytest.TempPathFactory) -> str:
     home = pathlib.Path(os.environ.get("HANSE_TEST_HOME", "/var/tmp/hanse-test-home"))
     folder = home / "cache" / "influxdb"
     if not (folder / "usr/bin/influxd").exists():
-        debian.unpack_packages({"bookworm": ("influxdb",)}, tmp_path_factory.mktemp("apt"), folder)
+        unpack_packages({"bookworm": ("influxdb",)}, tmp_path_factory.mktemp("apt"), folder)
     return str(folder / "usr/bin/influxd")
 
 

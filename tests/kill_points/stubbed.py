@@ -31,7 +31,7 @@ from provisioner.actions.describe import describe_record
 from provisioner.actions.nodes import change_control_plane
 from provisioner.actions.secrets import rotate_key
 from provisioner.actions.status import read
-from provisioner.bundle.build import Bundle
+from provisioner.bundle.model import Bundle
 from provisioner.cli import provision
 from provisioner.execution import execute, failpoints
 from provisioner.execution.actions import Action

@@ -37,7 +37,7 @@ from typing import Any
 
 import pytest
 
-from provisioner.bundle import debian
+from provisioner.bundle.debian.fetch import unpack_packages
 from tests.long_runs import long_run as long_run
 
 ROOT = pathlib.Path(__file__).parents[2]
@@ -251,7 +251,7 @@ def debian_kubectl(operator: Operator, tmp_path_factory: pytest.TempPathFactory)
     folder = operator.home / "cache" / "kubectl-debian"
     binary = folder / "usr/bin/kubectl"
     if not binary.exists():
-        debian.unpack_packages({"trixie": ("kubectl",)}, tmp_path_factory.mktemp("apt"), folder)
+        unpack_packages({"trixie": ("kubectl",)}, tmp_path_factory.mktemp("apt"), folder)
     return str(binary)
 
 

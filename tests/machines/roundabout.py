@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from provisioner.bundle import debian
+from provisioner.bundle.debian.fetch import unpack_packages
 
 VARIABLE = "HANSE_BECOME_PASSWORD_FILE"
 USER = "ops"
@@ -48,7 +48,7 @@ def password_in(folder: pathlib.Path) -> Iterator[Password]:
 
 def unpack_sudo(folder: pathlib.Path) -> pathlib.Path:
     """Debian's, which machines are made without: the folder's `usr` and `etc` belong on a host."""
-    debian.unpack_packages({"bookworm": ("sudo",)}, folder / "apt", folder / "sudo")
+    unpack_packages({"bookworm": ("sudo",)}, folder / "apt", folder / "sudo")
     return folder / "sudo"
 
 

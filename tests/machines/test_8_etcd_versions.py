@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from provisioner.bundle import debian
+from provisioner.bundle.debian.fetch import unpack_packages
 from tests.machines.conftest import KEEP, NAME, Operator, long_run
 from tests.machines.other_releases import other_release
 from tests.machines.writes import writing
@@ -48,7 +48,7 @@ def installed(operator: Operator) -> str:
 def older(operator: Operator, work: pathlib.Path, installed: str) -> str:
     """The same release with etcd as Debian 12 has it, which has no etcdutl."""
     unpacked = work / "bookworm"
-    versions = debian.unpack_packages({"bookworm": ("etcd-server", "etcd-client")}, work / "apt", unpacked)
+    versions = unpack_packages({"bookworm": ("etcd-server", "etcd-client")}, work / "apt", unpacked)
     programs = {f"bin/{name}": (unpacked / "usr/bin" / name).read_bytes() for name in ("etcd", "etcdctl")}
     return other_release(
         operator, work, f"etcd-{OLDER}", {**programs, "bin/etcdutl": None, "packages.json": json.dumps(versions)}

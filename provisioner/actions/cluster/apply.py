@@ -21,7 +21,7 @@ from inventory.model import HostSpec, Provider, Role
 from provisioner.actions.action_log import admin_client
 from provisioner.actions.kubeconfig_files import write_for, write_kubeconfig
 from provisioner.background import in_background
-from provisioner.bundle.build import UNBUILT, Bundle
+from provisioner.bundle.model import UNBUILT, Bundle
 from provisioner.errors import ProvisionError
 from provisioner.execution.fan_out import failures_in, raise_together
 from provisioner.execution.in_order import in_order
@@ -51,7 +51,7 @@ from provisioner.phases.join_nodes import (
     wait_nodes_ready,
 )
 from provisioner.phases.operator_files import keep_operator_files, pending_operator_files
-from provisioner.phases.push_bundle import push_bundle, share_bundle
+from provisioner.phases.push_bundle import architectures_of, push_bundle, share_bundle
 from provisioner.phases.served_certificates import record_served_certificates
 from provisioner.phases.ship_logs import require_log_shipper
 from provisioner.phases.start_control_plane import start_control_plane
@@ -101,6 +101,8 @@ async def apply_cluster(run: Run, record: ClusterRecord) -> tuple[Change, ...]:
     elif ledger.verb in open_runs(runs_in(read_entries(ledger.path))):
         with ledger.running(f"confirm that {run.spec.name} is up to date"):
             pass  # the interrupted run's work has since completed on its own
+    if not changes and record != run.home.read_record():
+        run.home.write_record(record)  # some fields, such as `components`, take effect only in a later command
     await asyncio.to_thread(keep_release, run.home, bundle)
     await write_kubeconfig(run)
     return changes
@@ -151,11 +153,14 @@ def _dry_run_notice(run: Run, running: Sequence[HostSpec]) -> str:
 
 def _find_bundle(run: Run) -> Bundle | None:
     """Return the cluster's release. For a new cluster, return the requested release, or else the installed one."""
-    return bundle_of(run.home, run.progress.line, made_with=run.made_with, build=False)
+    return bundle_of(run.home, run.progress.line, run.spec.components, made_with=run.made_with, build=False)
 
 
 def _build_bundle(run: Run) -> Bundle:
-    return bundle_of(run.home, run.progress.line, made_with=run.made_with)
+    architectures = architectures_of(run, run.spec.hosts)
+    return bundle_of(
+        run.home, run.progress.line, run.spec.components, made_with=run.made_with, architectures=architectures
+    )
 
 
 async def _observe_hosts(run: Run, hosts: Sequence[HostSpec]) -> None:

@@ -24,7 +24,7 @@ from provisioner.actions.action_log import log_actions
 from provisioner.actions.etcd.plan_restore import plan_restore
 from provisioner.actions.etcd.restore_release import Releasing
 from provisioner.actions.write_files import are_written, write_files
-from provisioner.bundle.build import Bundle
+from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, execute_plan

@@ -6,7 +6,7 @@ across a minor version of etcd or Kubernetes.
 """
 
 from inventory.model import ClusterSpec
-from provisioner.bundle.build import Bundle
+from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import Action, Difference
 from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import units_of
@@ -28,7 +28,7 @@ async def find_release(run: Run, digest: str) -> Bundle:
     Find a release stored with the cluster, imported, or present on all hosts. Connects to them. Raises InventoryError.
     """
     await find_releases(run)
-    return find_bundle(run.home, digest, releases_everywhere(run))
+    return find_bundle(run.home, digest, releases_everywhere(run), run.spec.components)
 
 
 def release_actions(spec: ClusterSpec, release: str, *, stopped: tuple[str, ...], serving: str) -> tuple[Action, ...]:

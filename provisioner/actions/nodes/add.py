@@ -12,7 +12,7 @@ from cluster.machinery.status_errors import NotFound
 from inventory.model import HostSpec, Provider
 from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.actions.nodes.plan import plan_addition
-from provisioner.bundle.build import Bundle
+from provisioner.bundle.model import Bundle
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import Batcher, raise_together
@@ -57,7 +57,7 @@ async def add_nodes(run: Run, new: Sequence[HostSpec], record: ClusterRecord) ->
     if run.spec.provider is Provider.STATIC:  # a foreign host must not enter the record
         await connect_hosts(run, new, booting=False)
     async with expecting_files(run), admin_client(run) as client, contextlib.AsyncExitStack() as locks:
-        bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line)
+        bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
         run.home.write_record(record)
         steps = taint_steps(client, plan)
         together = Batcher(functools.partial(configure_hosts, run, bundle.digest))

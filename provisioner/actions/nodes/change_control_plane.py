@@ -19,7 +19,7 @@ from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.nodes.add import Joining
 from provisioner.actions.nodes.plan_control_plane import ControlPlaneChange, plan_change
 from provisioner.actions.nodes.remove import Leaving
-from provisioner.bundle.build import Bundle
+from provisioner.bundle.model import Bundle
 from provisioner.errors import HostUnreachableError
 from provisioner.execution.actions import ActionPlan
 from provisioner.execution.execute import Step, execute_plan
@@ -112,7 +112,7 @@ async def change_control_plane(run: Run, then: Run, plan: Plan, *, drain_timeout
     Raises ProvisionError; the same command resumes.
     """
     change = plan.change
-    bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line)
+    bundle = await asyncio.to_thread(bundle_of, run.home, run.progress.line, run.spec.components)
     ledger = Ledger(run.home.ledger, plan.actions.verb)
     # Removed hosts are locked by the cleanup step.
     reached = [host for host in change.staying if host.name in run.transports]

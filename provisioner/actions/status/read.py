@@ -14,8 +14,9 @@ from cluster.pki.validity import read_validity
 from inventory.model import HostSpec, Role
 from provisioner.actions.status.unfinished import Unfinished, unfinished_work
 from provisioner.actions.upgrade.state import UpgradeState, upgrade_state
+from provisioner.bundle.versions import UNKNOWN_VERSIONS
 from provisioner.errors import ProvisionError
-from provisioner.facts.host_facts import read_facts, units_of
+from provisioner.facts.host_facts import HostFacts, read_facts, units_of
 from provisioner.machines.base import MachineState
 from provisioner.operations import etcd
 from provisioner.operations.api_probe import operator_tls, readiness
@@ -42,6 +43,8 @@ class HostStatus:
     """The reason why the host is unreachable; empty if it is reachable."""
     release: str = ""
     """The digest of the running release; empty if unknown."""
+    components: dict[str, str] = field(default_factory=dict)
+    """The version of each component in that release."""
     idle_units: list[str] = field(default_factory=list)
     etcd: str = ""
     """healthy, unhealthy, or empty without the role."""
@@ -133,7 +136,7 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
             async with asyncio.timeout(HOST_TIMEOUT):
                 run.transports[host.name] = transport = await connect(host, run.access)
                 facts = await read_facts(transport, host)
-                status.release = facts.release
+                status.release, status.components = facts.release, _components(facts)
                 record_served_certificates(run.home.pki, host.name, facts.certificates)
                 status.idle_units = [unit for unit in units_of(host) if not facts.unit(unit).active]
                 status.node = "; ".join(f"{name}: {unit.fault}" for name, unit in facts.units.items() if unit.fault)
@@ -149,6 +152,13 @@ async def _host_status(run: Run, host: HostSpec, machine: MachineState, taken: d
         status.etcd = "unhealthy"
     add_certificate_status(status, run.home.pki / "hosts" / host.name, dt.datetime.now(dt.UTC))
     return status
+
+
+def _components(facts: HostFacts) -> dict[str, str]:
+    """During an upgrade, etcd may still run from the previous release."""
+    versions = facts.releases.get(facts.release, UNKNOWN_VERSIONS)
+    versions = versions._replace(etcd=facts.releases.get(facts.etcd_release, versions).etcd)
+    return {component: version for component, version in versions._asdict().items() if version}
 
 
 async def _apiserver(run: Run, url: str) -> str:

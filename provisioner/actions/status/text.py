@@ -9,6 +9,18 @@ from provisioner.state import CLUSTER
 _COLUMNS = ("HOST", "ADDRESS", "ROLES", "MACHINE", "ETCD", "APISERVER", "NODE", "RELEASE", "CERTIFICATES")
 _SHOWN_TARGETS = 5
 _SHOWN_ALERTS = 10
+_COMPONENTS = {
+    "kubernetes": "Kubernetes",
+    "etcd": "etcd",
+    "containerd": "containerd",
+    "runc": "runc",
+    "cni_plugins": "CNI plugins",
+    "nftables": "nftables",
+    "haproxy": "HAProxy",
+    "bird": "BIRD",
+    "prometheus": "Prometheus",
+    "python": "Python",
+}
 _SHORT_ROLES = {"control_plane": "master"}
 
 
@@ -26,7 +38,16 @@ def status_lines(status: ClusterStatus) -> list[str]:
     title = f"{status.kind.capitalize()} {status.name} ({status.provider}) is {verdict}. {keeps}"
     monitored = [_monitored(status.monitoring), *_alerts(status.monitoring)] if status.monitoring else []
     working = [f"Process {status.worked_on_by} is changing it right now."] if status.worked_on_by else []
-    return [title, *table, *remarks, *monitored, *snapshots, *working, *(one.said for one in status.unfinished)]
+    return [
+        title,
+        *table,
+        *_components(status.hosts),
+        *remarks,
+        *monitored,
+        *snapshots,
+        *working,
+        *(one.said for one in status.unfinished),
+    ]
 
 
 def _monitored(told: Monitoring) -> str:
@@ -45,6 +66,20 @@ def _monitored(told: Monitoring) -> str:
 def _alerts(told: Monitoring) -> list[str]:
     more = len(told.alerts) - _SHOWN_ALERTS
     return [f"Alert {one}" for one in told.alerts[:_SHOWN_ALERTS]] + ([f"{more} more alerts."] if more > 0 else [])
+
+
+def _components(hosts: list[HostStatus]) -> list[str]:
+    """Return one line for each set of component versions. Hosts are named only if they differ."""
+    groups: dict[str, list[str]] = {}
+    for host in hosts:
+        if host.components:
+            versions = (
+                f"{title} {host.components[key]}" for key, title in _COMPONENTS.items() if key in host.components
+            )
+            groups.setdefault(", ".join(versions), []).append(host.name)
+    if len(groups) == 1:
+        return [f"Components: {versions}" for versions in groups]
+    return [f"Components on {', '.join(names)}: {versions}" for versions, names in groups.items()]
 
 
 def _row(host: HostStatus) -> tuple[str, ...]:

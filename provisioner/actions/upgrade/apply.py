@@ -17,7 +17,7 @@ from inventory.model import HostSpec, Role
 from provisioner.actions.action_log import admin_client, log_actions
 from provisioner.actions.upgrade.plan import EtcdVersions, check_etcd, check_skew, plan_upgrade, releases_of
 from provisioner.actions.upgrade.steps import UpgradeSteps, is_upgraded
-from provisioner.bundle.build import Bundle
+from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import UNKNOWN_VERSIONS, minor_of
 from provisioner.errors import ProvisionError
 from provisioner.execution.actions import ActionPlan
@@ -141,19 +141,19 @@ def check_versions(run: Run, bundle: Bundle) -> None:
     """Raises InventoryError when the new release may not follow what hosts run. Their facts are known."""
     facts = [run.facts_of(host) for host in run.spec.hosts]
     for have in sorted({one.releases.get(one.release, UNKNOWN_VERSIONS).kubernetes for one in facts} - {""}):
-        check_skew(have, bundle.kubernetes)
+        check_skew(have, bundle.versions.kubernetes)
     way_out = (
         f"Put a snapshot back together with that release: `{run.home.command('etcd restore')} SNAPSHOT --release "
         f"{bundle.digest}`; `{run.home.command('etcd snapshots')}` lists those that there are."
     )
-    check_etcd(_versions_of_members(run), bundle.etcd, way_out)
+    check_etcd(_versions_of_members(run), bundle.versions.etcd, way_out)
     require_prometheus(run, bundle.digest)
     require_bird(run, bundle.digest)
 
 
 def etcd_versions(run: Run, bundle: Bundle) -> EtcdVersions:
     """The earliest that a member runs, and that of the new release."""
-    return EtcdVersions(min(_versions_of_members(run), key=minor_of, default=""), bundle.etcd)
+    return EtcdVersions(min(_versions_of_members(run), key=minor_of, default=""), bundle.versions.etcd)
 
 
 def _versions_of_members(run: Run) -> set[str]:

@@ -8,7 +8,7 @@ from cluster.client.rest import ApiClient
 from inventory.model import HostSpec, Role
 from provisioner.actions.etcd.snapshot import take_snapshot
 from provisioner.actions.write_files import with_etcd_as_it_runs
-from provisioner.bundle.build import Bundle
+from provisioner.bundle.model import Bundle
 from provisioner.execution.execute import Step
 from provisioner.facts.host_facts import ETCD_UNIT, LOG_SHIPPER_UNIT, HostFacts, units_of
 from provisioner.phases.configure_hosts import configure_hosts, has_files

@@ -7,7 +7,7 @@ import tempfile
 
 import pytest
 
-from provisioner.bundle import debian
+from provisioner.bundle.debian.fetch import unpack_packages
 from provisioner.errors import ProvisionError
 
 
@@ -21,7 +21,7 @@ def older_etcd() -> str:
         fcntl.flock(lock, fcntl.LOCK_EX)  # concurrent test processes download it only once
         if not program.with_name("etcdctl").exists():
             try:
-                debian.unpack_packages({"bookworm": ("etcd-server", "etcd-client")}, pathlib.Path(work), folder)
+                unpack_packages({"bookworm": ("etcd-server", "etcd-client")}, pathlib.Path(work), folder)
             except ProvisionError as error:
                 pytest.skip(f"cannot download Debian 12's etcd: {error}")
     return str(program)

@@ -20,8 +20,8 @@ from federation.host.home import FederationConfig, Home
 from playbooks.library import hanse_files
 from provisioner.actions import pending_change
 from provisioner.actions.nodes import joining
-from provisioner.bundle.build import Bundle
 from provisioner.bundle.files import export_bundle, import_bundle
+from provisioner.bundle.model import Bundle
 from provisioner.errors import ProvisionError
 from provisioner.execution.ledger import Ledger, read_entries
 from provisioner.journal import Journal, JournalEntry

@@ -10,7 +10,7 @@ from inventory.sources.nspawn import local_cluster
 from inventory.topology import with_ingress
 from provisioner.actions.nodes import add
 from provisioner.actions.nodes.joining import begin_joining, end_joining, joining
-from provisioner.bundle.build import UNBUILT
+from provisioner.bundle.model import UNBUILT
 from provisioner.errors import ProvisionError
 from provisioner.facts.host_facts import NODE_UNITS, HostFacts, UnitFacts, units_of
 from provisioner.machines.existing import ExistingMachines

@@ -6,8 +6,8 @@ import shutil
 
 import pytest
 
-from provisioner.bundle.build import Bundle
 from provisioner.bundle.files import forget_imported
+from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import ReleaseVersions
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.releases import (

@@ -14,7 +14,7 @@ from provisioner.actions.status.read import ClusterStatus, HostStatus
 from provisioner.actions.status.text import status_lines
 from provisioner.actions.status.unfinished import unfinished_work
 from provisioner.actions.upgrade.state import told, upgrade_state
-from provisioner.bundle.build import Bundle
+from provisioner.bundle.model import Bundle
 from provisioner.execution.ledger import Ledger
 from provisioner.phases.ca_generations import Progress, Stage, write_progress
 from provisioner.phases.encryption_keys import make_key, write_keys

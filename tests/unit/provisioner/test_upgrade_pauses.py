@@ -7,7 +7,7 @@ import pytest
 from inventory.sources.nspawn import local_cluster
 from provisioner.actions.upgrade.plan import EtcdVersions, batches, check_etcd, plan_upgrade, until
 from provisioner.actions.upgrade.state import told, upgrade_state
-from provisioner.bundle.build import Bundle
+from provisioner.bundle.model import Bundle
 from provisioner.bundle.versions import ReleaseVersions, etcd_in
 from provisioner.errors import InventoryError, ProvisionError
 from provisioner.releases import (

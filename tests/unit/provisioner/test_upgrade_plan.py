@@ -13,8 +13,8 @@ import pytest
 from inventory.sources.nspawn import local_cluster
 from provisioner.actions.upgrade.plan import batches, check_skew, plan_upgrade
 from provisioner.actions.upgrade.steps import is_upgraded
-from provisioner.bundle.build import Bundle
 from provisioner.bundle.files import export_bundle, import_bundle, imported
+from provisioner.bundle.model import Bundle
 from provisioner.errors import InventoryError
 from provisioner.facts.host_facts import HostFacts, UnitFacts, units_of
 

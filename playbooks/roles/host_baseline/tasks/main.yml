@@ -18,6 +18,8 @@
       - path: /etc/modules-load.d/hanse.conf
         content: "{{ (host_baseline_modules if host_baseline_runs_pods else []) | join('\n') }}\n"
     links:
+      - path: /opt/hanse/c
+        target: releases/.runtimes
       - path: /opt/hanse/current
         target: "releases/{{ hanse_release }}"
     sysctl_file: /etc/sysctl.d/90-hanse.conf

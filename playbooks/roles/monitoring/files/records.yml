@@ -34,16 +34,16 @@ groups:
         labels: {verb: read}
         expr: |
           sum by (cluster) (
-            rate(apiserver_request_sli_duration_seconds_bucket{job="apiserver",verb=~"GET|LIST",scope=~"|resource",le="1"}[5m])
-            or rate(apiserver_request_sli_duration_seconds_bucket{job="apiserver",verb=~"GET|LIST",scope="namespace",le="5"}[5m])
-            or rate(apiserver_request_sli_duration_seconds_bucket{job="apiserver",verb=~"GET|LIST",scope="cluster",le="30"}[5m])
+            rate(apiserver_request_sli_duration_seconds_bucket{job="apiserver",verb=~"GET|LIST",scope=~"|resource",le=~"1(\\.0)?"}[5m])
+            or rate(apiserver_request_sli_duration_seconds_bucket{job="apiserver",verb=~"GET|LIST",scope="namespace",le=~"5(\\.0)?"}[5m])
+            or rate(apiserver_request_sli_duration_seconds_bucket{job="apiserver",verb=~"GET|LIST",scope="cluster",le=~"30(\\.0)?"}[5m])
             or -rate(apiserver_request_total{job="apiserver",verb=~"GET|LIST",code=~"5.."}[5m])
           )
       - record: cluster_verb:apiserver_requests_good:rate5m
         labels: {verb: write}
         expr: |
           sum by (cluster) (
-            rate(apiserver_request_sli_duration_seconds_bucket{job="apiserver",verb=~"POST|PUT|PATCH|DELETE",le="1"}[5m])
+            rate(apiserver_request_sli_duration_seconds_bucket{job="apiserver",verb=~"POST|PUT|PATCH|DELETE",le=~"1(\\.0)?"}[5m])
             or -rate(apiserver_request_total{job="apiserver",verb=~"POST|PUT|PATCH|DELETE",code=~"5.."}[5m])
           )
   - name: availability of the API
