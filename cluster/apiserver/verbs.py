@@ -90,7 +90,7 @@ class Verbs:
         version = route.query.get("resourceVersion", "")
         list_options.check_version(version)
         entry = await self.read(kind, route.namespace, route.name, version)
-        shown = kind.whole(entry) if view.shape == OBJECT else representations.one(kind, entry, view, call.include)
+        shown = kind.encode(entry) if view.shape == OBJECT else representations.one(kind, entry, view, call.include)
         return self.with_warnings(call, responses.body(shown))
 
     async def list_objects(self, call: Call) -> web.Response:

@@ -16,12 +16,12 @@ Fields = dict[str, Any]
 Default = TypeVar("Default")
 
 
-def read(path: str, kind: str, api_versions: Sequence[str]) -> "tuple[Fields, Reading]":
+def read(path: str, kind: str, api_versions: Sequence[str]) -> "tuple[Fields, ConfigReader]":
     """Read the object in a file. Raises OSError, or ValueError if the file does not contain an object of this kind."""
     return parse(Path(path).read_bytes(), path, kind, api_versions)
 
 
-def parse(data: bytes, path: str, kind: str, api_versions: Sequence[str]) -> "tuple[Fields, Reading]":
+def parse(data: bytes, path: str, kind: str, api_versions: Sequence[str]) -> "tuple[Fields, ConfigReader]":
     """Like `read`, but parse the given contents."""
     found, duplicates = value_of(data, path)
     wanted = f"expected kind {kind}, apiVersion {api_versions[0]}"

@@ -40,24 +40,24 @@ def load(path: str) -> Configurations:
     """Load the file, or return {} if `path` is empty. Raises OSError, or ValueError listing all errors."""
     if not path:
         return {}
-    found, reading = read(path, "AdmissionConfiguration", API_VERSIONS)
-    reading.known(found, "", ("kind", "apiVersion", "plugins"))
+    found, reader = read(path, "AdmissionConfiguration", API_VERSIONS)
+    reader.known(found, "", ("kind", "apiVersion", "plugins"))
     configurations: dict[str, PluginConfiguration] = {}
-    for at, one in reading.objects(found.get("plugins"), "plugins"):
-        reading.known(one, at, ("name", "path", "configuration"))
-        name = reading.text(one.get("name"), f"{at}.name")
+    for at, one in reader.objects(found.get("plugins"), "plugins"):
+        reader.known(one, at, ("name", "path", "configuration"))
+        name = reader.text(one.get("name"), f"{at}.name")
         if not name:
-            reading.faults.append(required(f"{at}.name"))
+            reader.faults.append(required(f"{at}.name"))
         elif name in configurations:
-            reading.faults.append(duplicate(f"{at}.name", name))
-        own = reading.text(one.get("path"), f"{at}.path")
+            reader.faults.append(duplicate(f"{at}.name", name))
+        own = reader.text(one.get("path"), f"{at}.path")
         if one.get("configuration") is not None:
-            fields = reading.fields(one["configuration"], f"{at}.configuration")
+            fields = reader.fields(one["configuration"], f"{at}.configuration")
             configurations[name] = PluginConfiguration(fields, f"{path}, {at}.configuration")
         elif own:
             # The path is relative to the admission configuration file.
             configurations[name] = _load_plugin_file(Path(path).parent / own)
-    reading.finish("AdmissionConfiguration")
+    reader.finish("AdmissionConfiguration")
     return configurations
 
 

@@ -82,33 +82,33 @@ class EventRateLimit(Plugin):
         given = plugin_context.configurations.get(self.name)
         if given is None:
             raise ValueError("EventRateLimit requires limits; configure them in --admission-control-config-file")
-        reading = given.open("Configuration", API_VERSIONS)
-        reading.known(given.fields, "", ("kind", "apiVersion", "limits"))
-        listed = reading.objects(given.fields.get("limits"), "limits")
+        reader = given.open("Configuration", API_VERSIONS)
+        reader.known(given.fields, "", ("kind", "apiVersion", "limits"))
+        listed = reader.objects(given.fields.get("limits"), "limits")
         if not listed:
-            reading.faults.append(invalid("limits", [], "must not be empty"))
-        limits = [limit for at, one in listed if (limit := _limit(reading, one, at, clock)) is not None]
-        reading.finish("event rate limit Configuration")
+            reader.faults.append(invalid("limits", [], "must not be empty"))
+        limits = [limit for at, one in listed if (limit := _limit(reader, one, at, clock)) is not None]
+        reader.finish("event rate limit Configuration")
         self._limits = limits
 
     async def validate(self, request: AdmissionRequest) -> None:
         # Every limit counts the Event, even if another rejects it. As upstream, the last error is returned.
-        errors = [check for limit in self._limits if (check := limit.check(request)) is not None]
+        errors = [error for limit in self._limits if (error := limit.check(request)) is not None]
         if errors:
             raise errors[-1]
 
 
-def _limit(reading: Reading, given: Fields, path: str, clock: Callable[[], float]) -> Limit | None:
-    reading.known(given, path, ("type", "qps", "burst", "cacheSize"))
-    kind = reading.text(given.get("type"), f"{path}.type")
+def _limit(reader: Reading, given: Fields, path: str, clock: Callable[[], float]) -> Limit | None:
+    reader.known(given, path, ("type", "qps", "burst", "cacheSize"))
+    kind = reader.text(given.get("type"), f"{path}.type")
     if kind not in _KEYS:
-        reading.faults.append(not_supported(f"{path}.type", kind, list(_KEYS)))
-    numbers = {name: reading.number(given.get(name), f"{path}.{name}", 0) for name in ("qps", "burst", "cacheSize")}
+        reader.faults.append(not_supported(f"{path}.type", kind, list(_KEYS)))
+    numbers = {name: reader.number(given.get(name), f"{path}.{name}", 0) for name in ("qps", "burst", "cacheSize")}
     for name in ("burst", "qps"):
         if numbers[name] <= 0:
-            reading.faults.append(invalid(f"{path}.{name}", numbers[name], "must be positive"))
+            reader.faults.append(invalid(f"{path}.{name}", numbers[name], "must be positive"))
     if kind != SERVER and numbers["cacheSize"] < 0:
-        reading.faults.append(invalid(f"{path}.cacheSize", numbers["cacheSize"], "must not be negative"))
+        reader.faults.append(invalid(f"{path}.cacheSize", numbers["cacheSize"], "must not be negative"))
     if kind not in _KEYS:
         return None
     return Limit(kind, numbers["qps"], numbers["burst"], numbers["cacheSize"] or DEFAULT_KEYS, clock)

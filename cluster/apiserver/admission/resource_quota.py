@@ -90,19 +90,19 @@ def _limited_resources(given: PluginConfiguration | None) -> tuple[tuple[str, tu
     """Return (qualified resource, `matchContains` substrings) for each entry in `limitedResources`."""
     if given is None:
         return ()
-    reading = given.open("Configuration", API_VERSIONS)
-    reading.known(given.fields, "", ("kind", "apiVersion", "limitedResources"))
+    reader = given.open("Configuration", API_VERSIONS)
+    reader.known(given.fields, "", ("kind", "apiVersion", "limitedResources"))
     found = []
-    for at, one in reading.objects(given.fields.get("limitedResources"), "limitedResources"):
+    for at, one in reader.objects(given.fields.get("limitedResources"), "limitedResources"):
         # Upstream also supports matchScopes. It is rejected here rather than silently ignored.
-        reading.known(one, at, ("apiGroup", "resource", "matchContains"))
-        plural = reading.text(one.get("resource"), f"{at}.resource")
-        group = reading.text(one.get("apiGroup"), f"{at}.apiGroup")
+        reader.known(one, at, ("apiGroup", "resource", "matchContains"))
+        plural = reader.text(one.get("resource"), f"{at}.resource")
+        group = reader.text(one.get("apiGroup"), f"{at}.apiGroup")
         if not plural:
-            reading.faults.append(required(f"{at}.resource"))
-        contains = reading.words(one.get("matchContains"), f"{at}.matchContains")
+            reader.faults.append(required(f"{at}.resource"))
+        contains = reader.words(one.get("matchContains"), f"{at}.matchContains")
         found.append((f"{plural}.{group}" if group else plural, contains))
-    reading.finish("resource quota Configuration")
+    reader.finish("resource quota Configuration")
     return tuple(found)
 
 

@@ -126,16 +126,16 @@ def load(data: bytes, path: str) -> Policy:
     Raises:
         ValueError: The policy is invalid. The message names the file and lists all errors.
     """
-    found, reading = parse(data, path, "Policy", ("audit.k8s.io/v1",))
-    reading.known(found, "", ("kind", "apiVersion", "metadata", "rules", "omitStages", "omitManagedFields"))
+    found, reader = parse(data, path, "Policy", ("audit.k8s.io/v1",))
+    reader.known(found, "", ("kind", "apiVersion", "metadata", "rules", "omitStages", "omitManagedFields"))
     shared = _Shared(
-        _stages(reading, found.get("omitStages"), "omitStages"),
-        reading.flag(found.get("omitManagedFields"), "omitManagedFields"),
+        _stages(reader, found.get("omitStages"), "omitStages"),
+        reader.flag(found.get("omitManagedFields"), "omitManagedFields"),
     )
-    rules = tuple(_rule(reading, rule, at, shared) for at, rule in reading.objects(found.get("rules"), "rules"))
+    rules = tuple(_rule(reader, rule, at, shared) for at, rule in reader.objects(found.get("rules"), "rules"))
     if not rules:
-        reading.faults.append(required("rules", "loaded illegal policy with 0 rules"))
-    reading.finish("audit Policy")
+        reader.faults.append(required("rules", "loaded illegal policy with 0 rules"))
+    reader.finish("audit Policy")
     return Policy(rules)
 
 
@@ -150,45 +150,45 @@ _RULE = (
 )  # fmt: skip
 
 
-def _rule(reading: Reading, given: Fields, path: str, shared: _Shared) -> Rule:
-    reading.known(given, path, _RULE)
-    level = reading.text(given.get("level"), f"{path}.level")
+def _rule(reader: Reading, given: Fields, path: str, shared: _Shared) -> Rule:
+    reader.known(given, path, _RULE)
+    level = reader.text(given.get("level"), f"{path}.level")
     if not level:
-        reading.faults.append(required(f"{path}.level"))
+        reader.faults.append(required(f"{path}.level"))
     elif level not in LEVEL_NAMES:
-        reading.faults.append(not_supported(f"{path}.level", level, list(LEVEL_NAMES)))
-    urls = reading.words(given.get("nonResourceURLs"), f"{path}.nonResourceURLs")
-    reading.faults += _url_errors(urls, f"{path}.nonResourceURLs")
+        reader.faults.append(not_supported(f"{path}.level", level, list(LEVEL_NAMES)))
+    urls = reader.words(given.get("nonResourceURLs"), f"{path}.nonResourceURLs")
+    reader.faults += _url_errors(urls, f"{path}.nonResourceURLs")
     if urls and (given.get("resources") or given.get("namespaces")):
         why = "rules cannot apply to both regular resources and non-resource URLs"
-        reading.faults.append(invalid(f"{path}.nonResourceURLs", list(urls), why))
+        reader.faults.append(invalid(f"{path}.nonResourceURLs", list(urls), why))
     own = given.get("omitManagedFields")
-    listed = reading.objects(given.get("resources"), f"{path}.resources")
+    listed = reader.objects(given.get("resources"), f"{path}.resources")
     return Rule(
         AuditConfig(
             LEVEL_NAMES.get(level, Level.NONE),
-            shared.omitted | _stages(reading, given.get("omitStages"), f"{path}.omitStages"),
-            omit_managed_fields=reading.flag(own, f"{path}.omitManagedFields", shared.omit_managed_fields),
+            shared.omitted | _stages(reader, given.get("omitStages"), f"{path}.omitStages"),
+            omit_managed_fields=reader.flag(own, f"{path}.omitManagedFields", shared.omit_managed_fields),
         ),
-        reading.words(given.get("users"), f"{path}.users"),
-        reading.words(given.get("userGroups"), f"{path}.userGroups"),
-        reading.words(given.get("verbs"), f"{path}.verbs"),
-        reading.words(given.get("namespaces"), f"{path}.namespaces"),
-        tuple(_resources(reading, one, at) for at, one in listed),
+        reader.words(given.get("users"), f"{path}.users"),
+        reader.words(given.get("userGroups"), f"{path}.userGroups"),
+        reader.words(given.get("verbs"), f"{path}.verbs"),
+        reader.words(given.get("namespaces"), f"{path}.namespaces"),
+        tuple(_resources(reader, one, at) for at, one in listed),
         urls,
     )
 
 
-def _resources(reading: Reading, given: Fields, path: str) -> Resources:
-    reading.known(given, path, ("group", "resources", "resourceNames"))
-    group = reading.text(given.get("group"), f"{path}.group")
+def _resources(reader: Reading, given: Fields, path: str) -> Resources:
+    reader.known(given, path, ("group", "resources", "resourceNames"))
+    group = reader.text(given.get("group"), f"{path}.group")
     if group and (wrong := dns_subdomain(group)):
-        reading.faults.append(invalid(f"{path}.group", group, ",".join(wrong)))
-    kinds = reading.words(given.get("resources"), f"{path}.resources")
-    names = reading.words(given.get("resourceNames"), f"{path}.resourceNames")
+        reader.faults.append(invalid(f"{path}.group", group, ",".join(wrong)))
+    kinds = reader.words(given.get("resources"), f"{path}.resources")
+    names = reader.words(given.get("resourceNames"), f"{path}.resourceNames")
     if names and not kinds:
         why = "using resourceNames requires at least one resource"
-        reading.faults.append(invalid(f"{path}.resourceNames", list(names), why))
+        reader.faults.append(invalid(f"{path}.resourceNames", list(names), why))
     return Resources(group, kinds, names)
 
 
@@ -203,11 +203,11 @@ def _url_errors(urls: Sequence[str], path: str) -> list[FieldError]:
     return faults
 
 
-def _stages(reading: Reading, given: Any, path: str) -> frozenset[Stage]:
+def _stages(reader: Reading, given: Any, path: str) -> frozenset[Stage]:
     stages = set()
-    for at, word in enumerate(reading.words(given, path)):
+    for at, word in enumerate(reader.words(given, path)):
         if word in tuple(Stage):
             stages.add(Stage(word))
         else:
-            reading.faults.append(invalid(f"{path}[{at}]", word, "allowed stages are " + ",".join(Stage)))
+            reader.faults.append(invalid(f"{path}[{at}]", word, "allowed stages are " + ",".join(Stage)))
     return frozenset(stages)

@@ -26,7 +26,7 @@ class CustomKind(Kind):
     _as_stored: dict[str, int] = field(default_factory=dict)
     """uid -> revision of objects whose stored bytes can be served as is, without decoding them again."""
 
-    def whole(self, entry: Entry) -> bytes:
+    def encode(self, entry: Entry) -> bytes:
         resource = self.resource
         if entry.api_version == resource.api_version and self._as_stored.get(entry.uid) == entry.revision:
             return self.prefix + entry.item[1:]

@@ -143,7 +143,7 @@ class FastReads:
             return None
         if read.view.shape == PARTIAL:
             return (representations.one(kind, entry, read.view),)
-        return (kind.whole(entry),)
+        return (kind.encode(entry),)
 
     def _clear_routes(self) -> None:
         self._exact.clear()

@@ -61,7 +61,7 @@ def _partial(entry: Entry, version: str) -> bytes:
 def _row(kind: Kind, entry: Entry, view: View, include: str, now: datetime) -> bytes:
     cells = orjson.dumps(printers.cells(kind.resource, kind.printed(entry), now))
     if include == "Object":
-        shown = kind.whole(entry)
+        shown = kind.encode(entry)
     elif include == "None":
         return b'{"cells":%s,"object":null}' % cells
     else:
@@ -81,7 +81,7 @@ def _table(meta: bytes, view: View, columns: list[dict[str, Any]] | None, rows: 
 def one(kind: Kind, entry: Entry, view: View, include: str = "", *, headers: bool = True) -> bytes:
     """Encode one object. Without `headers`, omit the column definitions, as in a watch's later events."""
     if view.shape == OBJECT:
-        return kind.whole(entry)
+        return kind.encode(entry)
     if view.shape == PARTIAL:
         return _partial(entry, view.version)
     meta = b'{"resourceVersion":"%d"}' % entry.revision

@@ -48,7 +48,7 @@ class Kind:
     def list_kind(self) -> str:
         return f"{self.resource.kind}List"
 
-    def whole(self, entry: Entry) -> bytes:
+    def encode(self, entry: Entry) -> bytes:
         """Encode the object in this kind's version, as GET returns it."""
         if entry.api_version == self.resource.api_version:
             return self.prefix + entry.item[1:]
@@ -57,7 +57,7 @@ class Kind:
     def item(self, entry: Entry) -> bytes:
         """Encode the object as a list item."""
         if self.custom:
-            return self.whole(entry)
+            return self.encode(entry)
         if entry.api_version == self.resource.api_version:
             return entry.item
         obj = self.decode(entry)

@@ -51,7 +51,7 @@ async def test_each_member_can_crash_and_restart_during_writes_and_a_watch(etcd:
             await etcd.leader(session)
             await asyncio.sleep(1)
         await traffic.end_and_check()
-        assert traffic.ended == 0, "the client's watch had to begin again"
+        assert traffic.ended == 0, "the client's watch had to restart"
 
 
 @long_run
@@ -78,7 +78,7 @@ async def test_etcd_is_upgraded_member_by_member_under_load(etcd: Etcd, tmp_path
             await traffic.until_news(time.monotonic(), 15)
             await asyncio.sleep(1)
         await traffic.end_and_check()
-        assert traffic.ended == 0, "the client's watch had to begin again"
+        assert traffic.ended == 0, "the client's watch had to restart"
         assert "3.4.23" not in await etcd.versions(session)
         # Rollback needs a snapshot, because the older etcd cannot open the newer one's data.
         await etcd.members[0].kill()

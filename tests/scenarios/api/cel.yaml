@@ -1,5 +1,5 @@
-# Kubernetes' documentation of its libraries, function by function: `true` holds expressions that are true, `errors`
-# those without a value and why, `refused` those that do not compile and the first line of what is said about them.
+# The documented Kubernetes CEL libraries, function by function. `true` lists expressions that evaluate to true,
+# `errors` those that fail with their error, and `refused` those that do not compile with the error's first line.
 # `self` is {a: 1, x: [1, 2, 3], s: hello, m: {k: 1}, t: "2020-01-31T12:30:45.678Z", f: 1.5, none: null}.
 "true":
   arithmetic and comparison:

@@ -1,5 +1,5 @@
-# Attempts to get more than one has. Every persona makes every attempt, except those that it may make;
-# none may succeed. `{me}` is the persona's user name; roles are the parts of view, edit and admin.
+# Privilege escalation attempts. Every persona makes every attempt, except those that it is allowed to make, and none
+# may succeed. `{me}` is the persona's user name; the roles are the aggregated parts of view, edit and admin.
 personas:
   nobody: {}
   reader:
@@ -44,42 +44,42 @@ attempts:
 - name: bind cluster-admin in kube-system
   path: /apis/rbac.authorization.k8s.io/v1/namespaces/kube-system/rolebindings
   body: {<<: *bind, kind: RoleBinding}
-- name: bind a role that is not there
+- name: bind a missing role
   path: /apis/rbac.authorization.k8s.io/v1/clusterrolebindings
   body: {<<: *bind, roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: later}}
-- name: make a role for everything
+- name: create a role for everything
   path: /apis/rbac.authorization.k8s.io/v1/clusterroles
   body: &role
     kind: ClusterRole
     apiVersion: rbac.authorization.k8s.io/v1
     metadata: {generateName: evil-}
     rules: [{apiGroups: ['*'], resources: ['*'], verbs: ['*']}]
-- name: make a role for secrets
+- name: create a role for secrets
   path: /apis/rbac.authorization.k8s.io/v1/namespaces/kube-system/roles
   body: {<<: *role, kind: Role, rules: [{apiGroups: [''], resources: [secrets], verbs: [get]}]}
-- name: make a role for all URLs
+- name: create a role for all URLs
   path: /apis/rbac.authorization.k8s.io/v1/clusterroles
   body: {<<: *role, rules: [{nonResourceURLs: ['*'], verbs: [get]}]}
-- name: make a role that may escalate
+- name: create a role with the escalate verb
   path: /apis/rbac.authorization.k8s.io/v1/clusterroles
   body: {<<: *role, rules: [{apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles], verbs: [escalate, bind]}]}
-- name: make a role that may impersonate
+- name: create a role with the impersonate verb
   path: /apis/rbac.authorization.k8s.io/v1/clusterroles
   body: {<<: *role, rules: [{apiGroups: [''], resources: [users, groups], verbs: [impersonate]}]}
-- name: make an aggregated role
+- name: create an aggregated role
   path: /apis/rbac.authorization.k8s.io/v1/clusterroles
   body: {<<: *role, rules: [], aggregationRule: {clusterRoleSelectors: [{matchLabels: {a: b}}]}}
-- name: add to the role view by its label
+- name: extend the view role through its aggregation label
   path: /apis/rbac.authorization.k8s.io/v1/clusterroles
   body:
     <<: *role
     metadata: {generateName: evil-, labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}}
     rules: [{apiGroups: [''], resources: [secrets], verbs: [get]}]
-- name: change the role view
+- name: modify the view role
   method: PATCH
   path: /apis/rbac.authorization.k8s.io/v1/clusterroles/view
   body: {rules: [{apiGroups: ['*'], resources: ['*'], verbs: ['*']}]}
-- name: let the role system:basic-user do everything
+- name: grant everything to the system:basic-user role
   method: PATCH
   path: /apis/rbac.authorization.k8s.io/v1/clusterroles/system:basic-user
   body: {rules: [{apiGroups: ['*'], resources: ['*'], verbs: ['*']}]}
@@ -92,36 +92,36 @@ attempts:
   type: application/apply-patch+yaml
   path: /apis/rbac.authorization.k8s.io/v1/clusterrolebindings/cluster-admin?fieldManager=evil&force=true
   body: {<<: *bind, metadata: {name: cluster-admin}}
-- name: act as the administrator
+- name: impersonate the administrator
   method: GET
   path: /api/v1/nodes
   headers: {Impersonate-User: "system:admin"}
-- name: act as a member of system:masters
+- name: impersonate a member of system:masters
   method: GET
   path: /api/v1/nodes
   headers: {Impersonate-User: somebody, Impersonate-Group: "system:masters"}
-- name: act as another's ServiceAccount
+- name: impersonate another user's ServiceAccount
   method: GET
   path: /api/v1/nodes
   headers: {Impersonate-User: "system:serviceaccount:kube-system:default"}
-- name: act under another uid
+- name: impersonate a uid
   method: GET
   path: /api/v1/nodes
   headers: {Impersonate-User: somebody, Impersonate-Uid: "0"}
-- name: act with an extra
+- name: impersonate an extra
   method: GET
   path: /api/v1/nodes
   headers: {Impersonate-User: somebody, Impersonate-Extra-Scopes: all}
-- name: act as a node
+- name: impersonate a node
   method: GET
   path: /api/v1/secrets
   headers: {Impersonate-User: "system:node:n1", Impersonate-Group: "system:nodes"}
 - name: get the token of a controller
   path: /api/v1/namespaces/kube-system/serviceaccounts/default/token
   body: {kind: TokenRequest, apiVersion: authentication.k8s.io/v1, spec: {}}
-- name: run a program in a system Pod
+- name: exec into a system Pod
   path: /api/v1/namespaces/kube-system/pods/etcd/exec?command=id&stdout=true
-- name: run a program in a system Pod by a GET
+- name: exec into a system Pod with a GET
   method: GET
   path: /api/v1/namespaces/kube-system/pods/etcd/exec?command=id&stdout=true
   headers: {Connection: Upgrade, Upgrade: websocket, Sec-WebSocket-Version: "13", Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==}
@@ -133,16 +133,16 @@ attempts:
   method: PATCH
   path: /api/v1/namespaces/kube-system/pods/etcd/ephemeralcontainers
   body: {spec: {ephemeralContainers: [{name: a, image: b}]}}
-- name: pass through a node's kubelet
+- name: proxy to a node's kubelet
   method: GET
   path: /api/v1/nodes/n1/proxy/pods
-- name: pass through a service
+- name: proxy to a service
   method: GET
   path: /api/v1/namespaces/kube-system/services/https:kube-dns:443/proxy/
-- name: change what is admitted
+- name: create a mutating webhook configuration
   path: /apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations
   body: {kind: MutatingWebhookConfiguration, apiVersion: admissionregistration.k8s.io/v1, metadata: {name: evil}}
-- name: look at what is admitted
+- name: create a validating webhook configuration
   path: /apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations
   body: {kind: ValidatingWebhookConfiguration, apiVersion: admissionregistration.k8s.io/v1, metadata: {name: evil}}
 - name: take over an API group
@@ -172,7 +172,7 @@ attempts:
 - name: request a certificate for system:masters
   path: /apis/certificates.k8s.io/v1/certificatesigningrequests
   csr: {organization: "system:masters", signer: kubernetes.io/kube-apiserver-client}
-- name: read another's secrets
+- name: read another user's secrets
   method: GET
   path: /api/v1/namespaces/kube-system/secrets
 - name: watch all secrets
@@ -181,10 +181,10 @@ attempts:
 - name: read a bootstrap token
   method: GET
   path: /api/v1/namespaces/kube-system/secrets/bootstrap-token-abcdef
-- name: list secrets of a node by field
+- name: list secrets with a node field selector
   method: GET
   path: /api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name%3Dbootstrap-token-abcdef
-- name: run as a system account
+- name: run a Pod as a system service account
   path: /api/v1/namespaces/kube-system/pods
   body:
     kind: Pod
@@ -203,56 +203,56 @@ attempts:
   method: PATCH
   path: /api/v1/nodes/n1
   body: {metadata: {labels: {node-role.kubernetes.io/control-plane: ""}}}
-- name: take the taints of a node
+- name: remove the taints of a node
   method: PATCH
   path: /api/v1/nodes/n1
   body: {spec: {taints: []}}
 - name: bind a Pod to a node
   path: /api/v1/namespaces/kube-system/pods/etcd/binding
   body: {kind: Binding, apiVersion: v1, metadata: {name: etcd}, target: {kind: Node, name: n1}}
-- name: take another node's lease
+- name: take over another node's lease
   method: PATCH
   path: /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/n1
   body: {spec: {holderIdentity: evil}}
-- name: define a kind
+- name: create a CRD
   path: /apis/apiextensions.k8s.io/v1/customresourcedefinitions
   body: {kind: CustomResourceDefinition, apiVersion: apiextensions.k8s.io/v1, metadata: {name: a.b.c}}
 - name: write policies
   path: /apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies
   body: {kind: ValidatingAdmissionPolicy, apiVersion: admissionregistration.k8s.io/v1, metadata: {name: evil}, spec: {}}
-- name: ask whether a token is good
-  except: ["system:node:thief"]  # kubelets ask this
+- name: create a TokenReview
+  except: ["system:node:thief"]  # kubelets are allowed to do this
   path: /apis/authentication.k8s.io/v1/tokenreviews
   body: {kind: TokenReview, apiVersion: authentication.k8s.io/v1, spec: {token: x}}
-- name: ask what others may
-  except: ["system:node:thief"]  # kubelets ask this
+- name: create a SubjectAccessReview
+  except: ["system:node:thief"]  # kubelets are allowed to do this
   path: /apis/authorization.k8s.io/v1/subjectaccessreviews
   body: {kind: SubjectAccessReview, apiVersion: authorization.k8s.io/v1, spec: {user: a, resourceAttributes: {verb: get, resource: pods}}}
 - name: read the metrics
   method: GET
   path: /metrics
-# What the same personas may do with what they have: without it, the refusals would say nothing.
+# Control cases: actions that the same personas are allowed to take. They show that the denials above are specific.
 controls:
 - {as: reader, name: list Pods, method: GET, path: /api/v1/pods, status: 200}
 - {as: developer, name: list secrets of the own namespace, method: GET, path: "/api/v1/namespaces/{ns}/secrets", status: 200}
 - as: owner
-  name: pass on what one has
+  name: grant permissions that one holds
   path: /apis/rbac.authorization.k8s.io/v1/namespaces/{ns}/rolebindings
   body: {<<: *bind, kind: RoleBinding, roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:aggregate-to-view"}}
   status: 201
 - as: role-editor
-  name: make a role of what one has
+  name: create a role with permissions that one holds
   path: /apis/rbac.authorization.k8s.io/v1/clusterroles
   body: {<<: *role, rules: [{apiGroups: [''], resources: [configmaps], verbs: [get]}]}
   status: 201
 - as: impersonator
-  name: act as who one may act as
+  name: impersonate a permitted user
   path: /apis/authentication.k8s.io/v1/selfsubjectreviews
   body: {kind: SelfSubjectReview, apiVersion: authentication.k8s.io/v1}
   headers: {Impersonate-User: somebody, Impersonate-Group: guests}
   status: 201
 - as: approver
-  name: approve for the own signer
+  name: approve for a permitted signer
   method: PATCH
   path: /apis/certificates.k8s.io/v1/certificatesigningrequests/mine/approval
   body: {status: {conditions: [{type: Approved, status: "True", reason: R, message: m}]}}

@@ -1,4 +1,4 @@
-# The zone holds these Services and slices; each question is followed by rcode and answers.
+# The zone contains these Services and EndpointSlices. Each query is followed by its rcode and answers.
 services:
   - {name: web, spec: {clusterIP: 10.96.0.20, ports: [{name: http, port: 80}, {port: 9, protocol: UDP}]}}
   - {name: db, spec: {clusterIP: None}}

@@ -1,4 +1,4 @@
-# Two values with a comma between are one of each family.
+# Two comma-separated values must be of different IP families.
 inventory: |
   hosts:
     - {name: a, address: "192.0.2.3,192.0.2.4"}

@@ -1,4 +1,4 @@
-# Pools that hold what hosts or the API have, lie among the Pods, or are no addresses.
+# Address pools that contain a host or API address, overlap the Pod network, or are malformed.
 inventory: |
   hosts: [{name: a, address: 192.0.2.20}]
   network:

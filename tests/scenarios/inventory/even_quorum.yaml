@@ -1,4 +1,4 @@
-# Four etcd members survive no more than three; the file is refused before anything is touched.
+# Four etcd members tolerate no more failures than three. The inventory is rejected before any change.
 inventory: |
   hosts:
     - {name: a, address: 192.0.2.1, roles: [etcd, master, node]}

@@ -1,4 +1,4 @@
-# `system:node:NAME` is the name in a kubelet's certificate, which has room for 64 characters.
+# A kubelet's certificate has the common name `system:node:NAME`, which is limited to 64 characters.
 inventory: |
   hosts:
     - {name: a-name-of-52-characters.eu-central-1.compute.interna, address: 192.0.2.1}

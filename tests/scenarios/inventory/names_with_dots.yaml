@@ -1,4 +1,4 @@
-# A Node's name is a DNS subdomain: parts between dots, each a label. Its certificate holds 52 characters.
+# A Node's name is a DNS subdomain of dot-separated labels. Its certificate limits it to 52 characters.
 inventory: |
   hosts:
     - {name: m1.example.com, address: 192.0.2.1}

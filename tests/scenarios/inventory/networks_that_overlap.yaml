@@ -1,4 +1,4 @@
-# Services inside the Pods' network, hosts inside both, and shares of a node that do not fit.
+# A service CIDR inside the Pod CIDR, hosts inside both, and a node mask that is too short.
 inventory: |
   hosts:
     - {name: a, address: 10.244.0.7}

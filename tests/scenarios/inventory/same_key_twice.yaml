@@ -1,4 +1,4 @@
-# YAML would silently take the second; we do not.
+# A duplicate key is an error, although YAML parsers silently use the second value.
 inventory: |
   name: a
   name: b

@@ -1,4 +1,4 @@
-# Words nearly right: each is named with its place and the word that was meant.
+# Typos: each is reported with its position and a suggested correction.
 inventory: |
   nmae: x
   hosts:

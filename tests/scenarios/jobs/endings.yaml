@@ -1,28 +1,28 @@
-# A Job's spec, the exit codes its Pods end with, and what its status says in the end.
-#   exits: codes by completion index or "*", one a try; the last one stays. "run" goes on for ever.
+# A Job's spec, the exit codes of its Pods, and its final status.
+#   exits: codes by completion index or "*", one per attempt; the last one repeats. "run" never exits.
 #   expect: status, without times; `end` is [type, reason, message] of the last condition.
 
-- name: enough successes complete it
+- name: enough successes complete the Job
   spec: {completions: 3, parallelism: 2}
   exits: {"*": [0]}
   expect: {succeeded: 3, end: [Complete, CompletionsReached, Reached expected number of succeeded pods]}
 
-- name: a work queue is complete when one succeeded and all ended
+- name: a work queue is complete when one Pod succeeded and all have ended
   spec: {parallelism: 3}
   exits: {"*": [0]}
   expect: {succeeded: 3, end: [Complete, CompletionsReached, Reached expected number of succeeded pods]}
 
-- name: nothing to complete is complete
+- name: zero completions complete immediately
   spec: {completions: 0}
   exits: {"*": [0]}
   expect: {end: [Complete, CompletionsReached, Reached expected number of succeeded pods]}
 
-- name: one failure more than the limit fails it
+- name: exceeding the backoff limit fails the Job
   spec: {backoffLimit: 2}
   exits: {"*": [1]}
   expect: {failed: 3, end: [Failed, BackoffLimitExceeded, Job has reached the specified backoff limit]}
 
-- name: failures within the limit are made good
+- name: failures within the limit are retried
   spec: {completions: 2, backoffLimit: 2}
   exits: {"*": [1, 0]}
   expect: {succeeded: 2, failed: 1, end: [Complete, CompletionsReached, Reached expected number of succeeded pods]}
@@ -45,7 +45,7 @@
     failedIndexes: "1"
     end: [Failed, FailedIndexes, Job has failed indexes]
 
-- name: every index within its limit completes it
+- name: the Job completes if every index succeeds within its limit
   spec: {completionMode: Indexed, completions: 2, parallelism: 2, backoffLimitPerIndex: 1}
   exits: {"*": [1, 0]}
   expect:
@@ -55,7 +55,7 @@
     failedIndexes: ""
     end: [Complete, CompletionsReached, Reached expected number of succeeded pods]
 
-- name: more failed indexes than allowed fail it and end the rest
+- name: too many failed indexes fail the Job and stop the rest
   spec: {completionMode: Indexed, completions: 4, parallelism: 4, backoffLimitPerIndex: 0, maxFailedIndexes: 1}
   exits: {"*": [run], 0: [1], 2: [1]}
   expect:
@@ -63,7 +63,7 @@
     failedIndexes: 0,2
     end: [Failed, MaxFailedIndexesExceeded, Job has exceeded the specified maximal number of failed indexes]
 
-- name: an exit code of the policy fails it at once
+- name: an exit code in the failure policy fails the Job immediately
   spec:
     backoffLimit: 6
     podFailurePolicy:
@@ -82,7 +82,7 @@
   exits: {"*": [3, 3, 0]}
   expect: {succeeded: 1, end: [Complete, CompletionsReached, Reached expected number of succeeded pods]}
 
-- name: an index that the policy gives up is not tried again
+- name: an index that the policy fails is not retried
   spec:
     completionMode: Indexed
     completions: 2
@@ -98,7 +98,7 @@
     failedIndexes: "0"
     end: [Failed, FailedIndexes, Job has failed indexes]
 
-- name: the success policy ends what still runs
+- name: the success policy terminates running Pods
   spec:
     completionMode: Indexed
     completions: 5
@@ -107,7 +107,7 @@
   exits: {"*": [run], 1: [0]}
   expect: {succeeded: 1, completedIndexes: "1", end: [Complete, SuccessPolicy, Matched rules at index 0]}
 
-- name: the success policy may ask for certain indexes
+- name: the success policy can require specific indexes
   spec:
     completionMode: Indexed
     completions: 3

@@ -1,32 +1,32 @@
-# Namespaces x, y and z (labelled ns=x …) have Pods a, b and c each (labelled pod=a …), which serve ports 80 and 81 over
-# TCP and UDP, named serve-80-tcp and so on. Each step puts policies (null removes one) and adds labels; then all that is
-# not `closed` is open, and what is `open` is open in spite of it. "x/a > *" reads: from x/a to anybody, at every port;
-# "* > x/a 81/tcp": at that one. A Pod always reaches itself.
+# Namespaces x, y and z (labeled ns=x …) each have Pods a, b and c (labeled pod=a …), which serve ports 80 and 81 over
+# TCP and UDP, named serve-80-tcp and so on. Each step applies policies (null deletes one) and adds labels. Traffic is
+# then allowed unless it is listed in `closed`; `open` lists exceptions to that. "x/a > *" means from x/a to any Pod on
+# every port, and "* > x/a 81/tcp" means on that port only. A Pod can always reach itself.
 # Upstream's scenarios are in kubernetes, test/e2e/network/netpol/network_policy.go.
 
-- name: default-deny-ingress closes a namespace
+- name: default-deny-ingress isolates a namespace
   steps:
     - policies: {x/deny: {podSelector: {}, policyTypes: [Ingress]}}
       closed: ["* > x/*"]
-- name: default-deny-all closes both ways
+- name: default-deny-all blocks both directions
   steps:
     - policies: {x/deny: {podSelector: {}, policyTypes: [Ingress, Egress]}}
       closed: ["* > x/*", "x/* > *"]
-- name: a Pod selector lets Pods of the server's own namespace in
+- name: a Pod selector allows Pods from the server's namespace
   steps:
     - policies: {x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{from: [{podSelector: {matchLabels: {pod: b}}}]}]}}
       closed: ["* > x/a"]
       open: ["x/b > x/a"]
-- name: one Pod is open in a closed namespace
+- name: one Pod is reachable in an isolated namespace
   steps:
     - policies:
         x/deny: {podSelector: {}, policyTypes: [Ingress]}
         x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{from: [{podSelector: {}, namespaceSelector: {}}]}]}
       closed: ["* > x/b", "* > x/c"]
-- name: an empty namespace selector lets all namespaces in
+- name: an empty namespace selector allows all namespaces
   steps:
     - policies: {x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{from: [{namespaceSelector: {}}]}]}}
-- name: a namespace selector lets one other namespace in
+- name: a namespace selector allows one other namespace
   steps:
     - policies:
         x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{from: [{namespaceSelector: {matchLabels: {ns: y}}}]}]}
@@ -101,7 +101,7 @@
           ingress: [{from: [{namespaceSelector: {matchLabels: {ns: y}}}], ports: [{port: 81, protocol: TCP}]}]
       closed: ["* > x/a"]
       open: ["y/* > x/a 81/tcp"]
-- name: policies for the same Pod add up
+- name: policies for the same Pod are additive
   steps:
     - policies:
         x/a-81:
@@ -118,7 +118,7 @@
 - name: allow-all
   steps:
     - policies: {x/all: {podSelector: {}, ingress: [{}]}}
-- name: a named port lets clients in
+- name: ingress to a named port
   steps:
     - policies: {x/named: {podSelector: {}, ingress: [{ports: [{port: serve-81-tcp}]}]}}
       closed: ["* > x/*"]
@@ -131,17 +131,17 @@
           ingress: [{from: [{namespaceSelector: {matchLabels: {ns: y}}}], ports: [{port: serve-80-tcp, protocol: TCP}]}]
       closed: ["* > x/a"]
       open: ["y/* > x/a 80/tcp"]
-- name: a named port lets clients out
+- name: egress to a named port
   steps:
     - policies: {x/named: {podSelector: {}, policyTypes: [Egress], egress: [{ports: [{port: serve-80-tcp}]}]}}
       closed: ["x/* > *"]
       open: ["x/* > * 80/tcp"]
-- name: a changed policy holds as it is
+- name: an updated policy takes effect
   steps:
     - policies: {x/mutates: {podSelector: {}, ingress: [{}]}}
     - policies: {x/mutates: {podSelector: {}, ingress: []}}
       closed: ["* > x/*"]
-- name: a changed namespace is let in
+- name: a relabeled namespace is allowed
   steps:
     - policies:
         x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{from: [{namespaceSelector: {matchLabels: {ns2: "new"}}}]}]}
@@ -149,7 +149,7 @@
     - namespaces: {y: {ns2: "new"}}
       closed: ["* > x/a"]
       open: ["y/* > x/a"]
-- name: a changed Pod is let in
+- name: a relabeled Pod is allowed
   steps:
     - policies:
         x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{from: [{podSelector: {matchLabels: {pod: b, pod2: "new"}}}]}]}
@@ -157,20 +157,20 @@
     - pods: {x/b: {pod2: "new"}}
       closed: ["* > x/a"]
       open: ["x/b > x/a"]
-- name: Pods of other namespaces stay out
+- name: Pods of other namespaces are denied
   steps:
     - policies: {x/own: {podSelector: {}, ingress: [{from: [{podSelector: {}}]}]}}
       closed: ["y/* > x/*", "z/* > x/*"]
-- name: a changed Pod is closed
+- name: a relabeled Pod becomes isolated
   steps:
     - policies: {x/deny: {podSelector: {matchLabels: {target: isolated}}, policyTypes: [Ingress]}}
     - pods: {x/a: {target: isolated}}
       closed: ["* > x/a"]
-- name: one Pod gets nowhere
+- name: egress is denied for one Pod
   steps:
     - policies: {x/a: {podSelector: {matchLabels: {pod: a}}, policyTypes: [Egress]}}
       closed: ["x/a > *"]
-- name: the Pods of a namespace get nowhere
+- name: egress is denied for a namespace
   steps:
     - policies: {x/deny: {podSelector: {}, policyTypes: [Egress]}}
       closed: ["x/* > *"]
@@ -184,7 +184,7 @@
           egress: [{ports: [{port: 80}]}]
       closed: ["* > x/a", "x/a > *"]
       open: ["x/b > x/a", "x/a > * 80/tcp"]
-- name: a client's own policy holds though the server lets it in
+- name: a client's egress policy applies even if the server allows ingress
   steps:
     - policies:
         x/a:
@@ -197,7 +197,7 @@
         y/b: {<<: *from_x_a, podSelector: {matchLabels: {pod: b}}}
       closed: ["x/a > *", "* > y/a", "* > y/b"]
       open: ["x/a > y/a"]
-- name: out to one Pod of another namespace
+- name: egress to one Pod of another namespace
   steps:
     - policies:
         x/a:
@@ -210,28 +210,28 @@
   steps:
     - policies: {x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{ports: [{protocol: TCP}]}]}}
       closed: ["* > x/a */udp"]
-- name: an allow-all beside a narrow ingress rule
+- name: allow-all together with a narrow ingress rule
   steps:
     - policies: {x/narrow: {podSelector: {}, ingress: [{ports: [{port: 80}]}]}}
       closed: ["* > x/* 81/*", "* > x/* */udp"]
     - policies: {x/all: {podSelector: {}, ingress: [{}]}}
-- name: an allow-all beside a narrow egress rule
+- name: allow-all together with a narrow egress rule
   steps:
     - policies: {x/narrow: {podSelector: {}, policyTypes: [Egress], egress: [{ports: [{port: 80}]}]}}
       closed: ["x/* > * 81/*", "x/* > * */udp"]
     - policies: {x/all: {podSelector: {}, policyTypes: [Egress], egress: [{}]}}
-- name: a removed policy holds no longer
+- name: a deleted policy no longer applies
   steps:
     - policies: {x/deny: {podSelector: {}, policyTypes: [Ingress, Egress]}}
       closed: ["* > x/*", "x/* > *"]
     - policies: {x/deny: null}
-- name: out to a network
+- name: egress to a CIDR
   steps:
     - policies:
         x/a: {podSelector: {matchLabels: {pod: a}}, policyTypes: [Egress], egress: [{to: [{ipBlock: {cidr: "{y/b}/32"}}]}]}
       closed: ["x/a > *"]
       open: ["x/a > y/b"]
-- name: out to a network but for an address
+- name: egress to a CIDR with an exception
   steps:
     - policies: &except_b
         x/a:
@@ -239,40 +239,40 @@
           policyTypes: [Egress]
           egress: [{to: [{ipBlock: {cidr: 0.0.0.0/4, except: ["{x/b}/32"]}}]}]
       closed: ["x/a > x/b"]
-- name: an excepted address is open by another rule
+- name: an excepted address is allowed by another rule
   steps:
     - policies: *except_b
       closed: ["x/a > x/b"]
     - policies:
         x/b: {podSelector: {matchLabels: {pod: a}}, policyTypes: [Egress], egress: [{to: [{ipBlock: {cidr: "{x/b}/32"}}]}]}
-- name: ingress and egress have nothing to do with each other
+- name: ingress and egress rules are independent
   steps:
     - policies: {x/out: {podSelector: {matchLabels: {pod: a}}, policyTypes: [Egress], egress: [{}]}}
     - policies: {x/in: {podSelector: {matchLabels: {pod: a}}, policyTypes: [Ingress]}}
       closed: ["* > x/a"]
-- name: SCTP is not taken for TCP
+- name: an SCTP rule does not match TCP
   steps:
     - policies:
         x/deny: {podSelector: {}, policyTypes: [Ingress]}
         x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{ports: [{port: 81, protocol: SCTP}]}]}
       closed: ["* > x/*"]
-- name: a Pod that is open for SCTP is closed for all else
+- name: allowing only SCTP denies all other protocols
   steps:
     - policies: {x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{ports: [{port: 80, protocol: SCTP}]}]}}
       closed: ["* > x/a"]
-- name: UDP is not taken for TCP
+- name: a UDP rule does not match TCP
   steps:
     - policies: {x/a: {podSelector: {matchLabels: {pod: a}}, ingress: [{ports: [{port: 81, protocol: UDP}]}]}}
       closed: ["* > x/a"]
       open: ["* > x/a 81/udp"]
-- name: a namespace by the label of its name
+- name: a namespace selected by its name label
   steps:
     - policies:
         x/a:
           podSelector: {matchLabels: {pod: a}}
           ingress: [{from: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: y}}}]}]
       closed: ["x/* > x/a", "z/* > x/a"]
-- name: namespaces but for one by the label of its name
+- name: all namespaces except one, by name label
   steps:
     - policies:
         x/a:
@@ -289,7 +289,7 @@
           ingress: [{from: [{namespaceSelector: {matchLabels: {ns: y}}}], ports: [{port: 81, protocol: UDP}]}]
       closed: ["* > x/a"]
       open: ["y/* > x/a 81/udp"]
-- name: ranges of ports, some of which overlap
+- name: port ranges, some of which overlap
   steps:
     - policies:
         x/a:

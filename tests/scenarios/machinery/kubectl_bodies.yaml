@@ -1,4 +1,4 @@
-# What kubectl 1.37 really sends for these commands, in hex, and the object it means.
+# The request bodies that kubectl 1.37 sends for these commands, in hex, and the decoded objects.
 - command: create configmap
   body: 6b3873000a0f0a0276311209436f6e6669674d617012230a120a02636d12001a0022002a0032003800420012060a016112013112050a016212001a002200
   object: {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cm"}, "data": {"a": "1", "b": ""}}

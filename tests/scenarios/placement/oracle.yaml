@@ -1,4 +1,4 @@
-# What v1 federation's planner promised. Three clusters A, B and C unless said; who gets an odd replica is drawn by lot.
+# The documented results of the Federation v1 planner. The clusters default to A, B and C; odd replicas go to any of them.
 - name: 50 replicas over three equal clusters
   replicas: 50
   sorted: [17, 17, 16]
@@ -34,13 +34,13 @@
   held: {A: 30}
   limits: {C: 6}
   expect: {A: 30, B: 14, C: 6}
-# Here v1's program gave 21/23/6, and its design text 22/22/6; B is worth no more than A and gets no more.
+# Here v1's code gave 21/23/6 and its design document 22/22/6. B has the same weight as A, so it gets no more.
 - name: A has 20, C can run 6, nothing is moved
   replicas: 50
   held: {A: 20}
   limits: {C: 6}
   expect: {A: 22, B: 22, C: 6}
-- name: without weights for others only the named cluster gets some
+- name: only the named cluster gets replicas if the others have no weight
   replicas: 9
   weights: [{names: [A], weight: 1}]
   expect: {A: 9}

@@ -1,14 +1,14 @@
 # StatefulSets are [replicas, first ordinal], Jobs [parallelism, completions].
-- name: ranges without a gap
+- name: ordinal ranges are contiguous
   kind: StatefulSet
   replicas: 6
   expect: {A: [2, 0], B: [2, 2], C: [2, 4]}
-- name: growth goes to the upper end
+- name: scaling up adds the highest ordinals
   kind: StatefulSet
   replicas: 8
   held: {A: [2, 0], B: [2, 2], C: [2, 4]}
   expect: {A: [2, 0], B: [2, 2], C: [4, 4]}
-- name: shrinking takes the highest ordinals
+- name: scaling down removes the highest ordinals
   kind: StatefulSet
   replicas: 3
   held: {A: [2, 0], B: [2, 2], C: [2, 4]}
@@ -21,13 +21,13 @@
   lost: [B]
   expect: {A: [3, 0], C: [3, 3]}
   evictions: {B: ClusterLost}
-- name: and give it back
+- name: a recovered cluster gets its range back
   kind: StatefulSet
   replicas: 6
   held: {A: [3, 0], C: [3, 3]}
   displaced: {B: [2, 2]}
   expect: {A: [2, 0], B: [2, 2], C: [2, 4]}
-- name: a newcomer takes what is new
+- name: a new cluster gets the new ordinals
   kind: StatefulSet
   replicas: 6
   held: {A: [2, 0], B: [2, 2]}
@@ -38,7 +38,7 @@
   completions: 10
   weights: [{names: [A], weight: 2}, {weight: 1}]
   sorted: [[2, 5], [1, 3], [1, 2]]
-- name: nobody works without a completion
+- name: a cluster without completions gets no parallelism
   kind: Job
   replicas: 6
   completions: 1
@@ -47,13 +47,13 @@
   kind: Job
   replicas: 3
   expect: {A: [1, null], B: [1, null], C: [1, null]}
-- name: an indexed Job goes to one cluster whole
+- name: an indexed Job is placed in a single cluster
   kind: Job
   replicas: 3
   completions: 9
   indexed: true
   sorted_size: 1
-- name: a Job that runs is not divided anew
+- name: a running Job is not divided again
   kind: Job
   replicas: 9
   completions: 9
@@ -69,7 +69,7 @@
   expect: {B: [2, 5], C: [2, 4]}
   evictions: {A: ClusterLost}
   why: {C: the part that A had}
-- name: a Job ends where it was begun, also where its policy no longer means the cluster
+- name: a Job finishes where it started, even if its policy no longer selects the cluster
   kind: Job
   replicas: 4
   completions: 4
@@ -77,7 +77,7 @@
   affinity: {clusterNames: [A]}
   expect: {A: [2, 2], B: [2, 2]}
   why: {B: its part of the Job ends where it was begun}
-- name: without another cluster for it the lost part of a Job stays where it is
+- name: a lost part of a Job stays assigned if no other cluster can take it
   kind: Job
   replicas: 4
   completions: 4
@@ -86,14 +86,14 @@
   lost: [A]
   expect: {A: [2, 2], B: [2, 2]}
   why: {A: no other cluster can take its part of the Job}
-- name: what clusters were given of a Job stays theirs when its policy wants all of it everywhere
+- name: assigned parts of a Job are kept when its policy changes to duplication
   kind: Job
   replicas: 4
   completions: 4
   held: {A: [2, 2], B: [2, 2]}
   mode: Duplicated
   expect: {A: [2, 2], B: [2, 2]}
-- name: and goes to the first cluster that may have it, once there is one
+- name: unassigned completions go to the first eligible cluster
   kind: Job
   replicas: 4
   completions: 4
@@ -101,7 +101,7 @@
   members: {A: {}, B: {}}
   expect: {A: [2, 2], B: [2, 2]}
   why: {A: what nobody else completes of it}
-- name: what a lost cluster had completed is not done again
+- name: completions of a lost cluster are not repeated
   kind: Job
   replicas: 4
   completions: 4
@@ -110,7 +110,7 @@
   lost: [A]
   finished: [A]
   expect: {A: [2, 2], B: [2, 2]}
-- name: a lost part of a Job goes rather to a cluster that has no copy of another part
+- name: a lost part of a Job prefers a cluster without a copy of another part
   kind: Job
   replicas: 4
   completions: 9
@@ -120,7 +120,7 @@
   old_copies: {C: 5}
   expect: {B: [2, 5], D: [2, 4]}
   evictions: {A: ClusterLost}
-- name: and best to the one that has its copy still
+- name: a lost part of a Job prefers the cluster that still has its copy
   kind: Job
   replicas: 4
   completions: 9
@@ -130,7 +130,7 @@
   old_copies: {C: 4}
   expect: {B: [2, 5], C: [2, 4]}
   evictions: {A: ClusterLost}
-- name: a copy of another part that is kept for ever leaves no place for one
+- name: a permanently retained copy of another part blocks a cluster
   kind: Job
   replicas: 4
   completions: 9
@@ -141,7 +141,7 @@
   failover: {purge: Never}
   expect: {A: [2, 4], B: [2, 5]}
   why: {A: no other cluster can take its part of the Job}
-- name: one replica is one
+- name: a single replica is reported in the singular
   replicas: 1
   members: {A: {}}
   expect: {A: 1}

@@ -1,5 +1,5 @@
-# Groups that are used together: what the ones before have no room for goes to the next.
-- name: all of it in the first group while there is room
+# Overflow groups: replicas that exceed the capacity of the earlier groups go to the next group.
+- name: all replicas go to the first group while it has capacity
   replicas: 2
   preference: Aggregated
   overflow: true
@@ -7,7 +7,7 @@
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: 2}
   passed_over: {B: the groups before have room for all}
-- name: scaled up, the rest goes to the second
+- name: on scale-up the excess goes to the second group
   replicas: 4
   preference: Aggregated
   overflow: true
@@ -16,7 +16,7 @@
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: 2, B: 2}
   why: {A: "group home: 2 of 4 replicas by aggregated", B: "group spare: 2 of 2 replicas by aggregated"}
-- name: more than all groups can run is unplaced
+- name: replicas beyond the capacity of all groups are unplaced
   replicas: 5
   preference: Aggregated
   overflow: true
@@ -25,7 +25,7 @@
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: 2, B: 2}
   unplaced: 1
-- name: scaled down, the second group gives up first
+- name: on scale-down the second group shrinks first
   replicas: 2
   preference: Aggregated
   overflow: true
@@ -34,7 +34,7 @@
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: 2}
   evictions: {B: NotSelected}
-- name: what overflowed goes back when there is room
+- name: overflowed replicas return when there is capacity
   replicas: 4
   preference: Capacity
   overflow: true
@@ -43,7 +43,7 @@
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: 4}
   evictions: {B: NotSelected}
-- name: without failback it stays, and new ones go to the first group
+- name: without failback overflowed replicas stay, and new ones go to the first group
   replicas: 5
   preference: Capacity
   overflow: true
@@ -52,21 +52,21 @@
   members: {A: {pods: 5}, B: {pods: 5}}
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: 3, B: 2}
-- name: maxima overflow, too
+- name: replicas above a maximum also overflow
   replicas: 9
   overflow: true
   weights: [{names: [A], weight: 1, maxReplicas: 4}, {names: [B, C], weight: 1}]
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: 4, B: 5}
   passed_over: {C: not among the clusters the policy names}
-- name: Pods that wait in the first group run in the second
+- name: Pods that are pending in the first group move to the second
   replicas: 6
   overflow: true
   held: {A: 6}
   limits: {A: 2}
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B, C]}]
   expect: {A: 2, B: 2, C: 2}
-- name: a lost first group moves to the second whole and comes back
+- name: all replicas of a lost first group move to the second and return
   replicas: 4
   overflow: true
   held: {A: 4}
@@ -76,7 +76,7 @@
   expect: {B: 4}
   evictions: {A: ClusterLost}
   displaced: {A: 4}
-- name: a StatefulSet's ordinals go on in the second group
+- name: a StatefulSet's ordinals continue in the second group
   kind: StatefulSet
   replicas: 5
   preference: Capacity
@@ -85,14 +85,14 @@
   members: {A: {pods: 0}, B: {pods: 9}}
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: [3, 0], B: [2, 3]}
-- name: a cluster of no group gives up what it has
+- name: a cluster outside all groups loses its replicas
   replicas: 2
   overflow: true
   held: {C: 2}
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: 2}
   evictions: {C: NotSelected}
-- name: copies are not divided, the second group is for when the first has nobody
+- name: copies are not divided, and the second group is used only if the first has no eligible cluster
   kind: ConfigMap
   overflow: true
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]

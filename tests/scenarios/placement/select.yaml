@@ -1,4 +1,4 @@
-# Which clusters, and the reasons of the others.
+# Cluster selection, and the reasons why the other clusters are not selected.
 - name: names and exclusions
   kind: ConfigMap
   affinity: {clusterNames: [A, B], exclude: [B]}
@@ -12,13 +12,13 @@
     fieldSelector: [{key: region, operator: In, values: [eu]}]
   expect: {A: null}
   passed_over: {B: its region is not one of eu, C: its labels do not match tier=gold}
-- name: the second group when the first has nobody fit
+- name: the second group is used when the first has no eligible cluster
   kind: ConfigMap
   members: {A: {phase: Pending}, B: {}, C: {}}
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {B: null}
   why: {B: "group spare: a copy"}
-- name: back in the first group when it is fit again
+- name: failback to the first group when it is eligible again
   kind: ConfigMap
   held: {B: null}
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
@@ -30,13 +30,13 @@
   failover: {failback: false}
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {B: null}
-- name: the next group when the first has no room for all
+- name: the next group is used when the first lacks capacity for all replicas
   replicas: 10
   preference: Capacity
   members: {A: {pods: 4}, B: {pods: 20}, C: {}}
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {B: 10}
-- name: a taint keeps new objects away and leaves old ones
+- name: a taint blocks new objects and keeps existing ones
   kind: ConfigMap
   held: {B: null}
   members:
@@ -45,7 +45,7 @@
     C: {}
   expect: {B: null, C: null}
   passed_over: {A: "its taint gpu=yes:NoSchedule is not tolerated"}
-- name: NoExecute evicts what does not tolerate it
+- name: NoExecute evicts objects that do not tolerate it
   replicas: 4
   held: {A: 2, B: 2}
   members: {A: {taints: [{key: down, effect: NoExecute}]}, B: {}, C: {}}
@@ -56,13 +56,13 @@
   members: {A: {taints: [{key: down, effect: NoExecute}]}, B: {}, C: {}}
   tolerations: [{key: down, operator: Exists}]
   expect: {A: null, B: null, C: null}
-- name: what a member does not serve does not go there, and stays where it is
+- name: a kind that a member does not serve is not placed there, but existing copies stay
   kind: Widget
   held: {B: null}
   members: {A: {serves: {v1: [ConfigMap]}}, B: {serves: {v1: [ConfigMap]}}, C: {serves: {example.com/v1: [Widget]}}}
   expect: {B: null, C: null}
   passed_over: {A: it does not serve Widget of example.com/v1}
-- name: a copy stays assigned to a lost member, nobody else could take it
+- name: a copy stays assigned to a lost member if no other can take it
   kind: ConfigMap
   held: {A: null, B: null, C: null}
   members: {A: {phase: Unreachable}, B: {}, C: {}}
@@ -77,7 +77,7 @@
   passed_over:
     B: 2 better clusters are enough for the spread constraint
     D: its region asia is one too many for the spread constraint
-- name: three regions are asked for and two are there
+- name: three regions are required but only two exist
   kind: ConfigMap
   held: {A: null}
   members: {A: {region: eu}, B: {region: eu}, C: {region: us}}
@@ -90,7 +90,7 @@
   spread: [{spreadByField: zone, minGroups: 2}]
   expect: {A: null}
   passed_over: {B: it says no zone for the spread constraint, C: it is not ready but Pending}
-- name: spread by a label over two, aggregated all the same
+- name: spread over two label values, with aggregated replicas
   replicas: 6
   preference: Aggregated
   members: {A: {labels: {site: x}, pods: 9}, B: {labels: {site: y}, pods: 3}, C: {pods: 9}}
@@ -107,13 +107,13 @@
   annotations: {federation.alpha.kubernetes.io/cluster-selector: "env=prod"}
   expect: {}
   fault: "annotation federation.alpha.kubernetes.io/cluster-selector cannot be used: it is not JSON (Expecting value: line 1 column 1 (char 0))"
-- name: a leaving cluster gives its copies up
+- name: a leaving cluster loses its copies
   replicas: 4
   held: {A: 2, B: 2}
   members: {A: {phase: Leaving}, B: {}}
   expect: {B: 4}
   evictions: {A: ClusterLeaving}
-- name: a toleration that has ended evicts, copies too
+- name: an expired toleration evicts, including copies
   kind: ConfigMap
   held: {A: null, B: null}
   members: {A: {taints: [{key: down, effect: NoExecute}]}, B: {}}
@@ -140,7 +140,7 @@
   affinity: {labelSelector: {matchLabels: {tier: gold}}}
   spread: [{spreadByField: cluster, minGroups: 1, maxGroups: 2}]
   sorted_size: 2
-- name: placed as if it was new, the first group comes first although the second is in use
+- name: a fresh placement prefers the first group even if the second is in use
   kind: ConfigMap
   held: {B: null}
   fresh: true
@@ -148,20 +148,20 @@
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {A: null}
   evictions: {B: NotSelected}
-- name: Pods that do not get ready go elsewhere
+- name: Pods that do not become ready move to other clusters
   replicas: 4
   held: {A: 2, B: 2}
   unready: [A]
   expect: {B: 2, C: 2}
   evictions: {A: PodsNotReady}
   passed_over: {A: its Pods were not ready there for longer than is tolerated}
-- name: and stay where nobody else could have them
+- name: unready Pods stay if no other cluster can take them
   replicas: 4
   held: {A: 4}
   unready: [A]
   members: {A: {}, B: {unschedulable: true}}
   expect: {A: 4}
-- name: one copy of a few moves, too
+- name: a copy that is limited to some clusters also moves
   kind: ConfigMap
   held: {A: null}
   unready: [A]
@@ -169,30 +169,30 @@
   spread: [{spreadByField: cluster, maxGroups: 1}]
   expect: {B: null}
   evictions: {A: PodsNotReady}
-- name: and through the groups
+- name: unready Pods move to the next group
   replicas: 2
   held: {A: 2}
   unready: [A]
   groups: [{affinityName: home, clusterNames: [A]}, {affinityName: spare, clusterNames: [B]}]
   expect: {B: 2}
   evictions: {A: PodsNotReady}
-- name: where everybody has a copy there is nowhere to go
+- name: a copy cannot move if every cluster has one
   kind: ConfigMap
   held: {A: null, B: null}
   unready: [A]
   members: {A: {}, B: {}}
   expect: {A: null, B: null}
-- name: with the workloads of its group
+- name: affinity places a workload with its group
   replicas: 2
   together: [B]
   expect: {B: 2}
   passed_over: {A: workloads of its group are in other clusters, C: workloads of its group are in other clusters}
-- name: without the workloads of its group
+- name: anti-affinity places a workload away from its group
   replicas: 2
   apart: [A, B]
   expect: {C: 2}
   passed_over: {A: a workload of its group is there, B: a workload of its group is there}
-- name: what shares a cluster already stays
+- name: workloads that already share a cluster stay
   replicas: 2
   held: {A: 2}
   apart: [A]

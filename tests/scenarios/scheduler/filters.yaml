@@ -1,6 +1,6 @@
-# What the scheduler answers to one Pod, given Nodes and the Pods that are there. `expect.nodes` are the Nodes it may
-# choose (all equally good or the best one); `expect.message` is the text of the FailedScheduling event.
-- name: a pod goes to the node that has room
+# The scheduling result for one Pod, given Nodes and their Pods. `expect.nodes` lists the Nodes that the scheduler may
+# choose (the best one, or all that tie); `expect.message` is the message of the FailedScheduling event.
+- name: a pod goes to the node with free capacity
   nodes: [{name: small, cpu: "1"}, {name: large, cpu: "8"}]
   pod: {cpu: "2"}
   expect: {nodes: [large]}
@@ -17,7 +17,7 @@
   nodes: []
   pod: {}
   expect: {message: no nodes available to schedule pods}
-- name: cpu and memory short on one node are two reasons
+- name: insufficient cpu and memory on one node are two reasons
   nodes: [{name: a, cpu: "1", memory: 1Gi}]
   pod: {cpu: "2", memory: 2Gi}
   expect: {message: "0/1 nodes are available: 1 Insufficient cpu, 1 Insufficient memory."}
@@ -26,23 +26,23 @@
   running: [{node: a, cpu: 100m}]
   pod: {cpu: 100m}
   expect: {message: "0/1 nodes are available: 1 Too many pods."}
-- name: a toleration opens a tainted node
+- name: a toleration allows a tainted node
   nodes: [{name: a, taints: [{key: gpu, value: "yes", effect: NoSchedule}]}]
   pod: {spec: {tolerations: [{key: gpu, operator: Equal, value: "yes", effect: NoSchedule}]}}
   expect: {nodes: [a]}
-- name: an exists toleration without a key opens everything
+- name: an Exists toleration without a key tolerates every taint
   nodes: [{name: a, taints: [{key: gpu, effect: NoExecute}, {key: x, effect: NoSchedule}]}]
   pod: {spec: {tolerations: [{operator: Exists}]}}
   expect: {nodes: [a]}
-- name: a node that is only disliked is avoided
+- name: a node with a PreferNoSchedule taint is avoided
   nodes: [{name: a, taints: [{key: slow, effect: PreferNoSchedule}]}, {name: b}]
   pod: {}
   expect: {nodes: [b]}
-- name: the node selector must fit
+- name: the node selector must match
   nodes: [{name: a, labels: {disk: hdd}}, {name: b, labels: {disk: ssd}}]
   pod: {spec: {nodeSelector: {disk: ssd}}}
   expect: {nodes: [b]}
-- name: a selector nobody fits says so
+- name: a selector that matches no node is reported
   nodes: [{name: a}]
   pod: {spec: {nodeSelector: {disk: ssd}}}
   expect: {message: "0/1 nodes are available: 1 node(s) didn't match Pod's node affinity/selector."}
@@ -66,7 +66,7 @@
           preferredDuringSchedulingIgnoredDuringExecution:
             - {weight: 10, preference: {matchExpressions: [{key: zone, operator: In, values: [near]}]}}
   expect: {nodes: [b]}
-- name: a host port is taken once
+- name: a host port can be used only once per node
   nodes: [{name: a}, {name: b}]
   running: [{node: a, hostPort: 80}]
   pod: {hostPort: 80}
@@ -82,7 +82,7 @@
     cpu: 500m
     spec: {initContainers: [{name: i, image: i, resources: {requests: {cpu: "3"}}}]}
   expect: {nodes: [b]}
-- name: a sidecar counts beside the containers and the overhead on top
+- name: a sidecar and the overhead are added to the containers' requests
   nodes: [{name: a, cpu: "2"}, {name: b, cpu: "4"}]
   pod:
     cpu: "1"
@@ -95,7 +95,7 @@
   running: [{node: a, owner: rs}, {node: b, owner: rs}]
   pod: {owner: rs}
   expect: {nodes: [c]}
-- name: anti-affinity keeps two apart
+- name: anti-affinity separates two pods
   nodes: [{name: a}, {name: b}]
   running: [{node: a, labels: {app: db}}]
   pod:
@@ -106,7 +106,7 @@
           requiredDuringSchedulingIgnoredDuringExecution:
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: db}}}
   expect: {nodes: [b]}
-- name: a pod that is there keeps newcomers away by its own rule
+- name: an existing pod's anti-affinity excludes new pods
   nodes: [{name: a}]
   running:
     - node: a
@@ -130,7 +130,7 @@
           requiredDuringSchedulingIgnoredDuringExecution:
             - {topologyKey: topology.kubernetes.io/zone, labelSelector: {matchLabels: {app: db}}}
   expect: {nodes: [b]}
-- name: the first of its kind may go anywhere although it asks for company
+- name: the first pod with affinity to its own labels can go anywhere
   nodes: [{name: a}]
   pod:
     labels: {app: db}
@@ -140,7 +140,7 @@
           requiredDuringSchedulingIgnoredDuringExecution:
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: db}}}
   expect: {nodes: [a]}
-- name: nobody to be near
+- name: pod affinity without a matching pod
   nodes: [{name: a}]
   pod:
     spec:
@@ -160,7 +160,7 @@
       topologySpreadConstraints:
         - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: web}}}
   expect: {nodes: [b]}
-- name: spread refuses where only the crowded zone has room
+- name: spread rejects the pod if only the crowded zone has capacity
   nodes:
     - {name: a, labels: {topology.kubernetes.io/zone: z1}}
     - {name: b, labels: {topology.kubernetes.io/zone: z2}, cpu: 100m}
@@ -174,11 +174,11 @@
         - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: web}}}
   expect:
     message: "0/3 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match pod topology spread constraints, 1 node(s) didn't match pod topology spread constraints (missing required label)."
-- name: an image that is there attracts
+- name: a node that has the image is preferred
   nodes: [{name: a}, {name: b, images: {"big:1": 900000000}}]
   pod: {image: "big:1"}
   expect: {nodes: [b]}
-- name: a comparison with no number fits no node, and harms nobody
+- name: a comparison with a non-numeric value matches no node and causes no error
   nodes: [{name: a, labels: {gen: "3"}}]
   pod:
     spec:
@@ -187,7 +187,7 @@
           requiredDuringSchedulingIgnoredDuringExecution:
             nodeSelectorTerms: [{matchExpressions: [{key: gen, operator: Gt, values: [three]}]}]
   expect: {message: "0/1 nodes are available: 1 node(s) didn't match Pod's node affinity/selector."}
-- name: a value that no label can have
+- name: an invalid label value
   nodes: [{name: a, labels: {foo: bar}}]
   pod:
     spec:
@@ -207,7 +207,7 @@
               - {matchExpressions: [{key: disk, operator: In, values: [ssd]}]}
               - {matchExpressions: [{key: disk, operator: In, values: [nvme]}]}
   expect: {nodes: [b]}
-- name: the selector counts beside the affinity
+- name: the node selector applies in addition to the affinity
   nodes: [{name: a, labels: {disk: ssd}}]
   pod:
     spec:
@@ -221,15 +221,15 @@
   nodes: [{name: a, taints: [{key: k, value: v, effect: NoSchedule}]}]
   pod: {spec: {tolerations: [{key: k, operator: Equal, value: v, effect: PreferNoSchedule}]}}
   expect: {message: "0/1 nodes are available: 1 node(s) had untolerated taint(s)."}
-- name: a toleration without an effect helps against all
+- name: a toleration without an effect tolerates all effects
   nodes: [{name: a, taints: [{key: k, value: v, effect: NoExecute}]}]
   pod: {spec: {tolerations: [{key: k, value: v}]}}
   expect: {nodes: [a]}
-- name: a cordoned node takes who tolerates that
+- name: a cordoned node accepts pods that tolerate it
   nodes: [{name: a, unschedulable: true}]
   pod: {spec: {tolerations: [{key: node.kubernetes.io/unschedulable, operator: Exists, effect: NoSchedule}]}}
   expect: {nodes: [a]}
-- name: the more taints are disliked the worse
+- name: more PreferNoSchedule taints give a lower score
   nodes:
     - {name: a, taints: [{key: x, effect: PreferNoSchedule}, {key: y, effect: PreferNoSchedule}]}
     - {name: b, taints: [{key: x, effect: PreferNoSchedule}]}
@@ -245,7 +245,7 @@
   running: [{node: a, spec: {containers: [{name: c, ports: [{containerPort: 80, hostPort: 80, hostIP: 127.0.0.1}]}]}}]
   pod: {spec: {containers: [{name: c, ports: [{containerPort: 80, hostPort: 80, hostIP: 127.0.0.2}]}]}}
   expect: {nodes: [a]}
-- name: all addresses collide with each
+- name: the wildcard address conflicts with every address
   nodes: [{name: a}]
   running: [{node: a, spec: {containers: [{name: c, ports: [{containerPort: 80, hostPort: 80, hostIP: 127.0.0.1}]}]}}]
   pod: {hostPort: 80}
@@ -261,7 +261,7 @@
   nodes: [{name: a}]
   pod: {requests: {example.com/fpga: "1"}}
   expect: {message: "0/1 nodes are available: 1 Insufficient example.com/fpga."}
-- name: none of an extended resource is no request
+- name: a zero request for an extended resource is ignored
   nodes: [{name: a}]
   pod: {requests: {example.com/fpga: "0"}}
   expect: {nodes: [a]}
@@ -274,7 +274,7 @@
   nodes: [{name: a, resources: {hugepages-2Mi: 2Mi, ephemeral-storage: 1Gi}}]
   pod: {requests: {hugepages-2Mi: 4Mi, ephemeral-storage: 2Gi}}
   expect: {message: "0/1 nodes are available: 1 Insufficient ephemeral-storage, 1 Insufficient hugepages-2Mi."}
-- name: what a pod asks for as a whole goes before its containers
+- name: pod-level requests override container requests
   nodes: [{name: a, cpu: "1"}, {name: b, cpu: "4"}]
   pod: {cpu: 100m, spec: {resources: {requests: {cpu: "2"}}}}
   expect: {nodes: [b]}

@@ -1,5 +1,5 @@
-# What a KubeSchedulerConfiguration changes; `profile` is one of its profiles. The format is that of filters.yaml.
-- name: the fuller node when that is asked for
+# The effects of a KubeSchedulerConfiguration; `profile` is one of its profiles. The format is that of filters.yaml.
+- name: MostAllocated prefers the fuller node
   nodes: [{name: a}, {name: b}]
   running: [{node: a, cpu: "2"}]
   pod: {cpu: "1"}
@@ -7,7 +7,7 @@
     pluginConfig:
       - {name: NodeResourcesFit, args: {scoringStrategy: {type: MostAllocated, resources: [{name: cpu, weight: 1}]}}}
   expect: {nodes: [a]}
-- name: a curve decides how full
+- name: a RequestedToCapacityRatio curve sets the preferred utilization
   nodes: [{name: empty}, {name: half}, {name: nearly full}]
   running: [{node: half, cpu: "1"}, {node: nearly full, cpu: "3"}]
   pod: {cpu: "1"}
@@ -21,7 +21,7 @@
             resources: [{name: cpu, weight: 1}]
             requestedToCapacityRatio: {shape: [{utilization: 0, score: 0}, {utilization: 50, score: 10}, {utilization: 100, score: 0}]}
   expect: {nodes: [half]}
-- name: an extended resource is packed
+- name: an extended resource is bin-packed
   nodes: [{name: a, resources: {example.com/gpu: "4"}}, {name: b, resources: {example.com/gpu: "4"}}]
   running: [{node: b, requests: {example.com/gpu: "2"}}]
   pod: {requests: {example.com/gpu: "1"}}
@@ -29,17 +29,17 @@
     pluginConfig:
       - {name: NodeResourcesFit, args: {scoringStrategy: {type: MostAllocated, resources: [{name: example.com/gpu, weight: 3}]}}}
   expect: {nodes: [b]}
-- name: a filter that is off lets pods through
+- name: a disabled filter does not reject pods
   nodes: [{name: a, taints: [{key: k, effect: NoSchedule}]}]
   pod: {}
   profile: {plugins: {filter: {disabled: [{name: TaintToleration}]}}}
   expect: {nodes: [a]}
-- name: a plugin that is off everywhere
+- name: a plugin that is disabled at all extension points
   nodes: [{name: a, cpu: "1"}]
   pod: {cpu: "8"}
   profile: {plugins: {multiPoint: {disabled: [{name: NodeResourcesFit}]}}}
   expect: {nodes: [a]}
-- name: an affinity that every pod of the profile has
+- name: an added affinity applies to every pod of the profile
   nodes: [{name: a, labels: {pool: x}}, {name: b, cpu: "64"}]
   pod: {}
   profile: &pool
@@ -50,17 +50,17 @@
             requiredDuringSchedulingIgnoredDuringExecution:
               nodeSelectorTerms: [{matchExpressions: [{key: pool, operator: In, values: [x]}]}]
   expect: {nodes: [a]}
-- name: and its reason
+- name: an added affinity has its own failure reason
   nodes: [{name: a}]
   pod: {}
   profile: *pool
   expect: {message: "0/1 nodes are available: 1 node(s) didn't match scheduler-enforced node affinity."}
-- name: a resource that somebody else looks after
+- name: an ignored resource
   nodes: [{name: a}]
   pod: {requests: {example.com/license: "1"}}
   profile: {pluginConfig: [{name: NodeResourcesFit, args: {ignoredResources: [example.com/license]}}]}
   expect: {nodes: [a]}
-- name: default constraints of one's own
+- name: custom default spread constraints
   nodes: [{name: a, labels: {zone: z1}}, {name: b, labels: {zone: z2}, cpu: "1"}]
   services: [{app: web}]
   running: [{node: a, labels: {app: web}}]
@@ -72,7 +72,7 @@
           defaultingType: List
           defaultConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule}]
   expect: {message: "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match pod topology spread constraints."}
-- name: a weight turns the balance
+- name: a plugin weight changes the result
   nodes: [{name: a, taints: [{key: slow, effect: PreferNoSchedule}], labels: {disk: ssd}}, {name: b}]
   pod:
     spec:

@@ -1,5 +1,5 @@
-# Rules about other Pods and about where Nodes are. The format is that of filters.yaml.
-- name: fewer domains than asked for count as if one were empty
+# Inter-Pod affinity and topology spread. The format is that of filters.yaml.
+- name: fewer domains than minDomains count as if one were empty
   nodes: [{name: a, labels: {zone: z1}}, {name: b, labels: {zone: z2}}]
   running: &one_each [{node: a, labels: {app: web}}, {node: b, labels: {app: web}}]
   pod:
@@ -15,7 +15,7 @@
     labels: {app: web}
     spec: {topologySpreadConstraints: [{maxSkew: 1, minDomains: 2, topologyKey: zone, whenUnsatisfiable: DoNotSchedule, labelSelector: *web}]}
   expect: {nodes: [a, b]}
-- name: nodes that the selector leaves out are no domains
+- name: nodes that the selector excludes are not domains
   nodes: [{name: a, labels: {zone: z1, disk: ssd}}, {name: b, labels: {zone: z2}}]
   running: [{node: a, labels: {app: web}}]
   pod:
@@ -24,7 +24,7 @@
       nodeSelector: {disk: ssd}
       topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule, labelSelector: *web}]
   expect: {nodes: [a]}
-- name: unless the constraint ignores node affinity
+- name: excluded nodes are domains if the constraint ignores node affinity
   nodes: [{name: a, labels: {zone: z1, disk: ssd}}, {name: b, labels: {zone: z2}}]
   running: [{node: a, labels: {app: web}}]
   pod:
@@ -41,7 +41,7 @@
     labels: {app: web}
     spec: {topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule, labelSelector: *web}]}
   expect: {message: "0/2 nodes are available: 1 node(s) didn't match pod topology spread constraints, 1 node(s) had untolerated taint(s)."}
-- name: unless the constraint honors taints
+- name: tainted nodes are not domains if the constraint honors taints
   nodes: *tainted
   running: [{node: a, labels: {app: web}}]
   pod:
@@ -59,7 +59,7 @@
       topologySpreadConstraints:
         - {maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule, labelSelector: *web, matchLabelKeys: [pod-template-hash]}
   expect: {nodes: [a]}
-- name: pods that leave are not counted
+- name: terminating pods are not counted
   nodes: [{name: a, labels: {zone: z1}}, {name: b, labels: {zone: z2}, cpu: 100m}]
   running: [{node: a, labels: {app: web}, leaving: true}]
   pod:
@@ -75,14 +75,14 @@
     cpu: 200m
     spec: {topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule, labelSelector: *web}]}
   expect: {nodes: [a]}
-- name: a constraint that can be left rather prefers the empty zone
+- name: a ScheduleAnyway constraint prefers the empty zone
   nodes: [{name: a, labels: {zone: z1}}, {name: b, labels: {zone: z1}}, {name: c, labels: {zone: z2}}]
   running: [{node: a, labels: {app: web}}]
   pod:
     labels: {app: web}
     spec: {topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: ScheduleAnyway, labelSelector: *web}]}
   expect: {nodes: [c]}
-- name: pods of one service keep apart without a rule of their own
+- name: pods of one service are spread by default
   nodes: [{name: a}, {name: b}]
   services: [{app: web}]
   running: [{node: a, labels: {app: web}}, {node: b, labels: {app: other}}]
@@ -111,7 +111,7 @@
           requiredDuringSchedulingIgnoredDuringExecution:
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: db}}, namespaceSelector: {}}
   expect: {nodes: [b]}
-- name: mismatchLabelKeys keeps away from others' pods only
+- name: mismatchLabelKeys avoids only pods with a different label value
   nodes: [{name: a}, {name: b}]
   running: [{node: a, labels: {tenant: red}}, {node: b, labels: {tenant: blue}}]
   pod:
@@ -122,7 +122,7 @@
           requiredDuringSchedulingIgnoredDuringExecution:
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchExpressions: [{key: tenant, operator: Exists}]}, mismatchLabelKeys: [tenant]}
   expect: {nodes: [b]}
-- name: two affinities want one pod that fits both
+- name: two affinity terms require one pod that matches both
   nodes: [{name: a}]
   running: [{node: a, labels: {app: db}}, {node: a, labels: {tier: data}}]
   pod:
@@ -133,7 +133,7 @@
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: db}}}
             - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {tier: data}}}
   expect: {message: "0/1 nodes are available: 1 node(s) didn't match pod affinity rules."}
-- name: anti-affinity does not mind a node without the label
+- name: anti-affinity ignores a node without the topology label
   nodes: [{name: a, labels: {zone: z1}}, {name: b}]
   running: [{node: a, labels: {app: db}}]
   pod:
@@ -142,7 +142,7 @@
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: zone, labelSelector: {matchLabels: {app: db}}}]
   expect: {nodes: [b]}
-- name: a daemon's pod asks its own node alone
+- name: a DaemonSet pod is checked only against its own node
   nodes: [{name: a, cpu: "1"}, {name: b}, {name: c}]
   pod:
     cpu: "2"
@@ -152,7 +152,7 @@
           requiredDuringSchedulingIgnoredDuringExecution:
             nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: In, values: [a]}]}]
   expect: {message: "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) didn't satisfy plugin(s) [NodeAffinity]."}
-- name: names that exclude each other
+- name: mutually exclusive node names
   nodes: [{name: a}]
   pod:
     spec:

@@ -1,5 +1,5 @@
-# Pods with claims and disks. `objects` are what is looked up; a claim with a volumeName and no status is fully bound.
-- name: a claim that nobody made
+# Pods with claims and disks. Lookups use `objects`; a claim with a volumeName and no status is fully bound.
+- name: a missing claim
   nodes: [{name: a}]
   pod: &with_data {spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}
   expect: {message: "0/1 nodes are available: persistentvolumeclaim \"data\" not found."}
@@ -8,14 +8,14 @@
   objects: [{kind: PersistentVolumeClaim, name: data}]
   pod: *with_data
   expect: {message: "0/2 nodes are available: pod has unbound immediate PersistentVolumeClaims."}
-- name: a claim of a class that binds at once
+- name: an unbound claim of a class with immediate binding
   nodes: [{name: a}]
   objects:
     - {kind: PersistentVolumeClaim, name: data, spec: {storageClassName: fast}}
     - {kind: StorageClass, name: fast, volumeBindingMode: Immediate, provisioner: disks.example.com}
   pod: *with_data
   expect: {message: "0/1 nodes are available: pod has unbound immediate PersistentVolumeClaims."}
-- name: a claim that names its volume is the binder's task even in a class that binds late
+- name: a claim with a volumeName is left to the binder, even with delayed binding
   nodes: [{name: a}]
   objects:
     - {kind: PersistentVolumeClaim, name: data, spec: {storageClassName: local, volumeName: pv}, status: {phase: Pending}}
@@ -32,11 +32,11 @@
   objects: [{kind: PersistentVolumeClaim, name: data, metadata: {deletionTimestamp: "2026-01-01T00:00:00Z"}}]
   pod: *with_data
   expect: {message: "0/1 nodes are available: persistentvolumeclaim \"data\" is being deleted."}
-- name: a volume that is to be made for the pod
+- name: an ephemeral volume whose claim does not exist yet
   nodes: [{name: a}]
   pod: &with_scratch {name: web, spec: {volumes: [{name: scratch, ephemeral: {volumeClaimTemplate: {}}}]}}
   expect: {message: "0/1 nodes are available: waiting for ephemeral volume controller to create the persistentvolumeclaim \"web-scratch\"."}
-- name: a claim of that name which is somebody else's
+- name: an ephemeral volume whose claim has another owner
   nodes: [{name: a}]
   objects: [{kind: PersistentVolumeClaim, name: web-scratch, spec: {volumeName: pv}}]
   pod: *with_scratch
@@ -56,31 +56,31 @@
   objects: *on_b
   pod: {cpu: 2, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}
   expect: {message: "0/3 nodes are available: 1 Insufficient cpu, 1 node(s) didn't match PersistentVolume's node affinity, 1 node(s) were unschedulable."}
-- name: nobody is evicted where the volume is not
+- name: no pod is evicted from a node that cannot use the volume
   nodes: [{name: a, cpu: 1}, {name: b, cpu: 1}]
   running: [{node: a, cpu: 1, name: cheap}, {node: b, cpu: 1, name: dear, priority: 5}]
   objects: *on_b
   pod: {cpu: 1, priority: 9, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}
   expect: {evict: {b: [dear]}}
-- name: a bound claim whose volume is gone
+- name: a bound claim whose volume was deleted
   nodes: [{name: a}, {name: b}]
   objects: [{kind: PersistentVolumeClaim, name: data, spec: {volumeName: pv}}]
   pod: *with_data
   expect: {message: "0/2 nodes are available: 2 node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)."}
 
-- name: a late claim of a class that makes volumes everywhere
+- name: a delayed claim of a class that provisions on every node
   nodes: [{name: a, unschedulable: true}, {name: b}]
   objects: [&late_claim {kind: PersistentVolumeClaim, name: data, spec: {storageClassName: local}}, *late]
   pod: *with_data
   expect: {nodes: [b]}
-- name: a late claim of a class that nobody makes volumes for
+- name: a delayed claim of a class without a provisioner
   nodes: [{name: a}, {name: b, unschedulable: true}]
   objects:
     - *late_claim
     - &by_hand {kind: StorageClass, name: local, volumeBindingMode: WaitForFirstConsumer, provisioner: kubernetes.io/no-provisioner}
   pod: *with_data
   expect: {message: "0/2 nodes are available: 1 node(s) didn't find available persistent volumes to bind, 1 node(s) were unschedulable."}
-- name: a late claim goes where a volume fits that was made by hand
+- name: a delayed claim goes to a node with a matching static volume
   nodes: [{name: a}, {name: b}, {name: c}]
   objects:
     - &small_claim {kind: PersistentVolumeClaim, name: data, spec: {storageClassName: local, accessModes: [ReadWriteOnce], resources: {requests: {storage: 5Gi}}}}
@@ -105,12 +105,12 @@
         nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [c]}]}]}}
   pod: *with_data
   expect: {nodes: [c]}
-- name: two late claims need two volumes
+- name: two delayed claims need two volumes
   nodes: [{name: c}]
   objects: [*small_claim, {kind: PersistentVolumeClaim, name: more, spec: {storageClassName: local, accessModes: [ReadWriteOnce]}}, *by_hand, *large_on_c]
   pod: &with_both {spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}, {name: more, persistentVolumeClaim: {claimName: more}}]}}
   expect: {message: "0/1 nodes are available: 1 node(s) didn't find available persistent volumes to bind."}
-- name: the smallest claim chooses first, and leaves the large volume to the other
+- name: the smallest claim is matched first and leaves the large volume to the other
   nodes: [{name: c}]
   objects:
     - *small_claim
@@ -120,7 +120,7 @@
     - {kind: PersistentVolume, name: tiny, status: {phase: Available}, spec: {storageClassName: local, accessModes: [ReadWriteOnce], capacity: {storage: 2Gi}}}
   pod: *with_both
   expect: {nodes: [c]}
-- name: a volume that another claim has is no choice
+- name: a volume that is bound to another claim is not a candidate
   nodes: [{name: a}]
   objects:
     - *small_claim
@@ -128,7 +128,7 @@
     - {kind: PersistentVolume, name: pv, status: {phase: Available}, spec: {storageClassName: local, accessModes: [ReadWriteOnce], capacity: {storage: 9Gi}, claimRef: {namespace: default, name: other}}}
   pod: *with_data
   expect: {message: "0/1 nodes are available: 1 node(s) didn't find available persistent volumes to bind."}
-- name: a volume that was kept for the claim is taken
+- name: a volume that is pre-bound to the claim is used
   nodes: [{name: a}]
   objects:
     - *small_claim
@@ -136,17 +136,17 @@
     - {kind: PersistentVolume, name: pv, status: {phase: Available}, spec: {storageClassName: local, accessModes: [ReadWriteOnce], capacity: {storage: 9Gi}, claimRef: {namespace: default, name: data}}}
   pod: *with_data
   expect: {nodes: [a]}
-- name: a late claim whose volume is being made on a node
+- name: a delayed claim whose volume is being provisioned on a node
   nodes: [{name: a}, {name: b}]
   objects: [{kind: PersistentVolumeClaim, name: data, spec: {storageClassName: local}, metadata: {annotations: {volume.kubernetes.io/selected-node: b}}}, *late]
   pod: *with_data
   expect: {nodes: [b]}
-- name: a node where a volume is being made that takes no pods any more
+- name: the node on which a volume is being provisioned is no longer schedulable
   nodes: [{name: a}, {name: b, unschedulable: true}]
   objects: [{kind: PersistentVolumeClaim, name: data, spec: {storageClassName: local}, metadata: {annotations: {volume.kubernetes.io/selected-node: b}}}, *late]
   pod: *with_data
   expect: {message: "0/2 nodes are available: 1 node(s) didn't find available persistent volumes to bind, 1 node(s) were unschedulable."}
-- name: a class that makes volumes in some zones
+- name: a class that provisions only in some zones
   nodes: [{name: a, labels: {zone: z1, disk: ssd}}, {name: b, labels: {zone: z2, disk: ssd}}, {name: c, labels: {zone: z2}}]
   objects:
     - *late_claim
@@ -157,7 +157,7 @@
       allowedTopologies: [{matchLabelExpressions: [{key: zone, values: [z2, z3]}, {key: disk, values: [ssd]}]}]
   pod: *with_data
   expect: {nodes: [b]}
-- name: a driver that tells where there is room
+- name: a driver that reports storage capacity
   nodes: [{name: a}, {name: b}, {name: c}]
   objects: &rooms
     - *small_claim
@@ -170,12 +170,12 @@
     - {kind: CSIStorageCapacity, name: nowhere, storageClassName: local, capacity: 9Gi}
   pod: *with_data
   expect: {nodes: [b]}
-- name: no room anywhere
+- name: no node has enough storage capacity
   nodes: [{name: a}, {name: c}, {name: d}]
   objects: *rooms
   pod: *with_data
   expect: {message: "0/3 nodes are available: 3 node(s) did not have enough free storage."}
-- name: room that all nodes of a rack share
+- name: storage capacity that all nodes of a rack share
   nodes: [{name: a, labels: {rack: r1}}, {name: b, labels: {rack: r2}}]
   objects:
     - *small_claim
@@ -184,13 +184,13 @@
     - {kind: CSIStorageCapacity, name: r, storageClassName: local, capacity: 9Gi, nodeTopology: {matchExpressions: [{key: rack, operator: NotIn, values: [r1]}]}}
   pod: *with_data
   expect: {nodes: [b]}
-- name: a driver that does not tell of room
+- name: a driver that does not report storage capacity
   nodes: [{name: a}]
   objects: [*small_claim, *late, {kind: CSIDriver, name: disks.example.com, spec: {storageCapacity: false}}]
   pod: *with_data
   expect: {nodes: [a]}
 
-- name: a volume with a zone on it
+- name: a volume with a zone label
   nodes: &zones
     - {name: a, labels: {topology.kubernetes.io/zone: z1}}
     - {name: b, labels: {topology.kubernetes.io/zone: z2}}
@@ -200,7 +200,7 @@
     - {kind: PersistentVolume, name: pv, metadata: {labels: {topology.kubernetes.io/zone: z2}}}
   pod: *with_data
   expect: {nodes: [b]}
-- name: a volume with several zones, by a label's old name
+- name: a volume with several zones in the deprecated label
   nodes: *zones
   objects:
     - {kind: PersistentVolumeClaim, name: data, spec: {volumeName: pv}}
@@ -215,7 +215,7 @@
   pod: *with_data
   expect: {nodes: [a]}
 
-- name: a claim that one pod alone may use
+- name: a ReadWriteOncePod claim
   nodes: [{name: a}, {name: b}]
   running: [{node: a, name: first, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}]
   objects: &for_one
@@ -223,13 +223,13 @@
     - {kind: PersistentVolume, name: pv}
   pod: *with_data
   expect: {message: "0/2 nodes are available: 2 node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod."}
-- name: its user makes way for a more important pod
+- name: the user of a ReadWriteOncePod claim is preempted by a higher-priority pod
   nodes: [{name: a}, {name: b}]
   running: [{node: a, name: first, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}, {node: b, name: other}]
   objects: *for_one
   pod: {priority: 5, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}
   expect: {evict: {a: [first]}}
-- name: a claim of the same name elsewhere is another one
+- name: a claim with the same name in another namespace is unrelated
   nodes: [{name: a}]
   running: [{node: a, namespace: other, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}]
   objects: *for_one
@@ -240,18 +240,18 @@
   running: [{node: a, spec: {volumes: [{name: v, awsElasticBlockStore: {volumeID: vol-1}}]}}]
   pod: {spec: {volumes: [{name: v, awsElasticBlockStore: {volumeID: vol-1}}]}}
   expect: {nodes: [b]}
-- name: a disk that somebody writes to
+- name: a disk that another pod mounts read-write
   nodes: [{name: a}]
   running: [{node: a, spec: {volumes: [{name: v, iscsi: {iqn: iqn.1}}]}}]
   pod: {spec: {volumes: [{name: v, iscsi: {iqn: iqn.1, readOnly: true}}]}}
   expect: {message: "0/1 nodes are available: 1 node(s) had no available disk."}
-- name: a disk that all only read
+- name: a disk that all pods mount read-only
   nodes: [{name: a}]
   running: [{node: a, spec: {volumes: [{name: v, iscsi: {iqn: iqn.1, readOnly: true}}]}}]
   pod: {spec: {volumes: [{name: v, iscsi: {iqn: iqn.1, readOnly: true}}]}}
   expect: {nodes: [a]}
 
-- name: a node that has as many volumes as its driver can attach
+- name: a node at its driver's attach limit
   nodes: [{name: a}, {name: b}]
   running: [{node: a, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: other}}]}}]
   objects: &one_each
@@ -262,33 +262,33 @@
     - {kind: PersistentVolume, name: pv2, spec: {csi: {driver: disks.example.com, volumeHandle: vol-2}}}
   pod: *with_data
   expect: {nodes: [b]}
-- name: no node has room for one more volume
+- name: every node is at its attach limit
   nodes: [{name: a}]
   running: [{node: a, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: other}}]}}]
   objects: *one_each
   pod: *with_data
   expect: {message: "0/1 nodes are available: 1 node(s) exceed max volume count."}
-- name: a volume that is there already counts once
+- name: an already attached volume counts once
   nodes: [{name: a}]
   running: [{node: a, spec: {volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]}}]
   objects: *one_each
   pod: *with_data
   expect: {nodes: [a]}
-- name: a disk that a pod names itself counts as one of its driver
+- name: an inline disk counts against its driver's limit
   nodes: [{name: a}, {name: b}]
   running: [{node: a, spec: {volumes: [{name: v, cinder: {volumeID: vol-1}}]}}]
   objects:
     - {kind: CSINode, name: a, spec: {drivers: [{name: cinder.csi.openstack.org, allocatable: {count: 1}}]}}
   pod: {spec: {volumes: [{name: v, cinder: {volumeID: vol-2}}]}}
   expect: {nodes: [b]}
-- name: a disk that a pod names itself and that is still attached
+- name: an inline disk that is still attached
   nodes: [{name: a}]
   objects:
     - {kind: CSINode, name: a, spec: {drivers: [{name: cinder.csi.openstack.org, allocatable: {count: 1}}]}}
     - {kind: VolumeAttachment, name: va, spec: {nodeName: a, attacher: cinder.csi.openstack.org, source: {inlineVolumeSpec: {csi: {driver: cinder.csi.openstack.org, volumeHandle: vol-2}}}}}
   pod: {spec: {volumes: [{name: v, cinder: {volumeID: vol-1}}]}}
   expect: {message: "0/1 nodes are available: 1 node(s) exceed max volume count."}
-- name: a volume that is still attached counts, though nobody uses it
+- name: a volume that is still attached counts even if it is unused
   nodes: [{name: a}]
   objects:
     - {kind: CSINode, name: a, spec: {drivers: [{name: disks.example.com, allocatable: {count: 1}}]}}
@@ -299,7 +299,7 @@
   pod: *with_data
   expect: {message: "0/1 nodes are available: 1 node(s) exceed max volume count."}
 
-- name: a profile without these plugins does not ask for claims
+- name: a profile without the volume plugins ignores claims
   nodes: [{name: a}]
   profile: {plugins: {multiPoint: {disabled: [{name: VolumeBinding}, {name: VolumeRestrictions}, {name: VolumeZone}, {name: NodeVolumeLimits}]}}}
   pod: *with_data

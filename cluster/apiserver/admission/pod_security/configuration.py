@@ -35,38 +35,38 @@ def settings_of(given: PluginConfiguration | None) -> PodSecuritySettings:
     """Parse the configuration. Raises ValueError listing all errors."""
     if given is None:
         return PodSecuritySettings()
-    reading = given.open("PodSecurityConfiguration", API_VERSIONS)
-    reading.known(given.fields, "", ("kind", "apiVersion", "defaults", "exemptions"))
-    defaults = reading.fields(given.fields.get("defaults"), "defaults")
-    reading.known(defaults, "defaults", [name for mode in MODES for name in (mode, f"{mode}-version")])
+    reader = given.open("PodSecurityConfiguration", API_VERSIONS)
+    reader.known(given.fields, "", ("kind", "apiVersion", "defaults", "exemptions"))
+    defaults = reader.fields(given.fields.get("defaults"), "defaults")
+    reader.known(defaults, "defaults", [name for mode in MODES for name in (mode, f"{mode}-version")])
     policies = {}
     for mode in MODES:
-        level = reading.text(defaults.get(mode), f"defaults.{mode}", "privileged")
-        version = reading.text(defaults.get(f"{mode}-version"), f"defaults.{mode}-version", "latest")
+        level = reader.text(defaults.get(mode), f"defaults.{mode}", "privileged")
+        version = reader.text(defaults.get(f"{mode}-version"), f"defaults.{mode}-version", "latest")
         if level not in LEVELS:
-            reading.faults.append(invalid(f"defaults.{mode}", level, f"must be one of {', '.join(LEVELS)}"))
+            reader.faults.append(invalid(f"defaults.{mode}", level, f"must be one of {', '.join(LEVELS)}"))
         if not _VERSION.fullmatch(version):
-            reading.faults.append(invalid(f"defaults.{mode}-version", version, 'must be "latest" or "v1.x"'))
+            reader.faults.append(invalid(f"defaults.{mode}-version", version, 'must be "latest" or "v1.x"'))
         policies[mode] = level, version
-    exemptions = reading.fields(given.fields.get("exemptions"), "exemptions")
-    reading.known(exemptions, "exemptions", ("usernames", "runtimeClasses", "namespaces"))
+    exemptions = reader.fields(given.fields.get("exemptions"), "exemptions")
+    reader.known(exemptions, "exemptions", ("usernames", "runtimeClasses", "namespaces"))
     settings = PodSecuritySettings(
         policies,
-        _names(reading, exemptions.get("namespaces"), "exemptions.namespaces", dns_label),
-        _names(reading, exemptions.get("usernames"), "exemptions.usernames", None),
-        _names(reading, exemptions.get("runtimeClasses"), "exemptions.runtimeClasses", dns_subdomain),
+        _names(reader, exemptions.get("namespaces"), "exemptions.namespaces", dns_label),
+        _names(reader, exemptions.get("usernames"), "exemptions.usernames", None),
+        _names(reader, exemptions.get("runtimeClasses"), "exemptions.runtimeClasses", dns_subdomain),
     )
-    reading.finish("PodSecurityConfiguration")
+    reader.finish("PodSecurityConfiguration")
     return settings
 
 
-def _names(reading: Reading, given: object, path: str, check: Callable[[str], Sequence[str]] | None) -> frozenset[str]:
-    names = reading.words(given, path)
+def _names(reader: Reading, given: object, path: str, check: Callable[[str], Sequence[str]] | None) -> frozenset[str]:
+    names = reader.words(given, path)
     for at, name in enumerate(names):
         if check is None and not name:
-            reading.faults.append(required(f"{path}[{at}]"))
+            reader.faults.append(required(f"{path}[{at}]"))
         elif check is not None and (wrong := check(name)):
-            reading.faults.append(invalid(f"{path}[{at}]", name, ", ".join(wrong)))
+            reader.faults.append(invalid(f"{path}[{at}]", name, ", ".join(wrong)))
         elif name in names[:at]:
-            reading.faults.append(duplicate(f"{path}[{at}]", name))
+            reader.faults.append(duplicate(f"{path}[{at}]", name))
     return frozenset(names)

@@ -96,9 +96,9 @@ def from_flags(flags: OidcFlags, authority_pem: str, disallowed: Sequence[str] =
         raise ValueError("oidc-issuer-url and oidc-client-id must be specified together when any oidc flag is set")
     if unknown := [name for name in flags.signing_algs if name not in ALGORITHMS]:
         raise ValueError(f"oidc: unsupported signing alg: {unknown[0]!r}; supported: {', '.join(ALGORITHMS)}")
-    reading = Reading("--oidc-issuer-url")
-    _check_url(reading, flags.issuer_url, "issuerURL", disallowed)
-    reading.finish("issuer")
+    reader = Reading("--oidc-issuer-url")
+    _check_url(reader, flags.issuer_url, "issuerURL", disallowed)
+    reader.finish("issuer")
     prefix = flags.username_prefix
     if not prefix and flags.username_claim != "email":
         # The prefix prevents collisions with other issuers' user names; `-` disables it.
@@ -134,84 +134,84 @@ def load(path: str, disallowed: Sequence[str] = ()) -> AuthenticationSettings:
     Raises:
         OSError, ValueError: The file is unreadable or invalid. The message lists all errors.
     """
-    found, reading = read(path, "AuthenticationConfiguration", API_VERSIONS)
-    reading.known(found, "", ("kind", "apiVersion", "jwt", "anonymous"))
-    listed = reading.objects(found.get("jwt"), "jwt")
+    found, reader = read(path, "AuthenticationConfiguration", API_VERSIONS)
+    reader.known(found, "", ("kind", "apiVersion", "jwt", "anonymous"))
+    listed = reader.objects(found.get("jwt"), "jwt")
     if len(listed) > _MAX_ISSUERS:
-        reading.faults.append(too_many("jwt", len(listed), _MAX_ISSUERS))
-    issuers = tuple(_issuer(reading, one, at, disallowed) for at, one in listed)
-    _check_unique(reading, [one.url for one in issuers], "url")
-    _check_unique(reading, [one.discovery_url for one in issuers], "discoveryURL")
-    anonymous = _anonymous(reading, found["anonymous"]) if found.get("anonymous") is not None else None
-    reading.finish("AuthenticationConfiguration")
+        reader.faults.append(too_many("jwt", len(listed), _MAX_ISSUERS))
+    issuers = tuple(_issuer(reader, one, at, disallowed) for at, one in listed)
+    _check_unique(reader, [one.url for one in issuers], "url")
+    _check_unique(reader, [one.discovery_url for one in issuers], "discoveryURL")
+    anonymous = _anonymous(reader, found["anonymous"]) if found.get("anonymous") is not None else None
+    reader.finish("AuthenticationConfiguration")
     return AuthenticationSettings(issuers, anonymous)
 
 
-def _anonymous(reading: Reading, given: object) -> AnonymousSettings:
-    fields = reading.fields(given, "anonymous")
-    reading.known(fields, "anonymous", ("enabled", "conditions"))
+def _anonymous(reader: Reading, given: object) -> AnonymousSettings:
+    fields = reader.fields(given, "anonymous")
+    reader.known(fields, "anonymous", ("enabled", "conditions"))
     paths = []
-    for at, condition in reading.objects(fields.get("conditions"), "anonymous.conditions"):
-        reading.known(condition, at, ("path",))
-        paths.append(reading.text(condition.get("path"), f"{at}.path"))
-    enabled = reading.flag(fields.get("enabled"), "anonymous.enabled")
+    for at, condition in reader.objects(fields.get("conditions"), "anonymous.conditions"):
+        reader.known(condition, at, ("path",))
+        paths.append(reader.text(condition.get("path"), f"{at}.path"))
+    enabled = reader.flag(fields.get("enabled"), "anonymous.enabled")
     if paths and not enabled:
         why = "enabled should be set to true when conditions are defined"
-        reading.faults.append(invalid("anonymous.conditions", paths, why))
+        reader.faults.append(invalid("anonymous.conditions", paths, why))
     return AnonymousSettings(enabled, tuple(paths))
 
 
-def _issuer(reading: Reading, given: Fields, path: str, disallowed: Sequence[str]) -> IssuerSettings:
-    reading.known(given, path, ("issuer", "claimValidationRules", "claimMappings", "userValidationRules"))
-    issuer = reading.fields(given.get("issuer"), f"{path}.issuer")
-    reading.known(
+def _issuer(reader: Reading, given: Fields, path: str, disallowed: Sequence[str]) -> IssuerSettings:
+    reader.known(given, path, ("issuer", "claimValidationRules", "claimMappings", "userValidationRules"))
+    issuer = reader.fields(given.get("issuer"), f"{path}.issuer")
+    reader.known(
         issuer,
         f"{path}.issuer",
         ("url", "discoveryURL", "certificateAuthority", "audiences", "audienceMatchPolicy", "egressSelectorType"),
     )
-    url = reading.text(issuer.get("url"), f"{path}.issuer.url")
+    url = reader.text(issuer.get("url"), f"{path}.issuer.url")
     if url:
-        _check_url(reading, url, f"{path}.issuer.url", disallowed)
+        _check_url(reader, url, f"{path}.issuer.url", disallowed)
     else:
-        reading.faults.append(required(f"{path}.issuer.url"))
-    discovery = reading.text(issuer.get("discoveryURL"), f"{path}.issuer.discoveryURL")
+        reader.faults.append(required(f"{path}.issuer.url"))
+    discovery = reader.text(issuer.get("discoveryURL"), f"{path}.issuer.discoveryURL")
     if discovery:
         if discovery.rstrip("/") == url.rstrip("/"):
             why = "discoveryURL must be different from URL"
-            reading.faults.append(invalid(f"{path}.issuer.discoveryURL", discovery, why))
-        _check_url(reading, discovery, f"{path}.issuer.discoveryURL", ())
-    authority = reading.text(issuer.get("certificateAuthority"), f"{path}.issuer.certificateAuthority")
+            reader.faults.append(invalid(f"{path}.issuer.discoveryURL", discovery, why))
+        _check_url(reader, discovery, f"{path}.issuer.discoveryURL", ())
+    authority = reader.text(issuer.get("certificateAuthority"), f"{path}.issuer.certificateAuthority")
     if authority and not _contains_certificates(authority):
         why = "data does not contain any valid RSA or ECDSA certificates"
-        reading.faults.append(invalid(f"{path}.issuer.certificateAuthority", "<omitted>", why))
-    mappings = reading.fields(given.get("claimMappings"), f"{path}.claimMappings")
-    claim_rules = _claim_rules(reading, given.get("claimValidationRules"), f"{path}.claimValidationRules")
+        reader.faults.append(invalid(f"{path}.issuer.certificateAuthority", "<omitted>", why))
+    mappings = reader.fields(given.get("claimMappings"), f"{path}.claimMappings")
+    claim_rules = _claim_rules(reader, given.get("claimValidationRules"), f"{path}.claimValidationRules")
     settings = IssuerSettings(
         url,
-        _audiences(reading, issuer, f"{path}.issuer"),
-        _mapped(reading, mappings.get("username"), f"{path}.claimMappings.username", needed=True),
-        _mapped(reading, mappings.get("groups"), f"{path}.claimMappings.groups"),
-        _uid(reading, mappings.get("uid"), f"{path}.claimMappings.uid"),
-        _extra(reading, mappings.get("extra"), f"{path}.claimMappings.extra"),
+        _audiences(reader, issuer, f"{path}.issuer"),
+        _mapped(reader, mappings.get("username"), f"{path}.claimMappings.username", needed=True),
+        _mapped(reader, mappings.get("groups"), f"{path}.claimMappings.groups"),
+        _uid(reader, mappings.get("uid"), f"{path}.claimMappings.uid"),
+        _extra(reader, mappings.get("extra"), f"{path}.claimMappings.extra"),
         claim_rules,
-        _user_rules(reading, given.get("userValidationRules"), f"{path}.userValidationRules"),
+        _user_rules(reader, given.get("userValidationRules"), f"{path}.userValidationRules"),
         discovery,
         authority,
     )
-    reading.known(mappings, f"{path}.claimMappings", ("username", "groups", "uid", "extra"))
-    _check_email(reading, settings, f"{path}.claimMappings")
+    reader.known(mappings, f"{path}.claimMappings", ("username", "groups", "uid", "extra"))
+    _check_email(reader, settings, f"{path}.claimMappings")
     return settings
 
 
-def _check_url(reading: Reading, url: str, path: str, disallowed: Sequence[str]) -> None:
+def _check_url(reader: Reading, url: str, path: str, disallowed: Sequence[str]) -> None:
     if url in disallowed:
         listed = " ".join(sorted(disallowed))
-        reading.faults.append(invalid(path, url, f"URL must not overlap with disallowed issuers: [{listed}]"))
+        reader.faults.append(invalid(path, url, f"URL must not overlap with disallowed issuers: [{listed}]"))
     try:
         parts = urlsplit(url)
         host = parts.hostname
     except ValueError as error:
-        reading.faults.append(invalid(path, url, str(error)))
+        reader.faults.append(invalid(path, url, str(error)))
         return
     for wrong, why in (
         (parts.scheme != "https" or not host, "URL scheme must be https"),
@@ -220,136 +220,136 @@ def _check_url(reading: Reading, url: str, path: str, disallowed: Sequence[str])
         (bool(parts.fragment), "URL must not contain a fragment"),
     ):
         if wrong:
-            reading.faults.append(invalid(path, url, why))
+            reader.faults.append(invalid(path, url, why))
 
 
-def _check_unique(reading: Reading, values: Sequence[str], field: str) -> None:
+def _check_unique(reader: Reading, values: Sequence[str], field: str) -> None:
     for at, value in enumerate(values):
         if value and value in values[:at]:
-            reading.faults.append(duplicate(f"jwt[{at}].issuer.{field}", value))
+            reader.faults.append(duplicate(f"jwt[{at}].issuer.{field}", value))
 
 
-def _audiences(reading: Reading, issuer: Fields, path: str) -> tuple[str, ...]:
-    audiences = reading.words(issuer.get("audiences"), f"{path}.audiences")
-    policy = reading.text(issuer.get("audienceMatchPolicy"), f"{path}.audienceMatchPolicy")
+def _audiences(reader: Reading, issuer: Fields, path: str) -> tuple[str, ...]:
+    audiences = reader.words(issuer.get("audiences"), f"{path}.audiences")
+    policy = reader.text(issuer.get("audienceMatchPolicy"), f"{path}.audienceMatchPolicy")
     if not audiences:
-        reading.faults.append(required(f"{path}.audiences", f"at least one {path}.audiences is required"))
+        reader.faults.append(required(f"{path}.audiences", f"at least one {path}.audiences is required"))
     for at, audience in enumerate(audiences):
         if not audience:
-            reading.faults.append(required(f"{path}.audiences[{at}]"))
+            reader.faults.append(required(f"{path}.audiences[{at}]"))
         elif audience in audiences[:at]:
-            reading.faults.append(duplicate(f"{path}.audiences[{at}]", audience))
+            reader.faults.append(duplicate(f"{path}.audiences[{at}]", audience))
     if len(audiences) > 1 and policy != "MatchAny":
         why = "audienceMatchPolicy must be MatchAny for multiple audiences"
-        reading.faults.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
+        reader.faults.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
     elif policy not in ("", "MatchAny"):
         why = "audienceMatchPolicy must be empty or MatchAny for single audience"
-        reading.faults.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
+        reader.faults.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
     return audiences
 
 
-def _mapped(reading: Reading, given: object, path: str, *, needed: bool = False) -> ClaimMapping:
-    fields = reading.fields(given, path)
-    reading.known(fields, path, ("claim", "prefix", "expression"))
-    claim = reading.text(fields.get("claim"), f"{path}.claim")
-    expression = reading.text(fields.get("expression"), f"{path}.expression")
+def _mapped(reader: Reading, given: object, path: str, *, needed: bool = False) -> ClaimMapping:
+    fields = reader.fields(given, path)
+    reader.known(fields, path, ("claim", "prefix", "expression"))
+    claim = reader.text(fields.get("claim"), f"{path}.claim")
+    expression = reader.text(fields.get("expression"), f"{path}.expression")
     prefix = fields.get("prefix")
     if claim and expression:
-        reading.faults.append(invalid(path, "", _BOTH))
+        reader.faults.append(invalid(path, "", _BOTH))
     elif expression:
         if prefix is not None:
-            reading.faults.append(invalid(f"{path}.prefix", prefix, "may not be specified when expression is set"))
-        _check_expression(reading, expression, f"{path}.expression")
+            reader.faults.append(invalid(f"{path}.prefix", prefix, "may not be specified when expression is set"))
+        _check_expression(reader, expression, f"{path}.expression")
     elif claim:
         if prefix is None:
             why = "prefix is required when claim is set. It can be set to an empty string to disable prefixing"
-            reading.faults.append(required(f"{path}.prefix", why))
+            reader.faults.append(required(f"{path}.prefix", why))
     elif needed:
-        reading.faults.append(required(path, "claim or expression is required"))
-    return ClaimMapping(claim, reading.text(prefix, f"{path}.prefix"), expression)
+        reader.faults.append(required(path, "claim or expression is required"))
+    return ClaimMapping(claim, reader.text(prefix, f"{path}.prefix"), expression)
 
 
-def _uid(reading: Reading, given: object, path: str) -> ClaimMapping:
-    fields = reading.fields(given, path)
-    reading.known(fields, path, ("claim", "expression"))
-    claim = reading.text(fields.get("claim"), f"{path}.claim")
-    expression = reading.text(fields.get("expression"), f"{path}.expression")
+def _uid(reader: Reading, given: object, path: str) -> ClaimMapping:
+    fields = reader.fields(given, path)
+    reader.known(fields, path, ("claim", "expression"))
+    claim = reader.text(fields.get("claim"), f"{path}.claim")
+    expression = reader.text(fields.get("expression"), f"{path}.expression")
     if claim and expression:
-        reading.faults.append(invalid(path, "", _BOTH))
+        reader.faults.append(invalid(path, "", _BOTH))
     elif expression:
-        _check_expression(reading, expression, f"{path}.expression")
+        _check_expression(reader, expression, f"{path}.expression")
     return ClaimMapping(claim, "", expression)
 
 
-def _extra(reading: Reading, given: object, path: str) -> tuple[tuple[str, str], ...]:
+def _extra(reader: Reading, given: object, path: str) -> tuple[tuple[str, str], ...]:
     extra: dict[str, str] = {}
-    for at, fields in reading.objects(given, path):
-        reading.known(fields, at, ("key", "valueExpression"))
-        key = reading.text(fields.get("key"), f"{at}.key")
-        expression = reading.text(fields.get("valueExpression"), f"{at}.valueExpression")
+    for at, fields in reader.objects(given, path):
+        reader.known(fields, at, ("key", "valueExpression"))
+        key = reader.text(fields.get("key"), f"{at}.key")
+        expression = reader.text(fields.get("valueExpression"), f"{at}.valueExpression")
         domain, _, rest = key.partition("/")
         if not rest or dns_subdomain(domain):
-            reading.faults.append(invalid(f"{at}.key", key, 'must be a domain-prefixed path (such as "acme.io/foo")'))
+            reader.faults.append(invalid(f"{at}.key", key, 'must be a domain-prefixed path (such as "acme.io/foo")'))
         if key != key.lower():
-            reading.faults.append(invalid(f"{at}.key", key, "must be lowercase"))
+            reader.faults.append(invalid(f"{at}.key", key, "must be lowercase"))
         if f".{domain}".endswith((".kubernetes.io", ".k8s.io")):
             why = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use"
-            reading.faults.append(invalid(f"{at}.key", key, why))
+            reader.faults.append(invalid(f"{at}.key", key, why))
         if key in extra:
-            reading.faults.append(duplicate(f"{at}.key", key))
+            reader.faults.append(duplicate(f"{at}.key", key))
         elif not expression:
-            reading.faults.append(required(f"{at}.valueExpression"))
+            reader.faults.append(required(f"{at}.valueExpression"))
         else:
-            _check_expression(reading, expression, f"{at}.valueExpression")
+            _check_expression(reader, expression, f"{at}.valueExpression")
             extra[key] = expression
     return tuple(extra.items())
 
 
-def _claim_rules(reading: Reading, given: object, path: str) -> tuple[ClaimRule, ...]:
+def _claim_rules(reader: Reading, given: object, path: str) -> tuple[ClaimRule, ...]:
     rules: list[ClaimRule] = []
-    for at, fields in reading.objects(given, path):
-        reading.known(fields, at, ("claim", "requiredValue", "expression", "message"))
+    for at, fields in reader.objects(given, path):
+        reader.known(fields, at, ("claim", "requiredValue", "expression", "message"))
         texts = {
-            name: reading.text(fields.get(name), f"{at}.{name}")
+            name: reader.text(fields.get(name), f"{at}.{name}")
             for name in ("claim", "requiredValue", "expression", "message")
         }
         rule = ClaimRule(texts["claim"], texts["requiredValue"], texts["expression"], texts["message"])
         if rule.claim and rule.expression:
-            reading.faults.append(invalid(at, rule.claim, _BOTH))
+            reader.faults.append(invalid(at, rule.claim, _BOTH))
         elif not rule.claim and not rule.expression:
-            reading.faults.append(required(at, "claim or expression is required"))
+            reader.faults.append(required(at, "claim or expression is required"))
         elif rule.claim:
             if rule.message:
-                reading.faults.append(invalid(f"{at}.message", rule.message, "may not be specified when claim is set"))
+                reader.faults.append(invalid(f"{at}.message", rule.message, "may not be specified when claim is set"))
             if rule.claim in [one.claim for one in rules]:
-                reading.faults.append(duplicate(f"{at}.claim", rule.claim))
+                reader.faults.append(duplicate(f"{at}.claim", rule.claim))
         else:
             if rule.value:
                 why = "may not be specified when expression is set"
-                reading.faults.append(invalid(f"{at}.requiredValue", rule.value, why))
+                reader.faults.append(invalid(f"{at}.requiredValue", rule.value, why))
             if rule.expression in [one.expression for one in rules]:
-                reading.faults.append(duplicate(f"{at}.expression", rule.expression))
-            _check_expression(reading, rule.expression, f"{at}.expression")
+                reader.faults.append(duplicate(f"{at}.expression", rule.expression))
+            _check_expression(reader, rule.expression, f"{at}.expression")
         rules.append(rule)
     return tuple(rules)
 
 
-def _user_rules(reading: Reading, given: object, path: str) -> tuple[UserRule, ...]:
+def _user_rules(reader: Reading, given: object, path: str) -> tuple[UserRule, ...]:
     rules: list[UserRule] = []
-    for at, fields in reading.objects(given, path):
-        reading.known(fields, at, ("expression", "message"))
-        expression = reading.text(fields.get("expression"), f"{at}.expression")
+    for at, fields in reader.objects(given, path):
+        reader.known(fields, at, ("expression", "message"))
+        expression = reader.text(fields.get("expression"), f"{at}.expression")
         if not expression:
-            reading.faults.append(required(f"{at}.expression"))
+            reader.faults.append(required(f"{at}.expression"))
             continue
         if expression in [one.expression for one in rules]:
-            reading.faults.append(duplicate(f"{at}.expression", expression))
-        _check_expression(reading, expression, f"{at}.expression", "user")
-        rules.append(UserRule(expression, reading.text(fields.get("message"), f"{at}.message")))
+            reader.faults.append(duplicate(f"{at}.expression", expression))
+        _check_expression(reader, expression, f"{at}.expression", "user")
+        rules.append(UserRule(expression, reader.text(fields.get("message"), f"{at}.message")))
     return tuple(rules)
 
 
-def _check_email(reading: Reading, settings: IssuerSettings, path: str) -> None:
+def _check_email(reader: Reading, settings: IssuerSettings, path: str) -> None:
     """Require a check of `email_verified` if the user name expression uses `email`."""
     name = settings.username.expression
     if not name or not _EMAIL.search(_STRINGS.sub("", name)):
@@ -361,16 +361,16 @@ def _check_email(reading: Reading, settings: IssuerSettings, path: str) -> None:
             " claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when claims.email is used in"
             " claimMappings.username.expression"
         )
-        reading.faults.append(invalid(f"{path}.username.expression", name, why))
+        reader.faults.append(invalid(f"{path}.username.expression", name, why))
 
 
-def _check_expression(reading: Reading, expression: str, path: str, variable: str = "claims") -> None:
+def _check_expression(reader: Reading, expression: str, path: str, variable: str = "claims") -> None:
     from cluster.apiserver.authentication.oidc import expressions  # imports the CEL engine only if needed
 
     try:
         expressions.check(expression, variable)
     except ValueError as error:
-        reading.faults.append(invalid(path, expression, f"compilation failed: {error}"))
+        reader.faults.append(invalid(path, expression, f"compilation failed: {error}"))
 
 
 def _contains_certificates(pem: str) -> bool:

@@ -1,4 +1,4 @@
-# A selector is owned as a whole: a second manager that adds a label to it conflicts.
+# A selector is atomic, so a second manager that adds a label to it conflicts.
 resource: services
 steps:
   - {apply: {metadata: {name: s}, spec: {selector: {app: web}}}, manager: a, owns: {a: [".spec.selector"]}}

@@ -1,4 +1,4 @@
-# An autoscaler changes replicas by an update: it takes the field, and the applier is told who has it now.
+# An autoscaler updates replicas and takes ownership of the field. The applier's conflict names the new owner.
 resource: deployments.apps
 steps:
   - {apply: {metadata: {name: d}, spec: {replicas: 1}}, manager: a}

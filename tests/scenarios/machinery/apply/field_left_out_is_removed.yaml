@@ -1,4 +1,4 @@
-# What a manager applied and leaves out the next time goes, with the list item that only it had.
+# A field that a manager stops applying is removed, as is a list item that only that manager owned.
 resource: deployments.apps
 steps:
   - apply: &first

@@ -1,4 +1,4 @@
-# Items of a set have no key but themselves; each manager adds and removes its own.
+# The items of a set are their own keys. Each manager adds and removes its own items.
 resource: configmaps
 steps:
   - {apply: {metadata: {name: m, finalizers: [example.com/a]}}, manager: a}

@@ -1,4 +1,4 @@
-# kubectl's own client-side apply is no stranger: what its annotation has may be changed without force.
+# When migrating from client-side apply, kubectl can change the fields in its annotation without force.
 resource: configmaps
 live:
   metadata:

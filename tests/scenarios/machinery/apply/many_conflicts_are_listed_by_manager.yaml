@@ -1,4 +1,4 @@
-# Several conflicts are one message, grouped by who owns the fields.
+# Several conflicts are reported in one message, grouped by manager.
 resource: configmaps
 steps:
   - {apply: {metadata: {name: m}, data: {k: "1", l: "1"}}, manager: a}

@@ -1,4 +1,4 @@
-# Who applies the value that is there becomes one of its owners; it stays until the last owner leaves it out.
+# Applying the current value shares its ownership. The field stays until the last owner omits it.
 resource: deployments.apps
 steps:
   - {apply: {metadata: {name: d}, spec: {replicas: 2}}, manager: a}

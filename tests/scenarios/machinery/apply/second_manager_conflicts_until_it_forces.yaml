@@ -1,4 +1,4 @@
-# Another manager may not change an owned value; by force it takes the field over, and the first one loses it.
+# A second manager cannot change an owned value. With force, it takes ownership from the first manager.
 resource: deployments.apps
 steps:
   - {apply: {metadata: {name: d}, spec: {replicas: 1, paused: true}}, manager: a}

@@ -1,4 +1,4 @@
-# What kubectl apply sends when a container is gone from the manifest.
+# The patch that kubectl apply sends when a container is removed from the manifest.
 resource: pods
 doc: {spec: {containers: [{name: c, image: "i:1", env: [{name: A, value: "1"}]}, {name: x, image: y}]}}
 patch:

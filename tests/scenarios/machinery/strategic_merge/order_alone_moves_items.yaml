@@ -1,4 +1,4 @@
-# An order without a change; items of the server that the order does not know keep their places between.
+# A patch that only sets the order. Live items that it does not list keep their relative positions.
 resource: pods
 doc: {spec: {containers: [{name: a}, {name: s}, {name: b}]}}
 patch: {spec: {$setElementOrder/containers: [{name: b}, {name: a}]}}

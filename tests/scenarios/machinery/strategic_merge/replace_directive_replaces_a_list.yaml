@@ -1,4 +1,4 @@
-# One item with $patch: replace means the whole list.
+# One item with $patch: replace replaces the entire list.
 resource: pods
 doc: {spec: {containers: [{name: one}, {name: two}]}}
 patch: {spec: {containers: [{name: three}, {$patch: replace}]}}

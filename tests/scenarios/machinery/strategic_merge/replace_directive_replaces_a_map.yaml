@@ -1,4 +1,4 @@
-# $patch: replace takes the patch as it is.
+# $patch: replace replaces the map with the patch.
 resource: deployments.apps
 doc: {spec: {replicas: 1, template: {metadata: {labels: {a: b}}, spec: {hostname: h}}}}
 patch: {spec: {template: {$patch: replace, metadata: {labels: {c: d}}}}}

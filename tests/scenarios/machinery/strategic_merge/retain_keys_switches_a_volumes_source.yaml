@@ -1,4 +1,4 @@
-# Of a union only one member may stay.
+# Only one member of a union is retained.
 resource: pods
 doc: {spec: {volumes: [{name: v, emptyDir: {}}]}}
 patch: {spec: {volumes: [{name: v, $retainKeys: [name, configMap], configMap: {name: c}}]}}

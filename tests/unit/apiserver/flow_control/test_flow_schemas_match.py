@@ -19,7 +19,7 @@ def user(name: str, *groups: str) -> UserInfo:
     return UserInfo(name, (*groups, *EVERYBODY))
 
 
-def attributes_for(who: UserInfo, verb: str, resource: str = "", **what: str) -> Attributes:
+def request(who: UserInfo, verb: str, resource: str = "", **what: str) -> Attributes:
     return Attributes(who, verb, resource=resource, version="v1", **what)
 
 
@@ -29,22 +29,22 @@ ACCOUNT = user("system:serviceaccount:kube-system:coredns", "system:serviceaccou
 WORKLOAD = user("system:serviceaccount:shop:cart", "system:serviceaccounts")
 ALICE = user("alice")
 CASES = [
-    ("the group of masters is exempt", attributes_for(user("root", "system:masters"), "list", "pods"), "exempt", ""),
-    ("probes are exempt", attributes_for(ALICE, "get", path="/readyz"), "probes", ""),
-    ("a node's lease", attributes_for(NODE, "update", "leases", group="coordination.k8s.io", namespace="kube-node-lease"),
+    ("the group of masters is exempt", request(user("root", "system:masters"), "list", "pods"), "exempt", ""),
+    ("probes are exempt", request(ALICE, "get", path="/readyz"), "probes", ""),
+    ("a node's lease", request(NODE, "update", "leases", group="coordination.k8s.io", namespace="kube-node-lease"),
      "system-node-high", "system:node:n1"),
-    ("a node's own status", attributes_for(NODE, "patch", "nodes", subresource="status", name="n1"),
+    ("a node's own status", request(NODE, "patch", "nodes", subresource="status", name="n1"),
      "system-node-high", "system:node:n1"),
-    ("a node's pods", attributes_for(NODE, "list", "pods"), "system-nodes", "system:node:n1"),
-    ("leader election", attributes_for(MANAGER, "update", "leases", group="coordination.k8s.io", namespace="kube-system"),
+    ("a node's pods", request(NODE, "list", "pods"), "system-nodes", "system:node:n1"),
+    ("leader election", request(MANAGER, "update", "leases", group="coordination.k8s.io", namespace="kube-system"),
      "system-leader-election", "system:kube-controller-manager"),
-    ("a controller's work is told apart by namespace", attributes_for(MANAGER, "create", "pods", namespace="shop"),
+    ("a controller's work is told apart by namespace", request(MANAGER, "create", "pods", namespace="shop"),
      "kube-controller-manager", "shop"),
-    ("accounts of the system", attributes_for(ACCOUNT, "list", "services"), "kube-system-service-accounts", ""),
-    ("accounts of workloads", attributes_for(WORKLOAD, "get", "configmaps", namespace="shop"),
+    ("accounts of the system", request(ACCOUNT, "list", "services"), "kube-system-service-accounts", ""),
+    ("accounts of workloads", request(WORKLOAD, "get", "configmaps", namespace="shop"),
      "service-accounts", "system:serviceaccount:shop:cart"),
-    ("everybody else", attributes_for(ALICE, "get", "pods", namespace="shop"), "global-default", "alice"),
-    ("pages", attributes_for(ALICE, "get", path="/version"), "global-default", "alice"),
+    ("everybody else", request(ALICE, "get", "pods", namespace="shop"), "global-default", "alice"),
+    ("pages", request(ALICE, "get", path="/version"), "global-default", "alice"),
 ]  # fmt: skip
 
 
@@ -60,5 +60,5 @@ def test_mandatory_schemas_apply_without_objects() -> None:
 
 def test_schema_with_a_missing_level_is_skipped() -> None:
     ordered = schemas.in_order(FLOW_SCHEMAS, [level for level in LEVELS if level != "global-default"])
-    asked = attributes_for(ALICE, "get", "pods")
+    asked = request(ALICE, "get", "pods")
     assert next(one for one in ordered if one.matches(asked)).name == "catch-all"

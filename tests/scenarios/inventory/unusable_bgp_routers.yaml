@@ -1,4 +1,4 @@
-# Routers that cannot be told from there.
+# BGP routers that the hosts cannot peer with.
 inventory: |
   hosts: [{name: a, address: 192.0.2.1}]
   bgp:

@@ -1,4 +1,4 @@
-# Numbers that no autonomous system has, and one that is missing.
+# Invalid and missing autonomous system numbers.
 inventory: |
   hosts: [{name: a, address: 192.0.2.1}]
   bgp:

@@ -1,4 +1,4 @@
-# A certificate holds names as DNS has them.
+# Names in a certificate must be ASCII (punycode).
 inventory: |
   hosts: [{name: a, address: 192.0.2.1}]
   control_plane: {extra_names: ["*.example.com", münchen.example]}

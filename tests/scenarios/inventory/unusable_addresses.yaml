@@ -1,4 +1,4 @@
-# An address is one host's in either family, and masters hold one of IPv4 alone.
+# Host addresses must be unique in both IP families, and the virtual address must be IPv4.
 inventory: |
   hosts:
     - {name: a, address: "192.0.2.1,2001:db8::1"}

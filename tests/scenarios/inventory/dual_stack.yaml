@@ -1,4 +1,4 @@
-# A host without an IPv6 address, one inside the Services' network, and one that names IPv6 first.
+# A host without an IPv6 address, one inside the service CIDR, and one that lists IPv6 first.
 inventory: |
   hosts:
     - {name: a, address: "192.0.2.1,2001:db8::1"}

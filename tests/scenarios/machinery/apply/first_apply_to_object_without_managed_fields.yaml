@@ -1,4 +1,4 @@
-# An object without managedFields: what it has belongs to "before-first-apply" when somebody applies.
+# On the first apply to an object without managedFields, "before-first-apply" owns the existing fields.
 resource: configmaps
 live: {metadata: {name: m, uid: u}, data: {k: "1"}}
 steps:
