@@ -25,7 +25,7 @@ from cluster.kubelet.node.garbage_collection import ImageCollector, rotate_logs
 from cluster.kubelet.node.machine_info import read_machine
 from cluster.kubelet.node.registration import NodeRegistration
 from cluster.kubelet.node.shutdown import NodeShutdown
-from cluster.kubelet.node.status import allocatable
+from cluster.kubelet.node.status import allocatable, capacity
 from cluster.kubelet.pods.accessors import CONFIG_MIRROR_ANNOTATION, is_mirror, is_static, is_terminal, uid_of
 from cluster.kubelet.pods.admission import PodAdmission
 from cluster.kubelet.pods.api_objects import ApiObjects
@@ -41,6 +41,7 @@ from cluster.kubelet.resources.device_plugins import DevicePlugins
 from cluster.kubelet.resources.dynamic_resources import DynamicResources
 from cluster.kubelet.resources.exclusive_resources import ExclusiveResources, managers_for
 from cluster.kubelet.resources.plugin_registry import PluginHandler, PluginRegistry
+from cluster.kubelet.resources.qos_cgroups import QosCgroups, pod_capacity
 from cluster.kubelet.resources.requests_and_limits import amounts
 from cluster.kubelet.resources.resize_admission import PodResizes
 from cluster.kubelet.runtime.events import RuntimeWatch
@@ -112,7 +113,7 @@ class Kubelet:
             allocatable=amounts(allocatable(self.machine, settings)),
             services=self._known_services,
             runtime_status=lambda: self.registration.runtime,
-            on_resources_freed=lambda: self._resizes.poke(),
+            on_resources_freed=self._requests_changed,
             network_error=lambda: self.registration.network_error,
         )
         self.local_volumes = LocalDirectories(Path(settings.local_volumes_dir), self.node.volumes.is_mounted)
@@ -131,6 +132,10 @@ class Kubelet:
             devices=self.devices,
             exclusive=self.node.exclusive,
         )
+        for_pods = pod_capacity(
+            capacity(self.machine, settings.max_pods), settings.system_reserved, settings.kube_reserved
+        )
+        self._qos = QosCgroups(self.node.cgroups, for_pods, self._active_pods)
         self._cpusets = Cpusets(self.node.exclusive, runtime, self.workers, settings.cpu_reconcile_interval)
         self.shutdown = NodeShutdown(settings.shutdown_periods, self.workers)
         self._resizes = PodResizes(self.workers, self.registration.known_node)
@@ -160,6 +165,7 @@ class Kubelet:
                 tasks.create_task(self.node.claims.run(), name="dynamic resources")
                 tasks.create_task(self._plugins.run(), name="plugin registry")
                 tasks.create_task(self._cpusets.run(), name="cpusets")
+                tasks.create_task(self._qos.run(), name="QoS cgroups")
                 tasks.create_task(self.local_volumes.run(), name="deleted volumes")
                 if self._csi is not None:
                     csi = self._csi.run(self.registration.registered, lambda: self.registration.node)
@@ -198,6 +204,13 @@ class Kubelet:
     def sources_ready(self) -> bool:
         """Whether every pod source has been read once, so that any unknown pod is an orphan."""
         return self._static_read and (self._pods is None or self._pods.has_synced)
+
+    def _active_pods(self) -> list[Object]:
+        return [worker.pod for worker in self.workers.values() if not is_terminal({"status": worker.last_status})]
+
+    def _requests_changed(self) -> None:
+        self._resizes.poke()
+        self._qos.notify()
 
     def _active_pod_uids(self) -> set[str] | None:
         if not self.sources_ready:
@@ -247,6 +260,7 @@ class Kubelet:
             return
         worker = PodWorker(self.node, pod, self._admission.admit)
         self.workers[uid_of(pod)] = worker
+        self._qos.notify()
         name = f"pod {pod['metadata']['namespace']}/{pod['metadata']['name']}"
         self._tasks.create_task(self._run_worker(worker), name=name)
 

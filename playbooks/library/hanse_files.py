@@ -16,6 +16,7 @@ import hashlib
 import json
 import os
 import pwd
+import shutil
 import subprocess
 import tempfile
 from pathlib import Path
@@ -61,6 +62,9 @@ options:
     elements: dict
   release: {description: Digest of the release that the units run., type: str}
   sysctl_file: {description: One of O(files) whose settings are applied at once., type: str}
+  modules: {description: Kernel modules to load before O(sysctl_file) is applied., type: list, elements: str}
+  relabel: {description: Directories to relabel for SELinux when the role changes., type: list, elements: str}
+  reload: {description: Path to the running service of the host that is reloaded when the file changes., type: dict}
 author: [Hanse]
 """
 EXAMPLES = r"""
@@ -79,6 +83,9 @@ SECRETS = "certificates and keys"
 """What stands for each secret in the list of paths."""
 NOTHING: dict[str, Any] = {
     **{name: [] for name in ("users", "directories", "files", "secrets", "renewed", "links", "units")},
+    "modules": [],
+    "relabel": [],
+    "reload": {},
     "release": "",
     "sysctl_file": "",
 }
@@ -86,6 +93,7 @@ RECORDS = Path("/var/lib/hanse/files")
 FORMAT = 1
 """Of the records. An older version refuses a newer one when it asks the host for facts: cluster.stored_formats."""
 UNIT_DIR = Path("/etc/systemd/system")
+SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class Laying:
@@ -321,11 +329,41 @@ def apply_sysctl(text: str) -> list[str]:
     return changed
 
 
+def load_modules(names: list[str]) -> None:
+    """Load the modules that the kernel has. A container cannot load any; its host has to provide them."""
+    modprobe = shutil.which("modprobe", path=SYSTEM_PATH)
+    if not modprobe or os.path.exists("/run/systemd/container"):
+        return
+    for name in (name for name in names if not os.path.exists(f"/sys/module/{name}")):
+        plan = subprocess.run([modprobe, "--show-depends", name], capture_output=True, text=True, check=False)
+        if plan.stdout.strip().rpartition("\n")[2].startswith("insmod "):  # not built in, missing or blocked
+            subprocess.run([modprobe, name], check=True, capture_output=True)
+
+
+def restore_labels(directories: list[str]) -> None:
+    """Unpacked files inherit the label of /opt. The policy assigns bin_t, which systemd may run, to /opt/**/bin."""
+    restorecon = shutil.which("restorecon", path=SYSTEM_PATH)
+    if directories and restorecon and os.path.exists("/sys/fs/selinux/enforce"):
+        subprocess.run([restorecon, "-R", *directories], check=True, capture_output=True)
+
+
+def reload_if_running(service: str) -> None:
+    if subprocess.run(["systemctl", "is-active", "--quiet", service], check=False).returncode == 0:
+        subprocess.run(["systemctl", "reload", service], check=True, capture_output=True)
+
+
 def bring(role: dict[str, Any], contents: dict[str, str], laying: Laying) -> None:
     """One role, as its task says it; `contents` has those of its secrets."""
     secrets = [{**secret, "content": contents[secret["path"]]} for secret in role.get("secrets", [])]
     wanted = {**NOTHING, **role, "secrets": secrets}
+    unchanged = len(laying.paths)
     write_files(wanted, laying)
+    if not laying.check:
+        changed = laying.paths[unchanged:]
+        load_modules(wanted["modules"])
+        restore_labels(wanted["relabel"] if changed else [])
+        for path in set(changed).intersection(wanted["reload"]):
+            reload_if_running(wanted["reload"][path])
     if wanted["sysctl_file"] and not laying.check:
         text = next(file["content"] for file in wanted["files"] if file["path"] == wanted["sysctl_file"])
         laying.paths += [f"sysctl {key}" for key in apply_sysctl(text)]

@@ -31,6 +31,8 @@ from provisioner.cli.frame import (
 from provisioner.cli.plans import DRY_RUN_PLAN, should_execute_plan
 from provisioner.cli.snapshots import NAME, S3, S3_ENDPOINT, chosen_snapshot, collect, snapshot, snapshots, with_etcd
 from provisioner.errors import InventoryError
+from provisioner.facts.ownership import raise_if_foreign
+from provisioner.phases.connect import try_connect_hosts
 from provisioner.phases.encryption_keys import retired_names
 from provisioner.phases.require_dead import WITHOUT_OPTION_ADVICE, require_dead
 from provisioner.run import Run
@@ -203,6 +205,9 @@ def restore_elsewhere(
                 await moving.require_old_hosts_down(old)
             await moving.leave_old_hosts(old, move, inventory)
 
+        if inventory is not None and not move.begun:  # a foreign host must not enter the record
+            new = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))
+            raise_if_foreign(work.finish(new, try_connect_hosts(new, new.spec.hosts)))
         work.finish(old, leave())
         move = work.finish(old, moving.with_endpoints(work.home, move, work.progress))
         run = work.run(DescribedCluster(describe_record(work.home, move.after), move.after))

@@ -3,20 +3,24 @@
 from provisioner.facts.host_facts import HostFacts
 
 
-def cgroup_driver(facts: HostFacts) -> str:
+def cgroup_driver(facts: HostFacts, release: str) -> str:
     """
     Return the cgroup driver for the kubelet and containerd.
 
     A node keeps the driver that it was installed with, because its running Pods would not survive a change. See
     decisions/0016-hosts-keep-their-settings.md.
     """
-    return facts.cgroup_driver or ("systemd" if facts.cgroup_version == 2 else "cgroupfs")
+    if facts.cgroup_driver:
+        return facts.cgroup_driver
+    # The kubelet of a release without its own runtime sets no Pod limits with the systemd driver.
+    is_old_release = release in facts.releases and not facts.releases[release].has_runtime
+    return "systemd" if facts.cgroup_version == 2 and not is_old_release else "cgroupfs"
 
 
-def role_variables(facts: HostFacts) -> dict[str, str | bool]:
+def role_variables(facts: HostFacts, release: str) -> dict[str, str | bool]:
     """Return additional entries of the variable `hanse_host`. Installing the roles does not change them."""
     return {
-        "cgroup_driver": cgroup_driver(facts),
+        "cgroup_driver": cgroup_driver(facts, release),
         "resolv_conf": facts.resolv_conf,
         "network_manager": facts.network_manager,
     }

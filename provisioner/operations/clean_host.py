@@ -1,9 +1,11 @@
 """
-Runs on a host whose cluster is removed, in two steps around the playbook that takes the roles' files away. Sent by
-actions.cluster.destroy; standard library alone; may be repeated, also after a run that was cut off anywhere.
+Clean a host whose cluster is being removed, in two steps: before and after the playbook that removes the roles' files.
 
-    end     what still lives when the units are stopped: containers, mounts, links, addresses, packet rules
-    remove  what services wrote at run time, the releases and the users
+    end     Kill containers, and remove mounts, interfaces, addresses and nftables rules. The units are already stopped.
+    remove  Delete the services' data, the releases and the users.
+
+This script runs on the host and needs only the standard library of Python 3.9. It can be repeated after an interruption
+at any point. On a host where nothing was installed, it leaves containers and data alone: they belong to other software.
 """
 
 import contextlib
@@ -16,24 +18,31 @@ import subprocess
 import sys
 import time
 
+RECORDS = "/var/lib/hanse/files"
+"""Exists from the first file that is installed until the last step of the removal."""
+RELEASE = "/opt/hanse/current"
 DEVICES = ("hanse-vxlan", "hanse-dns0", "hanse-bgp")
 USERS = ("hanse-etcd", "hanse-control", "hanse-federation", "hanse-dns", "hanse-ingress", "hanse-prometheus")
 MOUNTED = ("/run/netns/cni-", "/run/containerd/", "/var/lib/kubelet/", "/var/lib/containerd/")
 FOLDERS = (
     "/opt/hanse",
-    "/run/containerd",
     "/run/hanse",
     "/run/hanse-ingress",
-    "/var/lib/cni/results",
     "/var/lib/hanse",
     "/var/lib/hanse-federation",
-    "/var/log/containers",
     "/var/log/hanse",
+)
+"""Directories that only Hanse uses."""
+DATA = (
+    "/run/containerd",
+    "/var/lib/cni/results",
+    "/var/lib/containerd",
+    "/var/lib/etcd",
+    "/var/lib/kubelet",
+    "/var/log/containers",
     "/var/log/pods",
 )
-"""Ours alone, whatever is in them."""
-DATA = ("/var/lib/containerd", "/var/lib/etcd", "/var/lib/kubelet")
-"""These may be disks of their own: emptied, and removed where they are plain folders."""
+"""Directories that other software also uses. They are emptied, and removed unless they are mount points."""
 SHARED = (
     "/etc/cni/net.d",
     "/etc/cni",
@@ -44,17 +53,17 @@ SHARED = (
     "/opt/containerd",
     "/var/lib/cni",
 )
-"""Removed when nothing of anybody else is in them."""
+"""Directories that are removed only if they are empty."""
 FILES = (
     "/etc/cni/net.d/10-hanse.conflist",
-    "/run/hanse-provision.lock",  # held until the connection ends, by whoever sent this
+    "/run/hanse-provision.lock",  # the provisioner holds it until its connection closes
 )
 CGROUPS = "/sys/fs/cgroup"
-PATIENCE = 10.0  # seconds for killed processes to be gone
+KILL_TIMEOUT = 10.0  # seconds for killed processes to exit
 
 
 def container_cgroups() -> "list[str]":
-    """Of Pods, in every hierarchy, the innermost first."""
+    """Return the cgroups of Pods in all hierarchies, deepest first."""
     found = []
     for top in glob.glob(f"{CGROUPS}/kubepods*") + glob.glob(f"{CGROUPS}/*/kubepods*"):
         found += [folder for folder, _, _ in os.walk(top, topdown=False)]
@@ -62,13 +71,13 @@ def container_cgroups() -> "list[str]":
 
 
 def container_processes() -> "set[int]":
-    """Whatever runs in Pods, and the shims, which outlive containerd on purpose."""
+    """Return the processes of Pods and the shims, which outlive containerd by design."""
     found = set()
     for group in container_cgroups():
         with contextlib.suppress(OSError), open(f"{group}/cgroup.procs") as file:
             found |= {int(line) for line in file}
     for process in glob.glob("/proc/[0-9]*"):
-        with contextlib.suppress(OSError):  # it ended meanwhile
+        with contextlib.suppress(OSError):  # the process has exited
             if os.readlink(f"{process}/exe").startswith("/opt/hanse/") and "containerd-shim" in os.readlink(
                 f"{process}/exe"
             ):
@@ -76,17 +85,21 @@ def container_processes() -> "set[int]":
     return found
 
 
-def end_containers() -> None:
-    deadline = time.monotonic() + PATIENCE
+def kill_containers() -> None:
+    deadline = time.monotonic() + KILL_TIMEOUT
     while left := container_processes():
         for process in left:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process, signal.SIGKILL)
         if time.monotonic() > deadline:
-            raise SystemExit(f"processes {sorted(left)} of containers do not end")
+            raise SystemExit(f"container processes {sorted(left)} did not exit")
         time.sleep(0.05)
+    if os.path.isdir(f"{CGROUPS}/kubepods.slice"):
+        subprocess.run(["systemctl", "stop", "kubepods.slice"], check=True)
+    for properties in glob.glob("/run/systemd/system.control/kubepods*.slice.d"):
+        shutil.rmtree(properties)
     for group in container_cgroups():
-        with contextlib.suppress(OSError):  # a group that is busy for the moment is empty and harms nobody
+        with contextlib.suppress(OSError):  # a cgroup that is briefly busy is empty and harmless
             os.rmdir(group)
 
 
@@ -102,37 +115,46 @@ def unmount() -> None:
         os.rmdir("/run/netns")
 
 
-def forget_network(address: str) -> None:
-    """Packet rules by the proxy's own means, since hosts need no `nft`; then links, and the API's address."""
-    proxy = "/opt/hanse/current/bin/kube-proxy"
-    if os.path.exists(proxy):
-        library = {"LD_LIBRARY_PATH": "/opt/hanse/current/lib"}
-        done = subprocess.run([proxy, "--cleanup"], env={**os.environ, **library}, capture_output=True, text=True)
+def remove_network(address: str) -> None:
+    """Remove nftables rules, interfaces and the API's virtual address, with the programs of the release."""
+    proxy = f"{RELEASE}/bin/kube-proxy"
+    if not os.path.exists(proxy):
+        return  # no service has run, or an earlier run has already removed the release
+    environment = {**os.environ, "PATH": f"{RELEASE}/bin:{os.environ.get('PATH', '')}"}
+    if not os.path.exists(f"{RELEASE}/runtime"):  # older releases use the host's dynamic loader
+        environment["LD_LIBRARY_PATH"] = f"{RELEASE}/lib"
+
+    def run(*argv: str) -> str:
+        done = subprocess.run(argv, env=environment, capture_output=True, text=True, check=False)
         if done.returncode != 0:
-            raise SystemExit(f"`{proxy} --cleanup` failed: {done.stderr.strip()[-300:]}")
+            raise SystemExit(f"`{' '.join(argv)}` failed: {done.stderr.strip()[-300:]}")
+        return done.stdout
+
+    run(proxy, "--cleanup")
     for device in DEVICES:
         if os.path.exists(f"/sys/class/net/{device}"):
-            subprocess.run(["ip", "link", "delete", device], check=True)
-    told = subprocess.run(["ip", "-json", "address"], capture_output=True, text=True, check=True)
-    for link in json.loads(told.stdout):
+            run("ip", "link", "delete", device)
+    for link in json.loads(run("ip", "-json", "address")):
         if address and any(known.get("local") == address for known in link["addr_info"]):
-            subprocess.run(["ip", "address", "delete", address, "dev", link["ifname"]], check=True)
+            run("ip", "address", "delete", address, "dev", link["ifname"])
 
 
 def remove_files() -> None:
+    # The data goes first: once RECORDS is deleted, a repeated run would take it for another program's.
+    if os.path.isdir(RECORDS):
+        for folder in DATA:
+            for entry in os.scandir(folder) if os.path.isdir(folder) else ():
+                if entry.is_dir(follow_symlinks=False):
+                    shutil.rmtree(entry.path)
+                else:
+                    os.unlink(entry.path)
     for folder in FOLDERS:
         shutil.rmtree(folder, ignore_errors=not os.path.exists(folder))
-    for folder in DATA:
-        for entry in os.scandir(folder) if os.path.isdir(folder) else ():
-            if entry.is_dir(follow_symlinks=False):
-                shutil.rmtree(entry.path)
-            else:
-                os.unlink(entry.path)
     for path in FILES:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(path)
     for folder in (*DATA, *SHARED):
-        with contextlib.suppress(OSError):  # somebody else's files, a mount, or not there
+        with contextlib.suppress(OSError):  # it contains other files, is a mount point, or does not exist
             os.rmdir(folder)
 
 
@@ -144,13 +166,14 @@ def remove_users() -> None:
 
 
 def main() -> None:
-    if sys.argv[1] == "end":
-        end_containers()
-        unmount()
-        forget_network(sys.argv[2])
-    else:
+    os.environ["PATH"] = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
+    if sys.argv[1] == "remove":
         remove_files()
         remove_users()
+    elif os.path.isdir(RECORDS):
+        kill_containers()
+        unmount()
+        remove_network(sys.argv[2])
 
 
 if __name__ == "__main__":

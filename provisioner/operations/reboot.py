@@ -1,4 +1,4 @@
-"""Boot a host anew and wait for it."""
+"""Reboot a host and wait until it is back."""
 
 import contextlib
 from collections.abc import Awaitable, Callable
@@ -7,51 +7,51 @@ from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.polling import still_pending
 from provisioner.transports.base import Transport
 
-PATIENCE = 600.0  # seconds; servers test their memory for minutes
+TIMEOUT = 600.0  # seconds; servers test their memory for minutes
 _BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 
 async def boot_id(transport: Transport) -> str:
-    """Another one after each boot. Raises HostUnreachableError."""
+    """Return the ID that changes with each boot. Raises HostUnreachableError."""
     return (await transport.run(["cat", _BOOT_ID])).stdout.strip()
 
 
-async def ask(transport: Transport) -> None:
-    """It begins to shut down; the connection may fall before the answer comes."""
+async def start(transport: Transport) -> None:
+    """Start the reboot. The connection may close before the command returns."""
     with contextlib.suppress(HostUnreachableError):
         done = await transport.run(["systemctl", "--no-block", "reboot"], once=True)
         if done.exit_code:
             raise ProvisionError(
-                "the host does not boot anew",
+                "cannot reboot the host",
                 why=done.stderr.strip() or f"exit code {done.exit_code}",
-                next_step="Boot it by its own means, then run again.",
+                next_step="Reboot the host manually, then run again.",
                 host=transport.host,
             )
 
 
-async def wait(host: str, before: str, look: Callable[[], Awaitable[str]]) -> None:
+async def wait(host: str, before: str, read_boot_id: Callable[[], Awaitable[str]]) -> None:
     """
-    Returns once another boot than `before` answers.
+    Wait until the host reports a boot ID other than `before`.
 
     Args:
-        host: Its name.
-        before: The boot that is left.
-        look: Connects, and returns the boot that answers. Raises HostUnreachableError while none does.
+        host: The host's name.
+        before: The boot ID before the reboot.
+        read_boot_id: Connects and returns the boot ID. Raises HostUnreachableError while the host is down.
 
     Raises:
-        ProvisionError: none did within PATIENCE.
+        ProvisionError: The host was not back within TIMEOUT.
     """
 
-    async def absence() -> str:
+    async def why_not_back() -> str:
         try:
-            return "it still runs as before" if await look() == before else ""
+            return "it has not rebooted" if await read_boot_id() == before else ""
         except HostUnreachableError as error:
             return str(error)
 
-    if why := await still_pending(absence, PATIENCE, again=0.5):
+    if why := await still_pending(why_not_back, TIMEOUT, again=0.5):
         raise ProvisionError(
-            f"the host is not back {PATIENCE:g} s after its reboot",
+            f"the host is not back {TIMEOUT:g} s after its reboot",
             why=why,
-            next_step="Look at its console. Once it answers, run again.",
+            next_step="Check its console. When it is reachable, run again.",
             host=host,
         )

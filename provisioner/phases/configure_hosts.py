@@ -72,7 +72,7 @@ def export_inventory(
     everyone = inventory["all"]
     everyone["hosts"] = {name: known for name, known in everyone["hosts"].items() if name in names}
     for host in hosts:
-        everyone["hosts"][host.name]["hanse_host"] |= role_variables(run.facts_of(host))
+        everyone["hosts"][host.name]["hanse_host"] |= role_variables(run.facts_of(host), release)
     for group in everyone["children"].values():
         group["hosts"] = {name: known for name, known in group["hosts"].items() if name in names}
     return inventory

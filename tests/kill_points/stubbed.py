@@ -244,7 +244,9 @@ def _apt(argv: Sequence[str], _: bytes) -> CommandResult:
 
 
 def _reboot_due(argv: Sequence[str], _: bytes) -> CommandResult:
-    return CommandResult(0, "asked for\n" if "reboot-required" in argv[2] else "", "")
+    if "command -v apt-get" in argv[2]:
+        return CommandResult(0, "apt\n", "")
+    return CommandResult(0, "required by a package\n" if "reboot-required" in argv[2] else "", "")
 
 
 async def _api() -> MemoryApi:

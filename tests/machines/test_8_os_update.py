@@ -74,7 +74,7 @@ def test_archives_that_cannot_be_read_are_said_and_nothing_is_touched(cluster: O
     on_host(cluster, 4, "rm /etc/apt/sources.list.d/nowhere.list")
     assert done.code == 1
     assert f"{NAME}-4" in done.err
-    assert "cannot read the archives' lists" in done.err
+    assert "cannot refresh the package indexes" in done.err
 
 
 def test_a_host_is_emptied_updated_and_booted_and_a_killed_run_is_gone_on_with(cluster: Operator) -> None:

@@ -1,9 +1,9 @@
 """
-Cgroups of pods: where they are, and making and removing them, on cgroup v1 and v2, driver cgroupfs.
+Locate, create, limit and remove the cgroups of Pods, on cgroup v1 and v2 and with both cgroup drivers.
 
-Layout as upstream's: /kubepods/pod<uid> for Guaranteed, /kubepods/burstable/pod<uid>, /kubepods/besteffort/pod<uid>;
-the runtime puts each container's cgroup below the pod's. With the systemd driver the names are slices and
-systemd makes them when the runtime asks, so nothing is made here.
+The layout is upstream's: /kubepods/pod<uid> for Guaranteed Pods, /kubepods/burstable/pod<uid> and
+/kubepods/besteffort/pod<uid>. The runtime creates each container's cgroup below the Pod's. With the systemd driver,
+these cgroups are slices such as kubepods-burstable-pod<uid>.slice.
 """
 
 import contextlib
@@ -23,39 +23,44 @@ from cluster.kubelet.resources.requests_and_limits import (
     pod_requests,
     qos_class,
 )
+from cluster.kubelet.resources.systemd_slices import remove_slice, set_properties, slice_properties
 from cluster.machinery.objects import Object
 
 log = logging.getLogger(__name__)
+
+CgroupSettings = dict[str, dict[str, str]]
+"""The value of each cgroup file, by controller."""
 
 UNLIMITED = 1 << 63
 V1_CONTROLLERS = ("cpu", "cpuacct", "memory", "pids", "cpuset", "blkio", "devices", "freezer", "hugetlb", "systemd")
 
 
 def weight_of_shares(shares: int) -> int:
-    """cgroup v2's cpu.weight (1…10000) for v1's cpu.shares (2…262144), as runc converts."""
+    """Convert cgroup v1's cpu.shares (2 to 262144) to v2's cpu.weight (1 to 10000), as upstream's kubelet does."""
     return 1 + ((shares - 2) * 9999) // 262142
 
 
 def cgroup_parent(pod: Object, root: str, driver: str) -> str:
-    """What the runtime is given as the pod's cgroup: a path, or for systemd a slice."""
+    """Return the Pod's cgroup as it is passed to the runtime: a path, or a slice with the systemd driver."""
     quality = qos_class(pod)
-    tier = "" if quality == "Guaranteed" else quality.lower()
+    return _cgroup_name(root, driver, "" if quality == "Guaranteed" else quality.lower(), f"pod{uid_of(pod)}")
+
+
+def _cgroup_name(root: str, driver: str, *parts: str) -> str:
     if driver == "systemd":
-        name = "-".join(filter(None, ("kubepods", tier, f"pod{uid_of(pod).replace('-', '_')}")))
-        return f"{name}.slice"
-    return "/" + "/".join(filter(None, (root.strip("/"), "kubepods", tier, f"pod{uid_of(pod)}")))
+        return "-".join(part.replace("-", "_") for part in ("kubepods", *parts) if part) + ".slice"
+    return "/" + "/".join(filter(None, (root.strip("/"), "kubepods", *parts)))
 
 
 def slice_path(name: str) -> str:
-    """`a-b.slice` lies in `a.slice`: where systemd makes it."""
+    """Return the cgroup path of a slice: systemd creates `a-b.slice` in `a.slice`."""
     parts = name.removesuffix(".slice").split("-")
     return "/".join(f"{'-'.join(parts[: n + 1])}.slice" for n in range(len(parts)))
 
 
-def pod_settings(pod: Object, version: int) -> dict[str, dict[str, str]]:
-    """Controller -> file -> value for the pod's own cgroup."""
-    wanted, capped = pod_requests(pod), pod_limits(pod)
-    shares, quota, memory = cpu_shares(wanted.get("cpu", 0)), cpu_quota(capped.get("cpu", 0)), capped.get("memory", 0)
+def cgroup_settings(version: int, *, request: int, limit: int = 0, memory: int = 0) -> CgroupSettings:
+    """`request` and `limit` are in millicores and `memory` is in bytes. A limit of 0 means unlimited."""
+    shares, quota = cpu_shares(request), cpu_quota(limit)
     if version == 2:
         cpu = {"cpu.weight": str(weight_of_shares(shares))}
         if quota:
@@ -67,9 +72,17 @@ def pod_settings(pod: Object, version: int) -> dict[str, dict[str, str]]:
     return {"cpu": cpu, "memory": {"memory.limit_in_bytes": str(memory)} if memory else {}}
 
 
+def pod_settings(pod: Object, version: int) -> CgroupSettings:
+    """Return the settings of the Pod's own cgroup."""
+    requests, limits = pod_requests(pod), pod_limits(pod)
+    return cgroup_settings(
+        version, request=requests.get("cpu", 0), limit=limits.get("cpu", 0), memory=limits.get("memory", 0)
+    )
+
+
 @dataclass(frozen=True, slots=True)
 class CgroupTree:
-    """The host's cgroup file system."""
+    """The host's cgroup file system. The methods that change it are blocking and raise OSError."""
 
     mount: Path = Path("/sys/fs/cgroup")
     root: str = ""
@@ -83,58 +96,65 @@ class CgroupTree:
         return cgroup_parent(pod, self.root, self.driver)
 
     def ensure(self, pod: Object) -> None:
-        """Make the pod's cgroup and set its limits. Raises OSError when the host refuses."""
-        if self.driver != "cgroupfs":
-            return
+        """Create the Pod's cgroup and set its limits."""
         with series.timed(series.CGROUPS, "create"):
-            self._make(pod)
+            self._ensure(self.parent_of(pod), pod_settings(pod, self.version))
 
-    def _make(self, pod: Object) -> None:
-        relative, settings = self.parent_of(pod).lstrip("/"), pod_settings(pod, self.version)
-        if self.version == 2:
-            self._make_v2(relative)
-            for files in settings.values():
-                _write(self.mount / relative, files)
-            return
-        for controller in self._controllers():
-            directory = self.mount / controller / relative
-            if controller == "cpuset":
-                _make_cpuset(self.mount / controller, relative)
-            directory.mkdir(parents=True, exist_ok=True)
-            _write(directory, settings.get(controller, {}))
+    def ensure_tier(self, tier: str, settings: CgroupSettings) -> None:
+        """Create and configure `burstable`, `besteffort`, or `kubepods` itself if `tier` is empty."""
+        self._ensure(_cgroup_name(self.root, self.driver, tier), settings)
 
     def widen(self, pod: Object) -> None:
-        """Like `ensure`, but nothing becomes less than it is. Raises OSError."""
-        if self.driver != "cgroupfs":
-            return
-        relative, settings = self.parent_of(pod).lstrip("/"), pod_settings(pod, self.version)
-        for controller, files in settings.items():
-            directory = self.mount / relative if self.version == 2 else self.mount / controller / relative
-            _write(directory, {name: value for name, value in files.items() if _is_more(directory / name, value)})
+        """Raise the limits of the Pod's cgroup to those of `pod`, but lower none."""
+        raised = {
+            controller: {
+                name: value
+                for name, value in files.items()
+                if _is_higher(value, self._directory(controller, self.place_of(pod)) / name)
+            }
+            for controller, files in pod_settings(pod, self.version).items()
+        }
+        self._set(self.parent_of(pod), raised)
 
     def remove(self, pod: Object) -> None:
-        """Take the pod's cgroup away; one that still holds processes stays and is named in the log."""
-        if self.driver != "cgroupfs":
-            return
-        relative = self.parent_of(pod).lstrip("/")
-        # The runtime makes the pod's cgroup in hierarchies that we do not use too: unified, systemd, rdma …
+        """Remove the Pod's cgroup. With the cgroupfs driver, a cgroup that still has processes is kept and logged."""
+        relative = self.place_of(pod)
+        if self.driver == "systemd":
+            remove_slice(self.parent_of(pod), self._directory("systemd", relative).exists())
+        # The runtime also creates the Pod's cgroup in v1 hierarchies that the kubelet does not use, such as rdma.
         bases = [self.mount] if self.version == 2 else sorted(d for d in self.mount.iterdir() if d.is_dir())
         for base in bases:
             remove_tree(base / relative)
 
+    def _directory(self, controller: str, relative: str) -> Path:
+        return self.mount / relative if self.version == 2 else self.mount / controller / relative
+
+    def _ensure(self, name: str, settings: CgroupSettings) -> None:
+        if self.driver == "cgroupfs":
+            (self._create_v2 if self.version == 2 else self._create_v1)(name.lstrip("/"))
+        self._set(name, settings)
+
+    def _set(self, name: str, settings: CgroupSettings) -> None:
+        if self.driver == "systemd":
+            files = {file: value for files in settings.values() for file, value in files.items()}
+            set_properties(name, slice_properties(files, CPU_PERIOD_MICROSECONDS))
+            return
+        for controller, files in settings.items():
+            _write(self._directory(controller, name.lstrip("/")), files)
+
     def place_of(self, pod: Object) -> str:
-        """Where the pod's cgroup is, below the mount and its controllers."""
+        """Return the path of the Pod's cgroup, relative to the root of a hierarchy."""
         return slice_path(self.parent_of(pod)) if self.driver == "systemd" else self.parent_of(pod).lstrip("/")
 
     def directories(self, pod: Object) -> dict[str, Path]:
-        """The pod's cgroup by controller; v2 has them all in one, called `unified` here."""
+        """Return the Pod's cgroup directory by controller. cgroup v2 has only one, named `unified` here."""
         relative = self.place_of(pod)
         if self.version == 2:
             return {"unified": self.mount / relative}
         return {name: self.mount / name / relative for name in ("cpu", "memory", "blkio")}
 
     def processes(self, pod: Object) -> int:
-        """How many the pod has, threads included; 0 where nobody counts them."""
+        """Return the number of the Pod's processes and threads, or 0 without the pids controller."""
         relative = self.place_of(pod)
         base = self.mount if self.version == 2 else self.mount / "pids"
         try:
@@ -142,23 +162,26 @@ class CgroupTree:
         except FileNotFoundError:
             return 0
 
-    def _controllers(self) -> list[str]:
-        return [c for c in V1_CONTROLLERS if (self.mount / c).is_dir()]
+    def _create_v1(self, relative: str) -> None:
+        for controller in (name for name in V1_CONTROLLERS if (self.mount / name).is_dir()):
+            if controller == "cpuset":
+                _create_cpuset(self.mount / controller, relative)
+            (self.mount / controller / relative).mkdir(parents=True, exist_ok=True)
 
-    def _make_v2(self, relative: str) -> None:
+    def _create_v2(self, relative: str) -> None:
         current = self.mount
         for part in Path(relative).parts:
             available = (current / "cgroup.controllers").read_text().split()
             for controller in {"cpu", "memory", "pids", "cpuset", "io", "hugetlb"} & set(available):
-                # A controller that a parent cannot pass on (realtime processes, say) is not worth a pod.
+                # Start the Pod even if a controller cannot be enabled, for example because of realtime processes.
                 with contextlib.suppress(OSError):
                     (current / "cgroup.subtree_control").write_text(f"+{controller}")
             current = current / part
             current.mkdir(exist_ok=True)
 
 
-def _make_cpuset(base: Path, relative: str) -> None:
-    """v1's cpuset groups are born empty, and a task cannot enter an empty one: copy from the parent."""
+def _create_cpuset(base: Path, relative: str) -> None:
+    """Copy the parent's CPUs and memory nodes: a new v1 cpuset is empty, and no task can enter an empty one."""
     current = base
     for part in Path(relative).parts:
         parent, current = current, current / part
@@ -169,8 +192,8 @@ def _make_cpuset(base: Path, relative: str) -> None:
                 file.write_text((parent / name).read_text())
 
 
-def _is_more(file: Path, value: str) -> bool:
-    """Whether `value` allows more than the file does now."""
+def _is_higher(value: str, file: Path) -> bool:
+    """Return whether `value` is a higher limit than the one in the file."""
     if not file.exists():
         return False
 
@@ -189,7 +212,7 @@ def _write(directory: Path, files: dict[str, str]) -> None:
 
 
 def remove_tree(directory: Path) -> None:
-    """rmdir a cgroup and its children, deepest first."""
+    """Remove a cgroup and its children, deepest first."""
     if not directory.is_dir():
         return
     for current, _, _ in os.walk(directory, topdown=False):
@@ -197,5 +220,5 @@ def remove_tree(directory: Path) -> None:
             Path(current).rmdir()
         except OSError as error:
             if error.errno != errno.ENOENT:
-                log.warning("cgroup stays: %s: %s", current, error.strerror)
+                log.warning("cannot remove cgroup %s: %s", current, error.strerror)
                 return

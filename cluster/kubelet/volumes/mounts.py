@@ -3,6 +3,7 @@ Mounting on this host: tmpfs, bind mounts of an open file, and what is mounted b
 """
 
 import ctypes
+import errno
 import functools
 import operator
 import os
@@ -27,8 +28,18 @@ def _mount(source: str, target: Path, kind: str, flags: int, data: str) -> None:
 
 
 def mount_tmpfs(path: Path, size: int = 0) -> None:
-    """`size` in bytes limits it; 0 leaves the kernel's half of the memory. Raises OSError."""
-    _mount("tmpfs", path, "tmpfs", 0, f"size={size}" if size else "")
+    """
+    Mount a tmpfs that is never swapped out, if the kernel supports that, so that Secrets do not reach a disk.
+
+    `size` is in bytes; 0 keeps the kernel's default of half the memory. Raises OSError.
+    """
+    options = [f"size={size}"] if size else []
+    try:
+        _mount("tmpfs", path, "tmpfs", 0, ",".join([*options, "noswap"]))
+    except OSError as error:
+        if error.errno != errno.EINVAL:  # before Linux 6.4, and in user namespaces
+            raise
+        _mount("tmpfs", path, "tmpfs", 0, ",".join(options))
 
 
 def bind_open_file(descriptor: int, target: Path) -> None:

@@ -1,8 +1,8 @@
 """
-`provision os-update`: newer packages of the operating system on every host, and a reboot where they ask for one.
+`provision os-update`: update the operating system's packages on every host, and reboot where that is required.
 
-Masters one by one, then workers in batches. A host that boots anew is emptied before, as far as disruption budgets
-allow, and the next one's turn comes when it serves again.
+Masters are updated one at a time, then workers in batches. A host is drained before it reboots, within the limits of
+disruption budgets, and must be healthy again before the next one starts.
 """
 
 from collections.abc import Mapping
@@ -20,68 +20,74 @@ from provisioner.execution.execute import Step, execute_plan
 from provisioner.execution.fan_out import for_each
 from provisioner.execution.ledger import Ledger
 from provisioner.machines.base import MachineState
-from provisioner.operations import drain, packages, reboot
+from provisioner.operations import drain, reboot
+from provisioner.operations.packages.detect import package_manager_of
 from provisioner.phases.connect import HostLocks, connect_hosts, disconnect
 from provisioner.phases.health_gate import wait_serving
 from provisioner.run import Run
 from provisioner.transports.base import Transport
 
-HELD = "hanse.io/closed-for"
-"""Annotation of a Node that this verb closed, and will open again: others' cordons stay."""
+CORDONED_FOR = "hanse.io/closed-for"
+"""Marks a Node that this command cordoned and will uncordon. Other cordons are kept."""
 _VALUE = "os-update"
 
 
 async def find_lacking(run: Run, *, dry: bool = False) -> Mapping[str, OsState]:
     """
-    Host name -> what it lacks; connects to all of them. Reads the archives' lists on them anew, changes nothing else.
+    Connect to all hosts and return their pending updates. Only the hosts' package indexes are changed.
 
     Raises:
-        ProvisionError: for all hosts whose archives cannot be read.
+        ProvisionError: Some hosts cannot read their package repositories.
     """
     await connect_hosts(run, run.spec.hosts, booting=False)
     async with admin_client(run) as client:
-        held = {
+        cordoned = {
             node["metadata"]["name"]
             for node in (await client.list(resources.NODES))["items"]
-            if HELD in (node["metadata"].get("annotations") or {})
+            if CORDONED_FOR in (node["metadata"].get("annotations") or {})
         }
 
-    async def one(host: HostSpec) -> OsState:
+    async def inspect(host: HostSpec) -> OsState:
         transport = run.transport(host)
-        newer = await packages.ask_upgradable(transport, dry=dry)
-        return OsState(newer, await packages.reboot_due(transport), host.name in held)
+        manager = await package_manager_of(transport)
+        return OsState(
+            await manager.list_updates(transport, dry=dry), await manager.reboot_due(transport), host.name in cordoned
+        )
 
-    return await for_each(run.spec.hosts, one)
+    return await for_each(run.spec.hosts, inspect)
 
 
 async def update_os(
     run: Run, found: Mapping[str, OsState], *, boot: bool, batch_percent: int, drain_timeout: float
 ) -> ActionPlan:
     """
-    The caller holds the cluster's lock. A run that was cut off is gone on with by the same command.
+    Install the updates. The caller holds the cluster lock. Repeating the command resumes an interrupted run.
 
     Args:
-        run: Connected.
-        found: What hosts lack (`find_lacking`).
-        boot: Whether hosts that need it are booted anew.
-        batch_percent: Share of the workers that are away at once.
-        drain_timeout: Seconds that a host's Pods have to leave it.
+        run: A run that is connected to all hosts.
+        found: The result of `find_lacking`.
+        boot: Whether to reboot hosts that require it.
+        batch_percent: Percentage of the workers that are updated concurrently.
+        drain_timeout: Seconds to wait for a host's Pods to be evicted.
 
     Raises:
-        ProvisionError: a host's packages, reboot or gate failed; the hosts after it were not touched.
+        ProvisionError: An update, reboot or health check failed. The remaining hosts were not changed.
     """
     plan = plan_os_update(run.spec, found, reboot=boot, batch_percent=batch_percent)
     ledger = Ledger(run.home.ledger, plan.verb)
     async with HostLocks(run) as locks, admin_client(run) as client:
         await locks.take(run.spec.hosts)
-        work = _Updating(run, client, locks, found, drain_timeout)
-        with run.progress.phase("Update the operating system"), ledger.running(f"bring packages to {len(found)} hosts"):
+        work = _UpdateSteps(run, client, locks, found, drain_timeout)
+        with (
+            run.progress.phase("Update the operating system"),
+            ledger.running(f"update packages on {len(found)} hosts"),
+        ):
             await execute_plan(plan, work.steps(), ledger, tell=log_actions(run))
     return plan
 
 
-class _Updating:
-    """How each action is done and seen to be done."""
+class _UpdateSteps:
+    """The implementation and the completion check of each action."""
 
     def __init__(
         self, run: Run, client: ApiClient, locks: HostLocks, found: Mapping[str, OsState], drain_timeout: float
@@ -99,28 +105,32 @@ class _Updating:
     def _steps_of(self, host: HostSpec) -> dict[str, Step]:
         newer = self._found[host.name].packages
 
-        async def may_stay() -> bool:
-            return not await packages.reboot_due(self._transport(host))
+        async def install() -> None:
+            await (await package_manager_of(self._transport(host))).install(self._transport(host), newer)
+
+        async def is_installed() -> bool:
+            return await (await package_manager_of(self._transport(host))).is_installed(self._transport(host), newer)
+
+        async def needs_no_reboot() -> bool:
+            return not await (await package_manager_of(self._transport(host))).reboot_due(self._transport(host))
 
         async def cordoned() -> bool:
-            return await may_stay() or await drain.is_cordoned(self._client, host.name)
+            return await needs_no_reboot() or await drain.is_cordoned(self._client, host.name)
 
         async def drained() -> bool:
-            return await may_stay() or not await drain.pods_to_evict(self._client, host.name)
+            return await needs_no_reboot() or not await drain.pods_to_evict(self._client, host.name)
 
         return {
-            f"{host.name}/packages": Step(
-                lambda: packages.bring(self._transport(host), newer), lambda: packages.has(self._transport(host), newer)
-            ),
-            f"{host.name}/cordon": Step(lambda: self._close(host), cordoned),
+            f"{host.name}/packages": Step(install, is_installed),
+            f"{host.name}/cordon": Step(lambda: self._cordon(host), cordoned),
             f"{host.name}/drain": Step(lambda: drain.drain(self._client, host.name, self._drain_timeout), drained),
-            f"{host.name}/reboot": Step(lambda: self._reboot(host), may_stay),
+            f"{host.name}/reboot": Step(lambda: self._reboot(host), needs_no_reboot),
             f"{host.name}/gate": Step(lambda: self._gate(host), lambda: self._has_passed(host)),
-            f"{host.name}/uncordon": Step(lambda: self._open(host), lambda: self._is_open(host)),
+            f"{host.name}/uncordon": Step(lambda: self._uncordon(host), lambda: self._is_uncordoned(host)),
         }
 
     def _transport(self, host: HostSpec) -> Transport:
-        return self._run.transport(host)  # another one after a reboot
+        return self._run.transport(host)  # a reboot replaces the transport
 
     async def _take_snapshot(self) -> None:
         await take_snapshot(self._run, keep=KEPT_SNAPSHOTS)
@@ -129,29 +139,28 @@ class _Updating:
     async def _has_snapshot(self) -> bool:
         return "" in self._passed
 
-    async def _close(self, host: HostSpec) -> None:
-        change = {"metadata": {"annotations": {HELD: _VALUE}}, "spec": {"unschedulable": True}}
+    async def _cordon(self, host: HostSpec) -> None:
+        change = {"metadata": {"annotations": {CORDONED_FOR: _VALUE}}, "spec": {"unschedulable": True}}
         await self._client.patch(resources.NODES, host.name, change)
 
-    async def _open(self, host: HostSpec) -> None:
-        change = {"metadata": {"annotations": {HELD: None}}, "spec": {"unschedulable": None}}
+    async def _uncordon(self, host: HostSpec) -> None:
+        change = {"metadata": {"annotations": {CORDONED_FOR: None}}, "spec": {"unschedulable": None}}
         await self._client.patch(resources.NODES, host.name, change)
 
-    async def _is_open(self, host: HostSpec) -> bool:
+    async def _is_uncordoned(self, host: HostSpec) -> bool:
         try:
             node = await self._client.get(resources.NODES, host.name)
         except NotFound:
             return True
-        return HELD not in (node["metadata"].get("annotations") or {})
+        return CORDONED_FOR not in (node["metadata"].get("annotations") or {})
 
     async def _reboot(self, host: HostSpec) -> None:
         run, before = self._run, await reboot.boot_id(self._transport(host))
         await self._locks.let_go(host)
-        await reboot.ask(self._transport(host))
+        await reboot.start(self._transport(host))
         await disconnect(run, [host])
 
-        async def look() -> str:
-            """The boot that answers; empty while none does."""
+        async def read_boot_id() -> str:
             if run.provider.observe([host])[host.name] is not MachineState.RUNNING:
                 await run.provider.create([host], lambda text: run.progress.line(text, host.name))
             await connect_hosts(run, [host], booting=False)
@@ -160,7 +169,7 @@ class _Updating:
                 await disconnect(run, [host])
             return found
 
-        await reboot.wait(host.name, before, look)
+        await reboot.wait(host.name, before, read_boot_id)
         await self._locks.take([host])
 
     async def _gate(self, host: HostSpec) -> None:

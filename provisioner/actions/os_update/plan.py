@@ -1,4 +1,4 @@
-"""What new packages of the operating system take: which hosts, in which order, with a reboot or without. Pure."""
+"""Plan an operating system update: which hosts are updated, in which order, and whether they reboot. Pure."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -6,18 +6,18 @@ from dataclasses import dataclass
 from inventory.model import ClusterSpec, HostSpec, Role
 from provisioner.actions.upgrade.plan import batches, gate_text
 from provisioner.execution.actions import Action, ActionPlan, Difference, chain
-from provisioner.operations.packages import Package
+from provisioner.operations.packages.model import Package
 
 
 @dataclass(frozen=True, slots=True)
 class OsState:
-    """What a host lacks."""
+    """The pending updates of a host."""
 
     packages: tuple[Package, ...] = ()
     reboot_due: str = ""
-    """Why it has to boot anew; empty when it has not."""
-    held: bool = False
-    """Its Node was closed for a reboot by a run that was cut off."""
+    """Why the host must reboot; empty if it need not."""
+    cordoned: bool = False
+    """An interrupted run left the Node cordoned."""
 
 
 def plan_os_update(
@@ -26,9 +26,9 @@ def plan_os_update(
     """
     Args:
         spec: The cluster.
-        found: Host name -> what it lacks.
-        reboot: Whether hosts that need it are emptied and booted anew.
-        batch_percent: Share of the workers that are away at once, after the first one alone.
+        found: The pending updates, by host name.
+        reboot: Whether to drain and reboot hosts that require a reboot.
+        batch_percent: Percentage of the workers that are updated concurrently. The first worker is updated alone.
     """
     actions: list[Action] = []
     before: tuple[str, ...] = ()
@@ -54,15 +54,15 @@ def _steps(host: HostSpec, state: OsState, *, reboot: bool) -> list[Action]:
     if state.packages:
         changes = tuple(Difference(package.name, package.before, package.after) for package in state.packages)
         steps.append(Action(f"{name}/packages", "install packages", name, (), changes))
-    may_boot = reboot and bool(state.packages or state.reboot_due)
-    if may_boot:
-        why = state.reboot_due or "if the packages ask for it"
+    may_reboot = reboot and bool(state.packages or state.reboot_due)
+    if may_reboot:
+        why = state.reboot_due or "if the packages require it"
         if host.has(Role.NODE):
-            steps.append(Action(f"{name}/cordon", "place nothing new there", name))
+            steps.append(Action(f"{name}/cordon", "cordon the Node", name))
             steps.append(Action(f"{name}/drain", "evict its Pods", name))
-        steps.append(Action(f"{name}/reboot", f"boot anew ({why})", name))
-    if steps or state.held:
-        steps.append(Action(f"{name}/gate", f"see that it serves: {gate_text(host)}", name))
-    if host.has(Role.NODE) and (may_boot or state.held):
-        steps.append(Action(f"{name}/uncordon", "let it take Pods again", name))
+        steps.append(Action(f"{name}/reboot", f"reboot ({why})", name))
+    if steps or state.cordoned:
+        steps.append(Action(f"{name}/gate", f"check its health: {gate_text(host)}", name))
+    if host.has(Role.NODE) and (may_reboot or state.cordoned):
+        steps.append(Action(f"{name}/uncordon", "uncordon the Node", name))
     return steps

@@ -1,4 +1,4 @@
-"""What a removed cluster leaves on a host: the paths are a test's, the rules are the real ones."""
+"""The files that removing a cluster deletes from a host, tested in a temporary directory."""
 
 import pathlib
 
@@ -12,6 +12,8 @@ def host(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> pathlib.Pat
     for name in ("FOLDERS", "DATA", "SHARED", "FILES"):
         below = tuple(f"{tmp_path}{path}" for path in getattr(clean_host, name))
         monkeypatch.setattr(clean_host, name, below)
+    monkeypatch.setattr(clean_host, "RECORDS", f"{tmp_path}{clean_host.RECORDS}")
+    (tmp_path / "var/lib/hanse/files").mkdir(parents=True)
     return tmp_path
 
 
@@ -21,25 +23,25 @@ def write(path: pathlib.Path) -> pathlib.Path:
     return path
 
 
-def test_what_services_wrote_is_removed_and_other_peoples_files_stay(host: pathlib.Path) -> None:
-    ours = [
+def test_data_of_the_services_is_removed_and_other_files_are_kept(host: pathlib.Path) -> None:
+    installed = [
         write(host / name) for name in ("opt/hanse/releases/a/bin/etcd", "var/lib/etcd/member/wal", "var/log/pods/p/0")
     ]
-    theirs = write(host / "etc/cni/net.d/99-loopback.conf")
+    other = write(host / "etc/cni/net.d/99-loopback.conf")
 
     clean_host.remove_files()
 
-    assert [path for path in ours if path.exists()] == []
+    assert [path for path in installed if path.exists()] == []
     assert not (host / "opt/hanse").exists()
     assert not (host / "var/lib/etcd").exists()
-    assert theirs.exists()
+    assert other.exists()
 
 
-def test_it_may_be_repeated_and_finds_nothing(host: pathlib.Path) -> None:
+def test_the_removal_can_be_repeated(host: pathlib.Path) -> None:
     clean_host.remove_files()
     clean_host.remove_files()
 
-    assert list(host.iterdir()) == []
+    assert sorted(host.rglob("*")) == [host / "var", host / "var/lib"]
 
 
 def test_a_link_in_a_data_folder_is_removed_and_not_followed(host: pathlib.Path) -> None:
@@ -50,3 +52,14 @@ def test_a_link_in_a_data_folder_is_removed_and_not_followed(host: pathlib.Path)
     clean_host.remove_files()
 
     assert elsewhere.exists()
+
+
+def test_data_of_other_software_is_kept_on_a_host_where_nothing_was_installed(host: pathlib.Path) -> None:
+    (host / "var/lib/hanse/files").rmdir()
+    data = [write(host / name) for name in ("var/lib/etcd/member/wal", "var/lib/containerd/db", "run/containerd/s")]
+    release = write(host / "opt/hanse/releases/a.partial/bin/etcd")
+
+    clean_host.remove_files()
+
+    assert [path for path in data if not path.exists()] == []
+    assert not release.exists()

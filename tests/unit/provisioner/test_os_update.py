@@ -1,4 +1,4 @@
-"""What apt would bring, which hosts it takes in which order, and what a run that was cut off leaves to do."""
+"""The output of apt and dnf, the order of an operating system update, and resuming an interrupted update."""
 
 import asyncio
 from collections.abc import Iterator
@@ -9,7 +9,11 @@ from inventory.sources.nspawn import local_cluster
 from provisioner.actions.os_update.plan import OsState, plan_os_update
 from provisioner.errors import HostUnreachableError, ProvisionError
 from provisioner.operations import reboot
-from provisioner.operations.packages import Package, upgradable
+from provisioner.operations.packages import apt, dnf
+from provisioner.operations.packages.detect import package_manager_of
+from provisioner.operations.packages.model import Package
+from provisioner.transports.base import CommandResult
+from tests.fakes.fake_transport import FakeTransport
 
 SIMULATED = """\
 Reading package lists...
@@ -25,20 +29,20 @@ Remv old-thing [1.0]
 NEWER = OsState((Package("libc6", "1", "2"),))
 
 
-def test_a_simulation_is_read() -> None:
-    assert upgradable(SIMULATED) == (
+def test_the_output_of_an_apt_simulation_is_parsed() -> None:
+    assert apt.parse_simulation(SIMULATED) == (
         Package("base-files", "12.4+deb12u9", "12.4+deb12u10"),
         Package("libc6:i386", "2.36-9+deb12u9", "2.36-9+deb12u10"),
         Package("linux-image-6.1.0-32-amd64", "", "6.1.129-1"),
     )
 
 
-def test_where_nothing_is_lacking_nothing_is_done() -> None:
+def test_the_plan_is_empty_without_updates() -> None:
     spec = local_cluster("dev", 3, "10.89.0.0/24", "/key")
     assert len(plan_os_update(spec, {host.name: OsState() for host in spec.hosts}, reboot=True)) == 0
 
 
-def test_hosts_that_have_everything_are_left_alone_and_nobody_waits_for_them() -> None:
+def test_hosts_without_updates_are_skipped() -> None:
     spec = local_cluster("dev", 5, "10.89.0.0/24", "/key")
     plan = plan_os_update(spec, {"dev-1": NEWER, "dev-5": NEWER}, reboot=True)
     by_id = {action.id: action for action in plan}
@@ -48,7 +52,7 @@ def test_hosts_that_have_everything_are_left_alone_and_nobody_waits_for_them() -
     assert str(by_id["dev-1/packages"].changes[0]) == "libc6: 1 -> 2"
 
 
-def test_a_host_is_emptied_before_it_boots_and_opened_after_it_serves() -> None:
+def test_a_host_is_drained_before_its_reboot_and_uncordoned_when_it_is_healthy() -> None:
     spec = local_cluster("dev", 1, "10.89.0.0/24", "/key")
     plan = plan_os_update(spec, {"dev-1": NEWER}, reboot=True)
     order = ["snapshot", *(f"dev-1/{step}" for step in ("packages", "cordon", "drain", "reboot", "gate", "uncordon"))]
@@ -62,38 +66,76 @@ def test_a_host_is_emptied_before_it_boots_and_opened_after_it_serves() -> None:
         (NEWER, False, ["packages", "gate"]),
         (OsState(reboot_due="libc6"), True, ["cordon", "drain", "reboot", "gate", "uncordon"]),
         (OsState(reboot_due="libc6"), False, []),
-        (OsState(held=True), True, ["gate", "uncordon"]),
-        (OsState(held=True), False, ["gate", "uncordon"]),
+        (OsState(cordoned=True), True, ["gate", "uncordon"]),
+        (OsState(cordoned=True), False, ["gate", "uncordon"]),
     ],
 )
-def test_what_a_run_that_was_cut_off_left_is_done(state: OsState, boots: bool, steps: list[str]) -> None:
+def test_the_remaining_steps_of_an_interrupted_run_are_planned(state: OsState, boots: bool, steps: list[str]) -> None:
     spec = local_cluster("dev", 1, "10.89.0.0/24", "/key")
     plan = plan_os_update(spec, {"dev-1": state}, reboot=boots)
     assert [action.id.removeprefix("dev-1/") for action in plan if action.host] == steps
 
 
-async def test_a_host_is_back_when_another_boot_answers() -> None:
+async def test_a_host_is_back_when_its_boot_id_changes() -> None:
     gone = HostUnreachableError("gone", why="it boots", next_step="wait")
-    answers: Iterator[str | HostUnreachableError] = iter(["first", gone, "second"])
+    responses: Iterator[str | HostUnreachableError] = iter(["first", gone, "second"])
 
-    async def look() -> str:
-        answer = next(answers)
-        if isinstance(answer, HostUnreachableError):
-            raise answer
-        return answer
+    async def read_boot_id() -> str:
+        response = next(responses)
+        if isinstance(response, HostUnreachableError):
+            raise response
+        return response
 
-    await reboot.wait("dev-1", "first", look)
-    assert list(answers) == []
+    await reboot.wait("dev-1", "first", read_boot_id)
+    assert list(responses) == []
 
 
 async def test_a_host_that_does_not_come_back_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reboot, "PATIENCE", 0.01)
+    monkeypatch.setattr(reboot, "TIMEOUT", 0.01)
 
-    async def look() -> str:
+    async def read_boot_id() -> str:
         await asyncio.sleep(0)
         return "first"
 
     with pytest.raises(ProvisionError, match="not back") as caught:
-        await reboot.wait("dev-1", "first", look)
+        await reboot.wait("dev-1", "first", read_boot_id)
     assert caught.value.host == "dev-1"
-    assert caught.value.why == "it still runs as before"
+    assert caught.value.why == "it has not rebooted"
+
+
+CHECK_UPDATE = """\
+
+glibc.x86_64                     2.34-168.el9_6.23      baseos
+kernel-core.x86_64               5.14.0-570.26.1.el9_6  baseos
+openssl.x86_64                   1:3.2.2-6.el9_5.1      baseos
+python3-setuptools-wheel-with-a-long-name.noarch
+                                 53.0.0-13.el9_6.1      appstream
+glibc.src                        2.34-168.el9_6.23      baseos-source
+Security: kernel-core-5.14.0-503.el9.x86_64 is an installed security update
+Obsoleting Packages
+grub2-tools.x86_64               1:2.06-104.el9_6       baseos
+    grub2-tools.x86_64           1:2.06-92.el9          @baseos
+"""
+INSTALLED = """\
+glibc.x86_64 2.34-125.el9 100
+kernel-core.x86_64 5.14.0-503.el9 200
+kernel-core.x86_64 5.14.0-427.el9 100
+openssl.x86_64 1:3.2.2-6.el9_5 100
+"""
+
+
+def test_the_output_of_dnf_check_update_is_parsed() -> None:
+    assert dnf.parse_updates(CHECK_UPDATE, dnf.parse_installed(INSTALLED)) == (
+        Package("glibc.x86_64", "2.34-125.el9", "2.34-168.el9_6.23"),
+        Package("kernel-core.x86_64", "5.14.0-503.el9", "5.14.0-570.26.1.el9_6"),
+        Package("openssl.x86_64", "1:3.2.2-6.el9_5", "1:3.2.2-6.el9_5.1"),
+        Package("python3-setuptools-wheel-with-a-long-name.noarch", "", "53.0.0-13.el9_6.1"),
+    )
+
+
+async def test_a_host_without_apt_and_dnf_is_rejected_with_the_reason() -> None:
+    transport = FakeTransport("dev-1")
+    transport.answers["sh"] = lambda *_: CommandResult(0, "", "")
+
+    with pytest.raises(ProvisionError, match=r"dev-1: cannot update.*neither apt nor dnf"):
+        await package_manager_of(transport)

@@ -1,5 +1,5 @@
 ---
-# As whom services run.
+# The system users that services run as.
 host_baseline_users:
   cluster:
     - {name: hanse-etcd, home: /var/lib/etcd}
@@ -8,14 +8,14 @@ host_baseline_users:
     - {name: hanse-etcd, home: /var/lib/etcd}
     - {name: hanse-federation, home: /nonexistent}
     - {name: hanse-dns, home: /nonexistent}
-# A federation's hosts run no Pods and forward nothing: their kernel stays as it is.
+# A federation's hosts run no Pods and forward no packets, so their kernel settings are not changed.
 host_baseline_runs_pods: "{{ 'federation' not in hanse_host.roles }}"
-# Kernel settings that a node needs. A leading "-" means: only where the kernel has it.
+# Kernel settings that a node needs. A leading "-" marks a setting that the kernel may lack.
 host_baseline_sysctl:
   net.ipv4.ip_forward: 1
-  # Packets between two Pods of one node must pass the service rules on their way back as well.
+  # Replies between two Pods of one node must also pass through the Service rules.
   -net.bridge.bridge-nf-call-iptables: 1
   net.ipv4.conf.all.rp_filter: 0
   net.ipv4.conf.default.rp_filter: 0
-# Loaded at boot where the kernel has modules.
-host_baseline_modules: [overlay, br_netfilter, vxlan, nf_tables]
+# Kernel modules that are loaded now and at every boot.
+host_baseline_modules: [overlay, br_netfilter, veth, vxlan, nf_tables, nf_conntrack]

@@ -1,13 +1,13 @@
 ---
-# The ground that the other roles stand on: users, folders, kernel settings, and which release is current.
-# Needs: hanse_release, the digest of a release that is already unpacked below /opt/hanse/releases.
+# What the other roles depend on: users, directories, kernel modules and settings, and the current release.
+# Requires: hanse_release, the digest of a release that is already unpacked below /opt/hanse/releases.
 
-- name: Lay down the host's baseline
+- name: Install the host's baseline
   hanse_files:
     role: host_baseline
     users: "{{ host_baseline_users.cluster if host_baseline_runs_pods else host_baseline_users.federation }}"
     directories:
-      # Made when the release was sent; their modes are looked at here, since services pass through them.
+      # Created when the release was sent. Listed here to enforce their modes, because services must traverse them.
       - {path: /opt/hanse}
       - {path: /opt/hanse/releases}
       - {path: /etc/kubernetes}
@@ -17,6 +17,8 @@
         content: "{{ lookup('ansible.builtin.template', 'sysctl.conf.j2') }}"
       - path: /etc/modules-load.d/hanse.conf
         content: "{{ (host_baseline_modules if host_baseline_runs_pods else []) | join('\n') }}\n"
+    modules: "{{ host_baseline_modules if host_baseline_runs_pods else [] }}"
+    relabel: [/opt/hanse]
     links:
       - path: /opt/hanse/c
         target: releases/.runtimes

@@ -1,22 +1,37 @@
 ---
-# What makes this host a node: kubelet, kube-proxy with the pod network's agent, cluster DNS; where the cluster serves
-# Ingresses, HAProxy and who keeps it configured.
-# Their kubeconfigs are no inputs: only the list of apiservers ever changes in them, and it is followed live.
+# The services of a node: kubelet, kube-proxy with the Pod network agent, cluster DNS and, if the cluster serves
+# Ingresses, HAProxy and its controller.
+# Kubeconfigs are not unit inputs: only their list of apiservers changes, and the services reload it while they run.
 
-- name: Lay down the node's services
+- name: Install the node's services
   hanse_files:
     role: node
     release: "{{ hanse_release }}"
     users: "{{ [{'name': 'hanse-ingress', 'home': '/nonexistent'}] if 'ingress' in hanse_host.roles else [] }}"
-    directories:
-      - {path: /var/lib/kubelet, mode: "0750"}
+    directories: "{{ node_directories + (node_slice_directories if node_cgroup_driver == 'systemd' else []) }}"
     files: >-
       {{ node_files + (node_ingress_files if 'ingress' in hanse_host.roles else [])
+      + (node_slice_files if node_cgroup_driver == 'systemd' else [])
+      + (node_network_manager_files if hanse_host.network_manager | default(false) else [])
       + (node_bgp_files if hanse_cluster.bgp is defined else []) }}
     units: >-
       {{ node_units + (node_ingress_units if 'ingress' in hanse_host.roles else [])
       + (node_bgp_units if hanse_cluster.bgp is defined else []) }}
+    reload: {/etc/NetworkManager/conf.d/90-hanse.conf: NetworkManager.service}
   vars:
+    node_directories:
+      - {path: /var/lib/kubelet, mode: "0750"}
+    node_slice_directories:
+      - {path: /etc/systemd/system/kubepods.slice.d}
+      - {path: /etc/systemd/system/kubepods-.slice.d}
+    node_slice_files:
+      - path: /etc/systemd/system/kubepods.slice.d/10-hanse.conf
+        content: "{{ lookup('ansible.builtin.template', 'kubepods-slice.conf.j2') }}"
+      - path: /etc/systemd/system/kubepods-.slice.d/10-hanse.conf
+        content: "{{ lookup('ansible.builtin.template', 'kubepods-slice.conf.j2') }}"
+    node_network_manager_files:
+      - path: /etc/NetworkManager/conf.d/90-hanse.conf
+        content: "{{ lookup('ansible.builtin.template', 'network-manager.conf.j2') }}"
     node_files:
       - path: /etc/kubernetes/kubelet.conf
         content: >-

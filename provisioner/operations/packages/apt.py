@@ -1,0 +1,89 @@
+"""The `PackageManager` for Debian and Ubuntu."""
+
+import re
+from collections.abc import Sequence
+
+from provisioner.errors import ProvisionError
+from provisioner.operations.packages.model import BOOT_TIME, Package
+from provisioner.transports.base import CommandResult, Transport
+
+# Inst libc6 [2.36-9] (2.36-9+deb12u10 Debian:12.10/stable [amd64]); a new package has no version in brackets.
+_LINE = re.compile(r"^Inst (?P<name>\S+) (?:\[(?P<before>[^\]\s]+)\] )?\((?P<after>\S+) ")
+_APT = (
+    "env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-q", "-y",
+    "-o", "DPkg::Lock::Timeout=60",
+    "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold",
+)  # fmt: skip
+"""Configuration files that the administrator has changed are kept."""
+_TEMPORARY_LISTS = "/var/lib/hanse/apt-lists"
+_REBOOT_DUE = rf"""
+if [ -e /run/reboot-required ]; then echo required by a package; exit; fi
+boot=@$({BOOT_TIME}) || exit 1
+cd /var/lib/dpkg/info || exit 1
+find . -maxdepth 1 \( -name 'libc6*.list' -o -name systemd.list -o -name dbus.list -o -name 'linux-image-*.list' \) \
+    -newermt "$boot" | sed -n '1s,^\./\(.*\)\.list$,\1,p'
+"""
+"""Prints why a reboot is required, or nothing. Minimal installations do not create /run/reboot-required."""
+
+
+def parse_simulation(simulated: str) -> tuple[Package, ...]:
+    """Parse the output of `apt-get --simulate` in the C locale, which omits held packages."""
+    found = (_LINE.match(line) for line in simulated.splitlines())
+    return tuple(sorted((Package(m["name"], m["before"] or "", m["after"]) for m in found if m), key=lambda p: p.name))
+
+
+async def list_updates(transport: Transport, *, dry: bool = False) -> tuple[Package, ...]:
+    options = [f"-o{place}={_TEMPORARY_LISTS}/" for place in ("Dir::State::Lists", "Dir::Cache")] if dry else []
+    try:
+        if dry:
+            await transport.run(["mkdir", "-p", f"{_TEMPORARY_LISTS}/partial", f"{_TEMPORARY_LISTS}/archives/partial"])
+        await _apt(transport, "refresh the package indexes", *options, "--error-on=any", "update")
+        simulated = await _apt(transport, "list the updates", *options, "--simulate", "--with-new-pkgs", "upgrade")
+    finally:
+        if dry:
+            await transport.run(["rm", "-rf", _TEMPORARY_LISTS])
+    return parse_simulation(simulated.stdout)
+
+
+async def install(transport: Transport, packages: Sequence[Package]) -> None:
+    """First finish any installation that an interrupted run left incomplete."""
+    done = await transport.run(["env", "LC_ALL=C", "DEBIAN_FRONTEND=noninteractive", "dpkg", "--configure", "-a"])
+    if done.exit_code:
+        raise _failure(transport, "finish an interrupted dpkg run", done)
+    wanted = [f"{package.name}={package.after}" for package in packages]
+    await _apt(transport, "install packages", "install", *wanted)
+    if new := [package.name for package in packages if not package.before]:  # they are only dependencies
+        done = await transport.run(["apt-mark", "auto", *new])
+        if done.exit_code:
+            raise _failure(transport, "mark new dependencies as automatically installed", done)
+
+
+async def is_installed(transport: Transport, packages: Sequence[Package]) -> bool:
+    query = ["dpkg-query", "--show", "--showformat=${Package} ${Version} ${db:Status-Abbrev}\n"]
+    done = await transport.run([*query, *(package.name for package in packages)])
+    present = {tuple(line.split()[:3]) for line in done.stdout.splitlines()}
+    return all((package.name.partition(":")[0], package.after, "ii") in present for package in packages)
+
+
+async def reboot_due(transport: Transport) -> str:
+    done = await transport.run(["sh", "-c", _REBOOT_DUE])
+    if done.exit_code:
+        raise _failure(transport, "check whether a reboot is required", done)
+    return done.stdout.strip()
+
+
+async def _apt(transport: Transport, what: str, *arguments: str) -> CommandResult:
+    done = await transport.run([*_APT, *arguments], once=True)  # an interrupted dpkg needs repair, not a retry
+    if done.exit_code:
+        raise _failure(transport, what, done)
+    return done
+
+
+def _failure(transport: Transport, what: str, done: CommandResult) -> ProvisionError:
+    errors = [line for line in done.stderr.splitlines() if line.startswith(("E:", "dpkg:"))] or done.stderr.splitlines()
+    return ProvisionError(
+        f"cannot {what}",
+        why=" / ".join(errors[-3:]) or f"exit code {done.exit_code}",
+        next_step="Correct the host's /etc/apt or its packages (`apt-get check`), then run again.",
+        host=transport.host,
+    )

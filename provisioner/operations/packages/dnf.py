@@ -1,0 +1,96 @@
+"""The `PackageManager` for the RHEL family. Package names include the architecture, as in `glibc.x86_64`."""
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from provisioner.errors import ProvisionError
+from provisioner.operations.packages.model import BOOT_TIME, Package
+from provisioner.transports.base import CommandResult, Transport
+
+# dnf continues on the next line after a long name.
+_UPDATE = re.compile(r"^(?P<name>\S+\.\w+)\s+(?P<after>\S+-\S+)\s+\S+ *$", re.MULTILINE)
+_DNF = ("env", "LC_ALL=C", "dnf", "--quiet", "--assumeyes", "--color=never", "--setopt=*.skip_if_unavailable=False")
+_RPM_FORMAT = r"%{NAME}.%{ARCH} %|EPOCH?{%{EPOCH}:}|%{VERSION}-%{RELEASE} %{INSTALLTIME}\n"
+_TEMPORARY_CACHE = "/var/lib/hanse/dnf-cache"
+_UPDATES_AVAILABLE = 100  # exit code of `dnf check-update`
+_NEED_REBOOT = frozenset(
+    {"kernel", "kernel-core", "kernel-rt", "kernel-uek", "glibc", "linux-firmware", "microcode_ctl", "systemd"}
+    | {"dbus", "dbus-broker", "dbus-daemon"}
+)
+"""The list of `dnf needs-restarting -r`, a plugin that minimal installations lack, and Oracle's kernel."""
+
+
+class Installed(NamedTuple):
+    name: str
+    version: str
+    time: int
+
+
+def parse_installed(output: str) -> list[Installed]:
+    """Parse the output of the rpm query. The result is ordered by installation time; kernels occur several times."""
+    rows = [line.split() for line in output.splitlines()]
+    found = [Installed(name, version.removeprefix("0:"), int(time)) for name, version, time in rows]
+    return sorted(found, key=lambda package: package.time)
+
+
+def parse_updates(output: str, installed: Sequence[Installed]) -> tuple[Package, ...]:
+    """Parse the output of `dnf check-update`, which omits excluded and version-locked packages."""
+    before = {package.name: package.version for package in installed}
+    matches = _UPDATE.finditer(output.partition("Obsoleting Packages")[0])
+    after = {match["name"]: match["after"] for match in matches if not match["name"].endswith(".src")}
+    return tuple(Package(name, before.get(name, ""), after[name]) for name in sorted(after))
+
+
+async def list_updates(transport: Transport, *, dry: bool = False) -> tuple[Package, ...]:
+    cache = [f"--setopt=cachedir={_TEMPORARY_CACHE}"] if dry else []
+    try:
+        done = await transport.run([*_DNF, *cache, "--refresh", "check-update"])
+    finally:
+        if dry:
+            await transport.run(["rm", "-rf", _TEMPORARY_CACHE])
+    if done.exit_code not in (0, _UPDATES_AVAILABLE):
+        raise _failure(transport, "refresh the package indexes", done)
+    return parse_updates(done.stdout, await _installed(transport))
+
+
+async def install(transport: Transport, packages: Sequence[Package]) -> None:
+    """dnf also installs the new dependencies of these versions."""
+    wanted = []
+    for package in packages:
+        name, _, architecture = package.name.rpartition(".")
+        wanted.append(f"{name}-{package.after}.{architecture}")
+    done = await transport.run([*_DNF, "upgrade", *wanted], once=True)
+    if done.exit_code:
+        raise _failure(transport, "install packages", done)
+
+
+async def is_installed(transport: Transport, packages: Sequence[Package]) -> bool:
+    present = {(package.name, package.version) for package in await _installed(transport)}
+    return all((package.name, package.after) in present for package in packages)
+
+
+async def reboot_due(transport: Transport) -> str:
+    done = await transport.run(["sh", "-c", BOOT_TIME])
+    if done.exit_code:
+        raise _failure(transport, "check whether a reboot is required", done)
+    newer = (
+        package.name.rpartition(".")[0] for package in await _installed(transport) if package.time > int(done.stdout)
+    )
+    return next((name for name in newer if name in _NEED_REBOOT), "")
+
+
+async def _installed(transport: Transport) -> list[Installed]:
+    done = await transport.run(["rpm", "--query", "--all", f"--queryformat={_RPM_FORMAT}"])
+    if done.exit_code:
+        raise _failure(transport, "list the installed packages", done)
+    return parse_installed(done.stdout)
+
+
+def _failure(transport: Transport, what: str, done: CommandResult) -> ProvisionError:
+    return ProvisionError(
+        f"cannot {what}",
+        why=" / ".join(line.strip() for line in done.stderr.splitlines()[-3:]) or f"exit code {done.exit_code}",
+        next_step="Correct the host's /etc/yum.repos.d or its packages (`dnf check`), then run again.",
+        host=transport.host,
+    )
