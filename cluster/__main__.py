@@ -14,7 +14,7 @@ from pathlib import Path
 from cluster import settings
 from cluster.generated_files import REINSTALL_HINT, missing_generated
 from cluster.process.flag_values import address, port
-from cluster.shell_quoting import exported
+from cluster.shell_quoting import export_command
 
 
 def parse(argv: Sequence[str]) -> argparse.Namespace:
@@ -58,7 +58,7 @@ async def serve(flags: argparse.Namespace) -> None:
         hollow_nodes=flags.hollow_nodes,
     )
     async with running(wanted) as plane:
-        sys.stdout.write(f"{plane.url} is ready\n{exported('KUBECONFIG', plane.kubeconfig)}\n")
+        sys.stdout.write(f"{plane.url} is ready\n{export_command('KUBECONFIG', plane.kubeconfig)}\n")
         sys.stdout.flush()
         parts = asyncio.ensure_future(plane.run_parts())
         waiting = asyncio.ensure_future(stop.wait())

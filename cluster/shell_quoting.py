@@ -3,11 +3,11 @@
 import shlex
 
 
-def pasted(*words: object) -> str:
+def shell_command(*words: object) -> str:
     """Return a shell-quoted command line."""
     return shlex.join(map(str, words))
 
 
-def exported(name: str, value: object) -> str:
+def export_command(name: str, value: object) -> str:
     """`export NAME=VALUE`."""
     return f"export {name}={shlex.quote(str(value))}"

@@ -87,7 +87,7 @@ class NewerFormatError(Exception):
         super().__init__(f"{self.what}: {self.why}. {self.next_step}")
 
 
-def marked(format_: Format, content: Mapping[str, Any]) -> Content:
+def with_version_header(format_: Format, content: Mapping[str, Any]) -> Content:
     """Return the content with the format number and Hanse version added, for writing."""
     return {"format": format_.number, "hanse": hanse_version(), **content}
 
@@ -125,20 +125,20 @@ def parsed(format_: Format, told: Any, where: str, parse: Callable[[Content], Pa
         raise
 
 
-def mark_line(format_: Format) -> str:
+def header_line(format_: Format) -> str:
     """Return the header line that declares the format of the following lines in a JSON Lines file."""
-    return json.dumps(marked(format_, {})) + "\n"
+    return json.dumps(with_version_header(format_, {})) + "\n"
 
 
-def missing_mark(format_: Format, path: Path) -> str:
+def missing_header(format_: Format, path: Path) -> str:
     """Return the header line to write before appending, or an empty string if the last header is current."""
     if not path.exists():
-        return mark_line(format_)
+        return header_line(format_)
     number = 1
     for line in path.read_text(errors="replace").splitlines():
         if line.startswith('{"format": '):
             number = _parse_line(line).get("format", number)
-    return "" if number == format_.number else mark_line(format_)
+    return "" if number == format_.number else header_line(format_)
 
 
 def migrate_lines(format_: Format, text: str, where: str) -> Iterator[Content]:

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from cluster.shell_quoting import exported
+from cluster.shell_quoting import export_command
 
 NODE_PORT = 30080
 REPLICAS = 4
@@ -249,7 +249,7 @@ def main(argv: Iterable[str] | None = None) -> int:
             "",
             trial.kubectl("get", "pods", "-o", "wide").rstrip(),
             "",
-            exported("KUBECONFIG", trial.kubeconfig),
+            export_command("KUBECONFIG", trial.kubeconfig),
             "",
             f"{trial.service_name} is served by the name server at {address} port {port}.",
             f"`federate board {trial.name}` prints the dashboard URL and a token.",

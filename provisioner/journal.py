@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import JOURNAL, mark_line, migrate_lines, missing_mark
+from cluster.stored_formats import JOURNAL, header_line, migrate_lines, missing_header
 from provisioner.state_files import append_line, known_format
 
 
@@ -55,10 +55,10 @@ class Journal:
         made = JournalEntry(kind, name, before)
         if any((known.kind, known.name) == (kind, name) for known in self.entries()):
             return
-        append_line(self._path, missing_mark(JOURNAL, self._path) + json.dumps(asdict(made)) + "\n")
+        append_line(self._path, missing_header(JOURNAL, self._path) + json.dumps(asdict(made)) + "\n")
 
     def record_removal(self, kind: str, name: str) -> None:
         """Delete a resource's entry. Call this after removing it."""
         rest = [made for made in self.entries() if (made.kind, made.name) != (kind, name)]
-        lines = [mark_line(JOURNAL), *(json.dumps(asdict(made)) + "\n" for made in rest)]
+        lines = [header_line(JOURNAL), *(json.dumps(asdict(made)) + "\n" for made in rest)]
         write_atomically(self._path, "".join(lines).encode())

@@ -168,7 +168,7 @@ class ClusterHome:
 
     def _check_layout(self) -> None:
         """Raise NewerVersionError if the directory layout is too new, before any file is misread."""
-        read_stored(self._home / home_layout.FILE, stored_formats.HOME, dict, next_step=home_layout.CURE)
+        read_stored(self._home / home_layout.FILE, stored_formats.HOME, dict, next_step=home_layout.CORRUPT_FILE_HINT)
 
     def remove(self, *, snapshots: bool = True) -> None:
         """

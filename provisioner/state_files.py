@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import Content, Format, NewerFormatError, Parsed, marked, parsed
+from cluster.stored_formats import Content, Format, NewerFormatError, Parsed, parsed, with_version_header
 from provisioner.errors import ProvisionError
 
 
@@ -63,4 +63,4 @@ def append_line(path: Path, line: str) -> None:
 
 def write_stored(path: Path, format_: Format, content: Mapping[str, Any], *, mode: int = 0o600) -> None:
     """Write a state file atomically. Raises OSError."""
-    write_atomically(path, json.dumps(marked(format_, content), indent=1).encode() + b"\n", mode=mode)
+    write_atomically(path, json.dumps(with_version_header(format_, content), indent=1).encode() + b"\n", mode=mode)

@@ -60,7 +60,7 @@ class CustomResource(Resource):
         """Fill in defaults, in place."""
         apply_defaults(self.schema, obj)
 
-    def faults(self, obj: Object, old: Object | None = None, subresource: str = "") -> list[FieldError]:
+    def validation_errors(self, obj: Object, old: Object | None = None, subresource: str = "") -> list[FieldError]:
         """Validate an object, except for its metadata. A status update is validated only for its status."""
         if subresource == "status":
             errors = self._status_errors(obj, old or {}) + self._scale_errors(obj, "statusReplicasPath")

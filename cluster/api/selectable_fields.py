@@ -35,7 +35,7 @@ def is_selectable(resource: Resource, field: str) -> bool:
     return field in _SPECIAL.get((resource.group, resource.plural), ())
 
 
-def refusal(resource: Resource, field: str) -> str:
+def unsupported_field_message(resource: Resource, field: str) -> str:
     """Return the message of the 400 response for an unsupported field selector."""
     if (resource.group, resource.plural) in _SPECIAL:
         return f"field label not supported: {field}"

@@ -101,9 +101,9 @@ class Apiserver:
             key_file=options.etcd_keyfile,
         )
         self.encryption = EncryptionAtRest(options)
-        sealing = self.encryption.sealing
-        self.cache = Cacher(self.backend, sealing=sealing)
-        self.store = ObjectStore(self.backend, sealing, self.cache.own_writes)
+        encryption = self.encryption.encryption
+        self.cache = Cacher(self.backend, encryption=encryption)
+        self.store = ObjectStore(self.backend, encryption, self.cache.own_writes)
         self.registry = Registry(self.store, self.cache, Writer(self.store), event_ttl=int(options.event_ttl))
         allocator = None if profile.only_stores else _allocator(options, self.store, self.registry)
         self.registry.add_built_in(_strategies(profile, allocator))

@@ -13,7 +13,7 @@ from cluster.apiserver.call import Call
 from cluster.apiserver.registry.generic import Writer, now_text
 from cluster.machinery.decode import decode_json, decode_yaml, go_kind, media_type
 from cluster.machinery.field_errors import quoted
-from cluster.machinery.go_printing import as_go_prints
+from cluster.machinery.go_printing import format_go_value
 from cluster.machinery.json_document import in_reading_order
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.patches import patched_text
@@ -130,7 +130,7 @@ def patched(media: str, call: Call, old: Object, document: Any) -> Object:
 def _invalid_patch(resource: Resource, media: str, document: Any, patched: Object, why: str) -> ApiError:
     """Return the error for a patch whose result is not a valid object of its kind."""
     if media == STRATEGIC:
-        shown = quoted(as_go_prints(document))
+        shown = quoted(format_go_value(document))
     else:
         shown = quoted(patched_text.as_json(resource.shape, patched, document))
     return invalid("", "", "", [("FieldValueInvalid", f"Invalid value: {shown}: {why}", "patch")])

@@ -12,7 +12,7 @@ from cluster.api.resources import PODS
 from cluster.apiserver import responses
 from cluster.apiserver.aggregation.aggregator import Aggregator
 from cluster.apiserver.authentication.impersonation import impersonated
-from cluster.apiserver.authorization.authorizer import refusal
+from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.call import Call
 from cluster.apiserver.in_flight import InFlight
 from cluster.apiserver.negotiation import negotiate
@@ -115,7 +115,7 @@ class RequestHandler:
         if self._audit is not None:
             self._audit.decided(request, decision)
         if not decision.allowed:
-            raise refusal(attributes, decision.reason)
+            raise forbidden_error(attributes, decision.reason)
         if found.verb == "watch" or found.subresource in _LONG_RUNNING:
             return await self._run(request, attributes, found)
         slot = await self._in_flight.enter(attributes, seconds_allowed(found, self._request_timeout))
@@ -150,7 +150,7 @@ class RequestHandler:
             session = replace(attributes, verb="create")
             decision = await self._authorizer.authorize(session)
             if not decision.allowed:
-                raise refusal(session, decision.reason)
+                raise forbidden_error(session, decision.reason)
         return await self._resource(request, found, user)
 
     async def _user(self, request: web.BaseRequest) -> UserInfo:

@@ -45,10 +45,13 @@ def apply_defaults(resource: Resource, obj: Object) -> None:
 
 def validate_create(resource: Resource, obj: Object) -> Sequence[FieldError]:
     errors = validation.validate_create(resource, obj)
-    return [*errors, *resource.faults(obj)] if isinstance(resource, CustomResource) else errors
+    return [*errors, *resource.validation_errors(obj)] if isinstance(resource, CustomResource) else errors
 
 
 def validate_update(resource: Resource, new: Object, old: Object, subresource: str) -> Sequence[FieldError]:
     if isinstance(resource, CustomResource):
-        return [*validate_metadata_update(new["metadata"], old["metadata"]), *resource.faults(new, old, subresource)]
+        return [
+            *validate_metadata_update(new["metadata"], old["metadata"]),
+            *resource.validation_errors(new, old, subresource),
+        ]
     return validation.validate_update(resource, new, old, subresource)

@@ -7,7 +7,7 @@ from aiohttp import web
 
 from cluster.api.custom_resource import CustomResource
 from cluster.apiserver import patches, responses, rules, write_options
-from cluster.apiserver.authorization.authorizer import refusal
+from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.call import Call
 from cluster.apiserver.negotiation import OBJECT, WATCHED, not_acceptable
 from cluster.apiserver.reads import list_options, representations, selection
@@ -148,7 +148,7 @@ class Verbs:
         )
         decision = await self._authorizer.authorize(wanted)
         if not decision.allowed:
-            raise refusal(wanted, decision.reason)
+            raise forbidden_error(wanted, decision.reason)
 
     async def update(self, call: Call, subresource: str = "") -> web.Response:
         call.view()

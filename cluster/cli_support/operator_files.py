@@ -49,7 +49,7 @@ def _expanded(path: Path) -> Path:
         raise NoHomeError(f"{path}: this user has no home directory") from None
 
 
-def refusal(error: OSError) -> LocalFileProblem | None:
+def describe_local_error(error: OSError) -> LocalFileProblem | None:
     """Describe a local file system error, or return None if the error has another cause and indicates a bug."""
     if isinstance(error, NoHomeError):
         return LocalFileProblem("cannot determine the state directory", str(error), "Set HANSE_HOME, or HOME.")
@@ -73,7 +73,7 @@ def run_command(command: Callable[[], object]) -> None:
     try:
         command()
     except OSError as error:
-        if (refused := refusal(error)) is None:
+        if (refused := describe_local_error(error)) is None:
             raise
         sys.exit(f"Error: {refused.what}: {refused.why}. {refused.next_step}")
 

@@ -32,7 +32,7 @@ from cluster.kube_proxy.announced_address import (
     remove,
 )
 from cluster.machinery.status_errors import ApiError
-from cluster.process.cancellation import remember_cancelling
+from cluster.process.cancellation import propagate_cancellation
 from cluster.settings import CONTROL_PLANE_LABEL
 
 log = logging.getLogger(__name__)
@@ -192,7 +192,7 @@ async def keep_virtual_address(wanted: VirtualAddress, kubeconfig: str, server: 
             try:
                 while await _readiness_error(client):  # noqa: ASYNC110  (another process's state)
                     await asyncio.sleep(UNHEALTHY_PAUSE * (1 + random.random()))  # noqa: S311  (spreads load)
-                await remember_cancelling(_compete(wanted, client, identity))  # releasing may fail
+                await propagate_cancellation(_compete(wanted, client, identity))  # releasing may fail
             except LeadershipLost as lost:
                 log.info("another master may have %s: %s", wanted, lost)
             except VirtualAddressError as error:

@@ -48,7 +48,7 @@ def output_of(receiver: Receiver) -> Output:
         from cluster.log_shipper.outputs.kafka import KafkaOutput
 
         return KafkaOutput(receiver)
-    if receiver.kind == "gelf" and receiver.way in ("tcp", "tls", "udp"):
+    if receiver.kind == "gelf" and receiver.transport in ("tcp", "tls", "udp"):
         from cluster.log_shipper.outputs.gelf import GelfOutput
 
         return GelfOutput(receiver)

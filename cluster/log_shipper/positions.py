@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cluster.log_shipper.lines import Point
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import LOG_POSITIONS, marked, parsed
+from cluster.stored_formats import LOG_POSITIONS, parsed, with_version_header
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,5 +31,5 @@ def read_positions(path: Path) -> Positions:
 
 def write_positions(path: Path, positions: Positions) -> None:
     """Write the positions. Raises OSError."""
-    told = marked(LOG_POSITIONS, {"logs": positions.logs, "cursor": positions.cursor})
+    told = with_version_header(LOG_POSITIONS, {"logs": positions.logs, "cursor": positions.cursor})
     write_atomically(path, json.dumps(told).encode(), durable=False)

@@ -31,7 +31,7 @@ def parse(data: bytes, path: str, kind: str, api_versions: Sequence[str]) -> "tu
         raise ValueError(
             f'{path}: no kind "{found.get("kind")}" is registered for version "{found.get("apiVersion")}"; {wanted}'
         )
-    return found, Reading(path, duplicates)
+    return found, ConfigReader(path, duplicates)
 
 
 def value_of(data: bytes, path: str) -> tuple[Any, list[str]]:
@@ -42,19 +42,19 @@ def value_of(data: bytes, path: str) -> tuple[Any, list[str]]:
         raise ValueError(f"{path}: {error}") from None
 
 
-class Reading:
+class ConfigReader:
     """Reads the fields of one file and collects validation errors, which `finish` raises."""
 
     def __init__(self, path: str, duplicates: Sequence[str] = ()) -> None:
         self._path = path
         self._duplicates = list(duplicates)
-        self.faults: list[FieldError] = []
+        self.errors: list[FieldError] = []
 
     def finish(self, kind: str) -> None:
         """Raise ValueError if any errors were collected."""
-        faults = [*self._duplicates, *map(str, self.faults)]
-        if faults:
-            raise ValueError(f"{self._path} is not a valid {kind}: {'; '.join(faults)}")
+        errors = [*self._duplicates, *map(str, self.errors)]
+        if errors:
+            raise ValueError(f"{self._path} is not a valid {kind}: {'; '.join(errors)}")
 
     def known(self, given: Fields, path: str, names: Sequence[str]) -> None:
         """
@@ -63,7 +63,7 @@ class Reading:
         for name in given:
             if name not in names:
                 at = f"{path}.{name}" if path else str(name)
-                self.faults.append(FieldError("FieldValueInvalid", at, f'unknown field "{name}"'))
+                self.errors.append(FieldError("FieldValueInvalid", at, f'unknown field "{name}"'))
 
     def text(self, given: Any, path: str, default: str = "") -> str:
         if given is None:
@@ -81,7 +81,7 @@ class Reading:
         is_number = isinstance(given, int) and not isinstance(given, bool)
         return given if is_number else self._wrong(path, given, "an integer", default)
 
-    def words(self, given: Any, path: str) -> tuple[str, ...]:
+    def strings(self, given: Any, path: str) -> tuple[str, ...]:
         if given is None:
             return ()
         if isinstance(given, list) and all(isinstance(word, str) for word in given):
@@ -102,5 +102,5 @@ class Reading:
         return self._wrong(path, given, "a list of objects", [])
 
     def _wrong(self, path: str, given: Any, wanted: str, default: Default) -> Default:
-        self.faults.append(type_invalid(path, given, f"must be {wanted}"))
+        self.errors.append(type_invalid(path, given, f"must be {wanted}"))
         return default

@@ -20,7 +20,7 @@ class GivenEmpty(NamedTuple):
     """Whether the field is serialized as null when empty. Other fields are omitted."""
 
 
-def put_back(obj: Object, found: Iterable[GivenEmpty]) -> list[tuple[Object, str]]:
+def restore_empty_values(obj: Object, found: Iterable[GivenEmpty]) -> list[tuple[Object, str]]:
     """Restore, in place, the empty values whose fields are still unset. Return each changed (parent, key)."""
     changed = []
     for given in found:
@@ -32,7 +32,7 @@ def put_back(obj: Object, found: Iterable[GivenEmpty]) -> list[tuple[Object, str
     return changed
 
 
-def is_left(obj: Object, given: GivenEmpty) -> bool:
+def is_still_unset(obj: Object, given: GivenEmpty) -> bool:
     """Return whether the field is still unset, even after defaulting."""
     return _holder(obj, given) is not None
 

@@ -3,12 +3,12 @@
 from typing import Any
 
 
-def as_go_prints(value: Any) -> str:
+def format_go_value(value: Any) -> str:
     """`map[a:1 b:[x y] c:<nil>]`."""
     if isinstance(value, dict):
-        return f"map[{' '.join(f'{key}:{as_go_prints(inner)}' for key, inner in sorted(value.items()))}]"
+        return f"map[{' '.join(f'{key}:{format_go_value(inner)}' for key, inner in sorted(value.items()))}]"
     if isinstance(value, list):
-        return f"[{' '.join(map(as_go_prints, value))}]"
+        return f"[{' '.join(map(format_go_value, value))}]"
     if value is None or isinstance(value, bool):
         return {None: "<nil>", True: "true", False: "false"}[value]
     return str(value)

@@ -31,7 +31,7 @@ class ReceiverError(ValueError):
 class Receiver:
     kind: str
     """kafka, gelf, loki, opensearch or http."""
-    way: str
+    transport: str
     """tcp, tls, udp, http or https."""
     servers: tuple[tuple[str, int], ...]
     path: str = ""
@@ -60,17 +60,19 @@ class Receiver:
 def read_receiver(address: str, *, credentials_file: Path | None = None, ca_file: Path | None = None) -> Receiver:
     """Parse a receiver URL. Raises ReceiverError."""
     scheme, separator, rest = address.partition("://")
-    kind, _, way = scheme.partition("+")
+    kind, _, transport = scheme.partition("+")
     kind = {"elasticsearch": "opensearch", "https": "http"}.get(kind, kind)
     if not separator or kind not in _PORTS:
         raise ReceiverError(f"unknown receiver type {scheme or address!r}; supported types: {', '.join(_PORTS)}")
-    way = "https" if scheme == "https" else way or _TRANSPORTS[kind][0]
-    if way not in _TRANSPORTS[kind]:
-        raise ReceiverError(f"{kind} does not support the transport {way}; supported: {', '.join(_TRANSPORTS[kind])}")
+    transport = "https" if scheme == "https" else transport or _TRANSPORTS[kind][0]
+    if transport not in _TRANSPORTS[kind]:
+        raise ReceiverError(
+            f"{kind} does not support the transport {transport}; supported: {', '.join(_TRANSPORTS[kind])}"
+        )
     listed, _, tail = rest.partition("/")
     if "@" in listed:
         raise ReceiverError("the URL must not contain credentials; use a credentials file")
-    servers = tuple(_server(one, kind, way) for one in listed.split(",") if one)
+    servers = tuple(_server(one, kind, transport) for one in listed.split(",") if one)
     if not servers or (len(servers) > 1 and kind != "kafka"):
         raise ReceiverError(f"{kind} needs {'a server' if not servers else 'one server, not several'}")
     path, _, query = (tail, "", "") if kind == "http" else tail.partition("?")
@@ -80,7 +82,7 @@ def read_receiver(address: str, *, credentials_file: Path | None = None, ca_file
         raise ReceiverError(f"{kind} needs {'a topic' if kind == 'kafka' else 'an index name'} as the URL path")
     return Receiver(
         kind=kind,
-        way=way,
+        transport=transport,
         servers=servers,
         path=path,
         options=tuple(parse_qsl(query)),
@@ -89,7 +91,7 @@ def read_receiver(address: str, *, credentials_file: Path | None = None, ca_file
     )
 
 
-def _server(text: str, kind: str, way: str) -> tuple[str, int]:
+def _server(text: str, kind: str, transport: str) -> tuple[str, int]:
     try:
         parts = urlsplit(f"//{text}")
         host, port = parts.hostname, parts.port
@@ -97,4 +99,4 @@ def _server(text: str, kind: str, way: str) -> tuple[str, int]:
         raise ReceiverError(f"{text!r} is not a valid server address: {error}") from None
     if not host:
         raise ReceiverError(f"{text!r} is not a valid server address")
-    return host, port or (443 if (kind, way) == ("http", "https") else _PORTS[kind])
+    return host, port or (443 if (kind, transport) == ("http", "https") else _PORTS[kind])

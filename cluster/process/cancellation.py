@@ -12,7 +12,7 @@ from typing import TypeVar
 Result = TypeVar("Result")
 
 
-async def remember_cancelling(waited_for: Awaitable[Result]) -> Result:
+async def propagate_cancellation(waited_for: Awaitable[Result]) -> Result:
     """Await a result, but raise CancelledError if the task was cancelled meanwhile, even if the awaitable hid that."""
     task = asyncio.current_task()
     before = task.cancelling() if task is not None else 0
@@ -23,7 +23,7 @@ async def remember_cancelling(waited_for: Awaitable[Result]) -> Result:
             raise asyncio.CancelledError
 
 
-async def finished(work: Awaitable[Result]) -> Result:
+async def run_uninterrupted(work: Awaitable[Result]) -> Result:
     """Await work that must not be interrupted. A cancellation is delayed until the work is done."""
     task = asyncio.ensure_future(work)
     try:

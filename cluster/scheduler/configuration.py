@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.machinery.config_files import Fields, Reading, read
+from cluster.machinery.config_files import ConfigReader, Fields, read
 from cluster.machinery.field_errors import duplicate, forbidden, invalid, required
 from cluster.scheduler.plugins.args import read_arguments
 from cluster.scheduler.plugins.registry import read_plugins
@@ -51,7 +51,7 @@ def read_configuration(path: str) -> Configuration:
     return found
 
 
-def _configuration(given: Fields, reading: Reading) -> Configuration:
+def _configuration(given: Fields, reading: ConfigReader) -> Configuration:
     reading.known(
         given,
         "",
@@ -61,7 +61,7 @@ def _configuration(given: Fields, reading: Reading) -> Configuration:
         ),
     )  # fmt: skip
     if given.get("extenders"):
-        reading.faults.append(forbidden("extenders", "scheduler extenders are not supported"))
+        reading.errors.append(forbidden("extenders", "scheduler extenders are not supported"))
     client = reading.fields(given.get("clientConnection"), "clientConnection")
     reading.known(client, "clientConnection", ("kubeconfig", *_CLIENT_TUNES))
     election = reading.fields(given.get("leaderElection"), "leaderElection")
@@ -69,10 +69,10 @@ def _configuration(given: Fields, reading: Reading) -> Configuration:
     first = reading.number(given.get("podInitialBackoffSeconds"), "podInitialBackoffSeconds", int(FIRST_BACKOFF))
     last = reading.number(given.get("podMaxBackoffSeconds"), "podMaxBackoffSeconds", int(LAST_BACKOFF))
     if first <= 0:
-        reading.faults.append(invalid("podInitialBackoffSeconds", first, "must be greater than 0"))
+        reading.errors.append(invalid("podInitialBackoffSeconds", first, "must be greater than 0"))
     if last < first:
         text = "must be greater than or equal to PodInitialBackoffSeconds"
-        reading.faults.append(invalid("podMaxBackoffSeconds", last, text))
+        reading.errors.append(invalid("podMaxBackoffSeconds", last, text))
     return Configuration(
         profiles=_profiles(given, reading),
         first_backoff=first,
@@ -86,7 +86,7 @@ def _configuration(given: Fields, reading: Reading) -> Configuration:
     )
 
 
-def _profiles(given: Fields, reading: Reading) -> tuple[Profile, ...]:
+def _profiles(given: Fields, reading: ConfigReader) -> tuple[Profile, ...]:
     percentage = _percentage(given, reading, "percentageOfNodesToScore", 0)
     profiles = reading.objects(given.get("profiles"), "profiles") or [("profiles[0]", {})]
     found: dict[str, Profile] = {}
@@ -96,9 +96,9 @@ def _profiles(given: Fields, reading: Reading) -> tuple[Profile, ...]:
         if not name and len(profiles) == 1:
             name = DEFAULT_SCHEDULER
         if not name:
-            reading.faults.append(required(f"{path}.schedulerName"))
+            reading.errors.append(required(f"{path}.schedulerName"))
         if name in found:
-            reading.faults.append(duplicate(f"{path}.schedulerName", name))
+            reading.errors.append(duplicate(f"{path}.schedulerName", name))
         plugins = read_plugins(reading, reading.fields(profile.get("plugins"), f"{path}.plugins"), f"{path}.plugins")
         arguments = read_arguments(reading, profile.get("pluginConfig"), f"{path}.pluginConfig", API_VERSION)
         found[name] = Profile(
@@ -112,8 +112,8 @@ def _profiles(given: Fields, reading: Reading) -> tuple[Profile, ...]:
     return tuple(found.values())
 
 
-def _percentage(given: Fields, reading: Reading, path: str, default: int) -> int:
+def _percentage(given: Fields, reading: ConfigReader, path: str, default: int) -> int:
     value = reading.number(given.get("percentageOfNodesToScore"), path, default)
     if not 0 <= value <= 100:
-        reading.faults.append(invalid(path, value, "not in valid range [0-100]"))
+        reading.errors.append(invalid(path, value, "not in valid range [0-100]"))
     return value

@@ -27,7 +27,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from cluster.stored_formats import SNAPSHOT_LABEL, NewerFormatError, marked, parsed
+from cluster.stored_formats import SNAPSHOT_LABEL, NewerFormatError, parsed, with_version_header
 from cluster.version import hanse_version
 
 MAGIC = b"HANSE-SNAPSHOT-3\n"
@@ -75,7 +75,7 @@ def sealed(pieces: Iterable[bytes], public: bytes, label: SnapshotLabel) -> Iter
     ephemeral = own.public_key().public_bytes_raw()
     cipher = _cipher(own.exchange(X25519PublicKey.from_public_bytes(public)), ephemeral, public)
     yield MAGIC + ephemeral
-    metadata = json.dumps(marked(SNAPSHOT_LABEL, asdict(label))).encode()
+    metadata = json.dumps(with_version_header(SNAPSHOT_LABEL, asdict(label))).encode()
     held = _LENGTH.pack(len(metadata)) + metadata
     number = 0
     for packed in _compressed(pieces):

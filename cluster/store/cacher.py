@@ -14,7 +14,7 @@ from collections.abc import Callable
 
 from cluster.store.backend import Backend, Event, StoreError, WatchControl, range_end
 from cluster.store.encoding import Entry
-from cluster.store.encryption import Sealing, UnreadableError, plain_entry
+from cluster.store.encryption import Encryption, UnreadableError, plain_entry
 from cluster.store.generated import etcd_pb2 as pb
 from cluster.store.keys import PREFIX
 from cluster.store.own_writes import OwnWrites
@@ -45,12 +45,12 @@ class TooNewError(Exception):
 class Cacher:
     """The cache of all resources. Start `run` in a task and await `wait_ready` before the first read."""
 
-    def __init__(self, client: Backend, prefix: str = PREFIX, sealing: Sealing | None = None) -> None:
+    def __init__(self, client: Backend, prefix: str = PREFIX, encryption: Encryption | None = None) -> None:
         """`encryption` decrypts values that are encrypted at rest. It is None if encryption is not configured."""
         self._client = client
-        self._encryption = sealing
-        if sealing is not None:
-            sealing.on_change(self._retry_unreadable)
+        self._encryption = encryption
+        if encryption is not None:
+            encryption.on_change(self._retry_unreadable)
         self._prefix = prefix.encode()
         self._caches: dict[str, WatchCache] = {}
         self._unclaimed: dict[str, tuple[bytes, int]] = {}
@@ -211,7 +211,7 @@ class Cacher:
 
         return stop
 
-    def on_gone(self, place: str, notify: Callable[[], None]) -> None:
+    def on_key_deleted(self, place: str, notify: Callable[[], None]) -> None:
         """Register a callback for when a non-object key under this prefix is deleted or its lease expires."""
         self._deletion_callbacks.append((place + "/", notify))
 

@@ -207,7 +207,7 @@ def plain_entry(key: bytes, value: bytes, revision: int) -> Entry:
     try:
         return Entry(value, revision)
     except ValueError as error:
-        ciphertext = value.startswith(ENCRYPTED_HEAD)
+        is_encrypted = value.startswith(ENCRYPTED_HEAD)
         why = (
             "identity transformer tried to read encrypted data"
             if ciphertext
@@ -216,7 +216,7 @@ def plain_entry(key: bytes, value: bytes, revision: int) -> Entry:
         raise UnreadableError(key.decode(errors="replace"), why) from None
 
 
-class Sealing:
+class Encryption:
     """Maps each storage prefix to its provider chain. `use` replaces the chains and calls the `on_change` callbacks."""
 
     def __init__(self, chains: Mapping[str, Chain]) -> None:

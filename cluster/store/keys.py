@@ -24,7 +24,7 @@ _STORAGE_PREFIXES = {
 }
 
 
-def place(resource: Resource, *, custom: bool = False) -> str:
+def storage_prefix(resource: Resource, *, custom: bool = False) -> str:
     """Return a resource's storage prefix for all API versions, e.g. `pods`, `services/specs` or `example.com/ships`."""
     if custom:
         return f"{resource.group}/{resource.plural}"
@@ -45,7 +45,7 @@ def resource_of_prefix(place_name: str) -> tuple[str, str]:
     if place_name == "events":
         return "events", ""  # served by two groups, stored under the core group
     for resource in ALL:
-        if place(resource) == place_name:
+        if storage_prefix(resource) == place_name:
             return resource.plural, resource.group
     group, _, plural = place_name.rpartition("/")
     return plural, group

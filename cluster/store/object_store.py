@@ -17,7 +17,7 @@ from cluster.machinery.status_errors import ApiError
 from cluster.store import backend
 from cluster.store.backend import Backend, StoreError
 from cluster.store.encoding import Entry, encode_stored
-from cluster.store.encryption import Sealing, plain_entry
+from cluster.store.encryption import Encryption, plain_entry
 from cluster.store.keys import collection_prefix, object_key
 from cluster.store.own_writes import OwnWrite, OwnWrites
 
@@ -81,7 +81,9 @@ class SharedLeases:
 
 
 class ObjectStore:
-    def __init__(self, client: Backend, sealing: Sealing | None = None, own_writes: OwnWrites | None = None) -> None:
+    def __init__(
+        self, client: Backend, encryption: Encryption | None = None, own_writes: OwnWrites | None = None
+    ) -> None:
         """
         Create a store on a backend.
 
@@ -90,7 +92,7 @@ class ObjectStore:
             own_writes: The write tracker of this store's cache, or None if there is no cache.
         """
         self._client = client
-        self._encryption = sealing
+        self._encryption = encryption
         self._own_writes = own_writes
         self._leases = SharedLeases(client)
 
@@ -186,7 +188,7 @@ class ObjectStore:
         *,
         known: Entry | None = None,
         ttl: int = 0,
-        reseal: bool = True,
+        reencrypt: bool = True,
     ) -> tuple[Entry, bool]:
         """
         Read, modify and write an object, retrying on conflicts. An unchanged object is not written.
@@ -216,11 +218,11 @@ class ObjectStore:
                     raise  # the rejected object was current
                 continue
             value = encode_stored(wanted)
-            if not (stale and reseal) and _same(value, current.value):
+            if not (stale and reencrypt) and _same(value, current.value):
                 if fresh:
                     return current, False
                 (stored, stale), fresh = await self._read(place, namespace, name), True
-                if not (stale and reseal) and stored is not None and stored.revision == current.revision:
+                if not (stale and reencrypt) and stored is not None and stored.revision == current.revision:
                     return current, False
                 current = stored
                 continue

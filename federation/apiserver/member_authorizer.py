@@ -41,7 +41,7 @@ class MemberAuthorizer:
     def __init__(self, reader: ObjectReader) -> None:
         self._reader = reader
 
-    def concerns(self, user: UserInfo) -> bool:
+    def handles(self, user: UserInfo) -> bool:
         groups = user.groups
         return agents.GROUP in groups or agents.BOOTSTRAPPERS in groups or agents.RETURNING in groups
 

@@ -10,7 +10,7 @@ from urllib.parse import unquote
 
 from aiohttp import web
 
-from cluster.apiserver.authorization.authorizer import refusal
+from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.call import Call
 from cluster.apiserver.proxy.headers import is_upgrade
 from cluster.apiserver.requests import Attributes, Authorizer
@@ -29,7 +29,7 @@ async def proxy_to_member(call: Call, member: Member, authorizer: Authorizer) ->
         session = _as_session(call)
         decision = await authorizer.authorize(session)
         if not decision.allowed:
-            raise refusal(session, decision.reason)
+            raise forbidden_error(session, decision.reason)
     return await forward_request(
         call, member, member_path(call.http.rel_url.raw_path), call.http.rel_url.raw_query_string
     )

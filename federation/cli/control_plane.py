@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from cluster.cli_support.options import ASK_BECOME_PASS, FEDERATION_CLOUD_OPTIONS, federation_init_options, pop_flags
-from cluster.shell_quoting import exported
+from cluster.shell_quoting import export_command
 from federation.cli.frame import JSON, age, print_json, report_errors
 from federation.dns.providers.choose import PROVIDERS
 from federation.errors import FederateError, WrongInputError
@@ -95,7 +95,7 @@ def init(
         _warn(warnings)
         click.echo(f"Started {', '.join(started)}." if started else "All services are already running.")
         click.echo(f"Federation {name} is available at {url(wanted)}, context {context_name(name)}:")
-        click.echo(f"  {exported('KUBECONFIG', home.kubeconfig)}")
+        click.echo(f"  {export_command('KUBECONFIG', home.kubeconfig)}")
         _print_transfer_key(wanted, key)
 
 
@@ -140,7 +140,7 @@ def _init_hosts(
     _warn(warnings)
     click.echo(f"Federation {home.name} is running on its hosts." if changes else "Everything is up to date.")
     click.echo(f"The API is available at {config.server}, context {context_name(home.name)}:")
-    click.echo(f"  {exported('KUBECONFIG', home.kubeconfig)}")
+    click.echo(f"  {export_command('KUBECONFIG', home.kubeconfig)}")
     _print_transfer_key(config, key)
 
 

@@ -15,7 +15,7 @@ from typing import Any
 import click
 
 from cluster.api.printers.ages import human_duration
-from cluster.cli_support.operator_files import is_output_closed, refusal
+from cluster.cli_support.operator_files import describe_local_error, is_output_closed
 from cluster.machinery.timestamps import parse_time
 from federation.errors import FederateError
 
@@ -37,7 +37,7 @@ def report_errors(as_json: bool) -> Iterator[None]:
         else:
             click.echo(f"Error: {error}", err=True)
     except OSError as error:
-        refused = None if is_output_closed() else refusal(error)
+        refused = None if is_output_closed() else describe_local_error(error)
         if refused is None:
             raise  # click exits silently when the output pipe is closed
         click.echo(f"Error: {FederateError(refused.what, why=refused.why, next_step=refused.next_step)}", err=True)

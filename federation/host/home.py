@@ -18,7 +18,16 @@ from pathlib import Path
 from cluster.cli_support import home_layout
 from cluster.cli_support.operator_files import state_folder
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import FEDERATION, HOME, Content, Format, NewerFormatError, Parsed, marked, parsed
+from cluster.stored_formats import (
+    FEDERATION,
+    HOME,
+    Content,
+    Format,
+    NewerFormatError,
+    Parsed,
+    parsed,
+    with_version_header,
+)
 from federation.dns.providers.choose import EMBEDDED, RFC2136, ROUTE53, ProviderOptions
 from federation.dns.secondaries import read_secondary
 from federation.errors import FederateError, WrongInputError
@@ -166,7 +175,7 @@ class Home:
 
     def read(self) -> FederationConfig | None:
         """Return the configuration, or None if there is none. Raises FederateError if it is corrupt."""
-        _read(federations_folder().with_name(home_layout.FILE), HOME, dict, next_step=home_layout.CURE)
+        _read(federations_folder().with_name(home_layout.FILE), HOME, dict, next_step=home_layout.CORRUPT_FILE_HINT)
         return _read(
             self.path / "federation.json",
             FEDERATION,
@@ -188,7 +197,7 @@ class Home:
     def write(self, description: FederationConfig) -> None:
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         home_layout.mark_layout(federations_folder().parent)
-        text = json.dumps(marked(FEDERATION, dataclasses.asdict(description)), indent=1) + "\n"
+        text = json.dumps(with_version_header(FEDERATION, dataclasses.asdict(description)), indent=1) + "\n"
         write_atomically(self.path / "federation.json", text.encode())
 
     def forget(self, *, keep: Path | None = None) -> None:

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from cluster.machinery.objects import Object
 from federation.placement import workloads
-from federation.placement.plans import Assignment, Situation
+from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import DIVIDED, PropagationPolicy
 from federation.placement.select import Selection
 from federation.placement.shares import weights_of
@@ -22,7 +22,7 @@ def initial_replicas(
     assignments: Iterable[Assignment],
     selection: Selection,
     policy: PropagationPolicy,
-    plan_input: Situation,
+    plan_input: PlanInput,
     key: str,
 ) -> tuple[Assignment, ...]:
     """

@@ -14,7 +14,7 @@ from federation.placement import shares, workloads
 from federation.placement.affinity import Affinity
 from federation.placement.autoscaled import initial_replicas
 from federation.placement.members import NO_DEMAND, Demand, Member
-from federation.placement.plans import EMPTY_INPUT, Assignment, Displaced, Eviction, Plan, Situation
+from federation.placement.plans import EMPTY_INPUT, Assignment, Displaced, Eviction, Plan, PlanInput
 from federation.placement.policies import DEFAULT_POLICY, DIVIDED, WEIGHTED, PropagationPolicy
 from federation.placement.rendering import limits
 from federation.placement.select import (
@@ -30,14 +30,14 @@ from federation.placement.v1_preferences import with_annotations
 
 _GROUP_PREFIX = re.compile(r"^(group \S+: )+")
 
-__all__ = ["EMPTY_INPUT", "Assignment", "Displaced", "Eviction", "Plan", "Situation", "plan"]
+__all__ = ["EMPTY_INPUT", "Assignment", "Displaced", "Eviction", "Plan", "PlanInput", "plan"]
 
 
 def plan(
     template: Object,
     members: Iterable[Member],
     policy: PropagationPolicy = DEFAULT_POLICY,
-    plan_input: Situation = EMPTY_INPUT,
+    plan_input: PlanInput = EMPTY_INPUT,
 ) -> Plan:
     """
     Assign the object to clusters.
@@ -54,7 +54,7 @@ def plan(
     return _best(template, members, policy, plan_input)
 
 
-def _best(template: Object, members: Iterable[Member], policy: PropagationPolicy, plan_input: Situation) -> Plan:
+def _best(template: Object, members: Iterable[Member], policy: PropagationPolicy, plan_input: PlanInput) -> Plan:
     """Return the best plan among the policy's affinity groups."""
     policy = with_annotations(policy, template)
     if policy.fault:
@@ -86,7 +86,7 @@ def _selection_request(
     template: Object,
     members: Sequence[Member],
     policy: PropagationPolicy,
-    plan_input: Situation,
+    plan_input: PlanInput,
     demand: Demand | None,
 ) -> SelectionRequest:
     metadata = template.get("metadata") or {}
@@ -122,7 +122,7 @@ def _planned(
     template: Object,
     selection: Selection,
     policy: PropagationPolicy,
-    plan_input: Situation,
+    plan_input: PlanInput,
     *,
     divided: bool,
     demand: Demand,
@@ -163,7 +163,7 @@ def _plan_with_overflow(
     template: Object,
     members: Sequence[Member],
     policy: PropagationPolicy,
-    plan_input: Situation,
+    plan_input: PlanInput,
     request: SelectionRequest,
     demand: Demand,
 ) -> Plan:
@@ -240,7 +240,7 @@ def _with_replicas(template: Object, replicas: int, before: int) -> Object:
     return {**template, "spec": spec}
 
 
-def _displaced(selection: Selection, plan_input: Situation, policy: PropagationPolicy) -> tuple[Displaced, ...]:
+def _displaced(selection: Selection, plan_input: PlanInput, policy: PropagationPolicy) -> tuple[Displaced, ...]:
     """Return the latest assignment of each lost member, dropping those that can now take it back."""
     if not policy.failover.failback:
         return ()
@@ -252,7 +252,7 @@ def _displaced(selection: Selection, plan_input: Situation, policy: PropagationP
     return tuple(known[name] for name in sorted(known))
 
 
-def _unchanged(plan_input: Situation, policy: PropagationPolicy, fault: str) -> Plan:
+def _unchanged(plan_input: PlanInput, policy: PropagationPolicy, fault: str) -> Plan:
     return Plan(plan_input.held, displaced=plan_input.displaced, fault=fault, policy=policy.key)
 
 

@@ -69,7 +69,7 @@ class OldCopy:
 
 
 @dataclass(frozen=True, slots=True)
-class Situation:
+class PlanInput:
     """The planner's inputs about an object other than its template. All fields are optional."""
 
     held: tuple[Assignment, ...] = ()
@@ -117,4 +117,4 @@ class Plan:
     """The requests of one replica, for `Member.less`."""
 
 
-EMPTY_INPUT = Situation()
+EMPTY_INPUT = PlanInput()

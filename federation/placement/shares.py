@@ -7,7 +7,7 @@ from cluster.machinery.objects import Object
 from federation.placement import ordinals, split_replicas, workloads
 from federation.placement.affinity import EVERYWHERE
 from federation.placement.members import Demand, Member
-from federation.placement.plans import Assignment, Situation
+from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import AGGREGATED, CAPACITY, NEVER, WEIGHTED, PropagationPolicy, Weight
 from federation.placement.select import LEAVING, NO_NODES, NOT_SELECTED, Selection
 from federation.placement.split_replicas import Share, Split
@@ -37,7 +37,7 @@ def copy_to(template: Object, selection: Selection, *, with_replicas: bool) -> A
     return Assigned(tuple(Assignment(name, replicas, completions, why=reason) for name in names))
 
 
-def is_already_divided(template: Object, plan_input: Situation) -> bool:
+def is_already_divided(template: Object, plan_input: PlanInput) -> bool:
     """Return whether a Job is already divided. Its parts are immutable, regardless of later policy changes."""
     if workloads.group_kind(template) != workloads.JOB:
         return False
@@ -49,7 +49,7 @@ def divide(
     template: Object,
     selection: Selection,
     policy: PropagationPolicy,
-    plan_input: Situation,
+    plan_input: PlanInput,
     demand: Demand,
     key: str,
     *,
@@ -116,7 +116,7 @@ def _weighed(selection: Selection, policy: PropagationPolicy) -> list[tuple[Memb
 
 
 def _claims(
-    selection: Selection, policy: PropagationPolicy, plan_input: Situation, demand: Demand
+    selection: Selection, policy: PropagationPolicy, plan_input: PlanInput, demand: Demand
 ) -> tuple[list[Share], dict[str, str]]:
     held = {one.cluster: one.replicas or 0 for one in plan_input.held}
     division = policy.division
@@ -173,7 +173,7 @@ def _split(total: int, claims: list[Share], policy: PropagationPolicy, key: str)
 
 
 def _with_failback(
-    total: int, claims: list[Share], selection: Selection, policy: PropagationPolicy, plan_input: Situation, key: str
+    total: int, claims: list[Share], selection: Selection, policy: PropagationPolicy, plan_input: PlanInput, key: str
 ) -> list[Share]:
     """
     Adjust the shares for failback, as if recovered members had kept their replicas.
@@ -195,7 +195,7 @@ def _with_failback(
 
 
 def _ranges(
-    template: Object, counts: dict[str, int], claims: list[Share], plan_input: Situation, *, rebalance: bool
+    template: Object, counts: dict[str, int], claims: list[Share], plan_input: PlanInput, *, rebalance: bool
 ) -> dict[str, ordinals.Range]:
     """Compute the ordinal ranges, starting at the template's first ordinal (default 0)."""
     first = ((template.get("spec") or {}).get("ordinals") or {}).get("start") or 0
@@ -228,7 +228,7 @@ def _completions(template: Object, counts: Mapping[str, int], key: str) -> dict[
 
 
 def _settled_job(
-    template: Object, selection: Selection, policy: PropagationPolicy, plan_input: Situation, demand: Demand, key: str
+    template: Object, selection: Selection, policy: PropagationPolicy, plan_input: PlanInput, demand: Demand, key: str
 ) -> Assigned:
     """
     Assign a Job that is running or indivisible. A cluster's completions are immutable.
@@ -267,7 +267,7 @@ def _settled_job(
     return Assigned(tuple(sorted([*kept, *moved], key=lambda one: one.cluster)), without, unplaced)
 
 
-def _taker(part: Assignment, free: Sequence[str], plan_input: Situation, *, keeps: bool) -> str | None:
+def _taker(part: Assignment, free: Sequence[str], plan_input: PlanInput, *, keeps: bool) -> str | None:
     """
     Choose a free cluster for a Job part: first one that still has a copy of it, then one with no copy.
 

@@ -1,7 +1,7 @@
 """Helpers for commands that execute plans: the admin API client and action logging."""
 
 from cluster.client.rest import ApiClient
-from cluster.stored_formats import LEDGER, mark_line
+from cluster.stored_formats import LEDGER, header_line
 from provisioner.execution.execute import EntryCallback
 from provisioner.execution.ledger import HOST_LEDGER, Entry, line_of
 from provisioner.run import Run
@@ -25,7 +25,7 @@ def log_actions(run: Run) -> EntryCallback:
             run.progress.line(entry.what, entry.host)
         transport = run.transports.get(entry.host)
         if transport is not None:
-            append = ["sh", "-c", _APPEND, "sh", HOST_LEDGER, mark_line(LEDGER).rstrip()]
+            append = ["sh", "-c", _APPEND, "sh", HOST_LEDGER, header_line(LEDGER).rstrip()]
             await transport.run(append, stdin=line_of(entry).encode())
 
     return log_entry

@@ -17,7 +17,7 @@ from pathlib import Path
 from cluster import settings
 from cluster.generated_files import REINSTALL_HINT, missing_generated
 from cluster.process.atomic_file import write_atomically
-from cluster.stored_formats import RELEASE, marked
+from cluster.stored_formats import RELEASE, with_version_header
 from inventory.model import ComponentBuild
 from provisioner.bundle import services
 from provisioner.bundle.architectures import Architecture, local_architecture
@@ -121,7 +121,7 @@ def _add_archive(
     with tempfile.TemporaryDirectory(dir=index.parents[1], prefix=_SCRATCH) as scratch:
         tree, metadata, archive = (Path(scratch, name) for name in ("tree", "metadata", "archive"))
         tree.mkdir()
-        (tree / "release.json").write_text(json.dumps(marked(RELEASE, release)) + "\n")
+        (tree / "release.json").write_text(json.dumps(with_version_header(RELEASE, release)) + "\n")
         (tree / "packages.json").write_text(json.dumps(packages, indent=1, sort_keys=True) + "\n")
         if layers.compiler is None:
             (tree / UNCOMPILED).touch()

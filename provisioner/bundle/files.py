@@ -13,7 +13,7 @@ import tempfile
 from pathlib import Path
 from typing import IO, Any
 
-from cluster.stored_formats import BUNDLE, RELEASE, marked, migrate_to_current
+from cluster.stored_formats import BUNDLE, RELEASE, migrate_to_current, with_version_header
 from provisioner.bundle.architectures import Architecture
 from provisioner.bundle.archive import read_members
 from provisioner.bundle.model import Bundle, archive_name
@@ -30,7 +30,7 @@ _EXPORT_AGAIN = "Create one with `provision bundle export FILE` on a machine wit
 def export_bundle(bundle: Bundle, target: Path) -> None:
     """Write all archives of the bundle to one file, atomically."""
     checksums = {architecture: bundle.checksums[architecture] for architecture in bundle.architectures}
-    manifest = json.dumps(marked(BUNDLE, {"digest": bundle.digest, "checksums": checksums})).encode()
+    manifest = json.dumps(with_version_header(BUNDLE, {"digest": bundle.digest, "checksums": checksums})).encode()
     partial = target.with_name(f".{target.name}.part")
     try:
         with tarfile.open(partial, "w") as tar:

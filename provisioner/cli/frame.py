@@ -24,7 +24,7 @@ from click.core import ParameterSource
 from rich.console import Console
 
 from cluster import text_file
-from cluster.cli_support.operator_files import is_output_closed, refusal
+from cluster.cli_support.operator_files import describe_local_error, is_output_closed
 from cluster.cli_support.options import (
     ACCEPT_NEW_HOST_KEYS as ACCEPT_NEW_HOST_KEYS,
     ASK_BECOME_PASS as ASK_BECOME_PASS,
@@ -32,7 +32,7 @@ from cluster.cli_support.options import (
     PROVIDER as PROVIDER,
     SKIP as SKIP,
 )
-from cluster.shell_quoting import pasted
+from cluster.shell_quoting import shell_command
 from inventory.faults import DescriptionError
 from provisioner.actions.describe import DescribedCluster, describe_record, machine_provider
 from provisioner.actions.inventory_file import InventoryFile, home_for, read_inventory
@@ -75,7 +75,7 @@ def password_in_file() -> str:
                 raise InventoryError(
                     f"the sudo password file {path} is accessible to other users",
                     why=f"its mode is {status.st_mode & 0o777:o}",
-                    next_step=f"Run `{pasted('chmod', 600, path)}`; change the password if another user may "
+                    next_step=f"Run `{shell_command('chmod', 600, path)}`; change the password if another user may "
                     f"have read it.",
                 )
             found = text_file.decode(file.read()).partition("\n")[0]
@@ -218,7 +218,7 @@ def reported(as_json: bool) -> Iterator[Progress]:
         code = max(_exit_code(error) for error in failures)
     except* OSError as found:
         closed = is_output_closed()
-        refusals = [refusal(error) for error in _leaves(found) if isinstance(error, OSError)]
+        refusals = [describe_local_error(error) for error in _leaves(found) if isinstance(error, OSError)]
         if not closed and None in refusals:
             raise
         for refused in dict.fromkeys(refusals) if not closed else ():

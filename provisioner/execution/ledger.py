@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Literal
 
-from cluster.stored_formats import LEDGER, migrate_lines, missing_mark
+from cluster.stored_formats import LEDGER, migrate_lines, missing_header
 from provisioner.execution.invocation import typed_command
 from provisioner.state_files import append_line, known_format
 
@@ -72,7 +72,7 @@ class Ledger:
         """Append an entry, which is on disk when this returns."""
         at = self.clock().isoformat(timespec="milliseconds")
         entry = Entry(at, self.run, self.verb, event, action, host, what, why, command)
-        mark = "" if self._is_marked else missing_mark(LEDGER, self.path)
+        mark = "" if self._is_marked else missing_header(LEDGER, self.path)
         append_line(self.path, mark + line_of(entry))
         self._is_marked = True
         return entry

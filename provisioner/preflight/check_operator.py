@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from cluster.net.proxy_environment import proxy_for
-from cluster.shell_quoting import exported
+from cluster.shell_quoting import export_command
 from provisioner.preflight.model import Check, Finding, Fleet, Severity
 from provisioner.transports.key_file import KeyFileError, require_usable
 
@@ -34,7 +34,7 @@ def _proxies(fleet: Fleet) -> Iterator[Finding]:
         name = urlsplit(next(iter(proxied.values()))).hostname  # the full URL may contain a password
         yield Finding(
             f"kubectl will connect to {', '.join(hosts)} through the proxy {name}",
-            f"If that is not intended, run `{exported('NO_PROXY', no_proxy)}`.",
+            f"If that is not intended, run `{export_command('NO_PROXY', no_proxy)}`.",
         )
 
 

@@ -5,7 +5,7 @@ import binascii
 import re
 from pathlib import Path
 
-from cluster.shell_quoting import pasted
+from cluster.shell_quoting import shell_command
 from provisioner.errors import HostUnreachableError
 
 _PUBLIC = re.compile(rb"(ssh|ecdsa|sk)-[\w@.-]+ AAAA|---- BEGIN SSH2 PUBLIC KEY|-----BEGIN (RSA )?PUBLIC KEY")
@@ -36,7 +36,7 @@ def require_usable(path: str, host: str = "") -> None:
         other = file.with_suffix("") if file.suffix == ".pub" else "the private one"
         raise _unusable(file, "this is the public half of a key", f"Name the other half: `ssh.key: {other}`.", host)
     if content.startswith(b"PuTTY-User-Key-File"):
-        cure = f"Run `{pasted('puttygen', file, '-O', 'private-openssh', '-o', 'NEW')}`, and name the new file."
+        cure = f"Run `{shell_command('puttygen', file, '-O', 'private-openssh', '-o', 'NEW')}`, and name the new file."
         raise _unusable(file, "this is a key in PuTTY's own form", cure, host)
     if b"PRIVATE KEY" not in content:
         raise _unusable(file, "this is no private key", "Correct `ssh.key` in the inventory.", host)

@@ -23,7 +23,7 @@ import paramiko
 from paramiko.ssh_exception import NoValidConnectionsError
 
 from cluster.process.atomic_file import write_atomically
-from cluster.shell_quoting import pasted
+from cluster.shell_quoting import shell_command
 from inventory.model import HostSpec
 from provisioner.errors import HostUnreachableError
 from provisioner.transports.host_keys import with_pin
@@ -256,7 +256,7 @@ def _held_by_agent(key: str) -> paramiko.AgentKey:
         return found
     agent.close()
     path = Path(key).expanduser()
-    cure = f"Run `{pasted('ssh-add', path)}`, which asks for the passphrase, then run again."
+    cure = f"Run `{shell_command('ssh-add', path)}`, which asks for the passphrase, then run again."
     if not os.environ.get("SSH_AUTH_SOCK"):
         cure = (
             "No agent is known in this shell (SSH_AUTH_SOCK). " + cure + " Where it says that it cannot connect, begin "

@@ -3,7 +3,7 @@
 import time
 
 from federation.placement.members import Capacity, Member
-from federation.placement.plan import Assignment, Situation, plan
+from federation.placement.plan import Assignment, PlanInput, plan
 from federation.placement.policies import AGGREGATED, CAPACITY, DEFAULT_POLICY, WEIGHTED, Division, PropagationPolicy
 from tests.bench.figures import Figures
 
@@ -19,9 +19,9 @@ def measure(figures: Figures) -> None:
         ]
         for preference in (WEIGHTED, CAPACITY, AGGREGATED):
             policy = PropagationPolicy("p", "n", division=Division(preference=preference))
-            rate = _rate(members, policy, Situation())
+            rate = _rate(members, policy, PlanInput())
             figures.add(f"placements, {preference}, {clusters} clusters", rate, "1/s")
-        held = Situation(held=tuple(Assignment(member.name, 5) for member in members))
+        held = PlanInput(held=tuple(Assignment(member.name, 5) for member in members))
         figures.add(f"placements, held already, {clusters} clusters", _rate(members, DEFAULT_POLICY, held), "1/s")
     _burst(figures)
 
@@ -29,7 +29,7 @@ def measure(figures: Figures) -> None:
 def plans_by_capacity(clusters: int) -> float:
     """Return the number of capacity-based plans per second."""
     members = [Member(f"member-{at:03d}", capacity=Capacity(1000, 64_000, 2**38)) for at in range(clusters)]
-    return _rate(members, PropagationPolicy("p", "n", division=Division(preference=CAPACITY)), Situation())
+    return _rate(members, PropagationPolicy("p", "n", division=Division(preference=CAPACITY)), PlanInput())
 
 
 def template(number: int, replicas: int) -> dict[str, object]:
@@ -42,7 +42,7 @@ def template(number: int, replicas: int) -> dict[str, object]:
     }
 
 
-def _rate(members: list[Member], policy: PropagationPolicy, situation: Situation) -> float:
+def _rate(members: list[Member], policy: PropagationPolicy, situation: PlanInput) -> float:
     began, done = time.perf_counter(), 0
     while time.perf_counter() - began < SECONDS:
         plan(template(done, 5 * len(members)), members, policy, situation)

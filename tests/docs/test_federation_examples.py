@@ -14,7 +14,7 @@ from federation.api.kinds import GROUP, definitions
 from federation.dns.policies import policy_for as dns_policy_for, read_policy
 from federation.membership.remedies import in_force
 from federation.placement.members import Capacity, Member
-from federation.placement.plan import Assignment, Situation, plan
+from federation.placement.plan import Assignment, PlanInput, plan
 from federation.placement.policies import override_policy_of, policy_for, propagation_policy_of
 from federation.placement.rendering.overrides import override
 from federation.placement.scaling_schedules import change, due
@@ -38,10 +38,10 @@ def kind_of(document: dict[str, Any]) -> CustomResource:
     return served(next(one for one in definitions() if one["spec"]["names"]["kind"] == document["kind"]))[0]
 
 
-def planned(name: str, *members: Member, replicas: int = 4, situation: Situation | None = None) -> dict[str, int]:
+def planned(name: str, *members: Member, replicas: int = 4, situation: PlanInput | None = None) -> dict[str, int]:
     policies = [propagation_policy_of(one) for one in EXAMPLES[name] if one["kind"].endswith("PropagationPolicy")]
     web = {**WEB, "spec": {**WEB["spec"], "replicas": replicas}}
-    found = plan(web, members or ALL, policy_for(web, policies), situation or Situation())
+    found = plan(web, members or ALL, policy_for(web, policies), situation or PlanInput())
     assert not found.fault
     return {one.cluster: one.replicas or 0 for one in found.assignments}
 
@@ -56,7 +56,7 @@ def test_every_example_begins_with_what_it_does() -> None:
 def test_documents_are_valid(document: dict[str, Any]) -> None:
     resource = kind_of(document)
     resource.complete(document)
-    assert [str(fault) for fault in resource.faults(document)] == []
+    assert [str(fault) for fault in resource.validation_errors(document)] == []
     if document["kind"].endswith("PropagationPolicy"):
         assert not propagation_policy_of(document).fault
     if document["kind"] == "OverridePolicy":
@@ -82,7 +82,7 @@ def test_weights_divide_three_to_one_up_to_a_limit() -> None:
 
 def test_the_spare_cluster_is_used_when_the_first_is_lost() -> None:
     assert planned("spare_cluster.yaml") == {"east": 4}
-    lost = Situation(held=(Assignment("east", 4),), lost=frozenset({"east"}))
+    lost = PlanInput(held=(Assignment("east", 4),), lost=frozenset({"east"}))
     assert planned("spare_cluster.yaml", replace(EAST, phase="Unreachable"), WEST, situation=lost) == {"west": 4}
 
 

@@ -16,7 +16,7 @@ import dns.rcode
 
 from cluster.api import resources
 from cluster.machinery.objects import Object
-from cluster.process.cancellation import remember_cancelling
+from cluster.process.cancellation import propagate_cancellation
 from federation.api.resources import CLUSTERS, DNS_POLICIES
 from tests.fakes.member.peculiarities import Peculiarities
 from tests.federations.world import World, stop, world
@@ -50,7 +50,7 @@ class Names:
             network, _, length = client.partition("/")
             query.use_edns(options=[dns.edns.ECSOption(network, int(length))])
         try:
-            answer = await remember_cancelling(dns.asyncquery.udp(query, "127.0.0.1", 2, self.port))
+            answer = await propagate_cancellation(dns.asyncquery.udp(query, "127.0.0.1", 2, self.port))
         except dns.exception.Timeout:
             return ["TIMEOUT"], 0
         records = [rrset for rrset in answer.answer if rrset.rdtype == dns.rdatatype.from_text(rtype)]

@@ -219,7 +219,7 @@ def test_plan_matches_the_actions_and_contains_no_secrets(aws: None, tmp_path: p
     prices = json.loads((pathlib.Path(cloud_package.__file__).parent / "prices.json").read_text())
     asked, said = calls_of(cluster.session), list[str]()
 
-    planned = {f"make {thing.name}" for thing in cluster.machines().missing_network()}
+    planned = {f"create {thing.name}" for thing in cluster.machines().missing_network()}
     cost = cluster.machines().monthly_cost(cluster.spec.hosts)
     assert only_reads(asked)
     asyncio.run(cluster.machines().make_network(cluster.spec.hosts, said.append))
@@ -236,7 +236,7 @@ def test_plan_matches_the_actions_and_contains_no_secrets(aws: None, tmp_path: p
     hourly += made["balancers"] * prices["load_balancer_an_hour"]
     disks = sum(size for name, size in volumes.items() if name not in before["volumes"])
     total = hourly * prices["hours_a_month"] + disks * prices["disk_a_gib_month"]
-    assert cost.startswith(f"about {total:.0f} USD a month")
+    assert cost.startswith(f"about {total:.0f} USD per month")
 
     tags = [one["Value"] for one in shared_session().ec2.describe_tags()["Tags"]]
     told = "\n".join([*said, *planned, *tags, cluster.home.journal.read_text()])
@@ -424,7 +424,7 @@ def test_admin_cidrs_are_updated_and_foreign_rules_are_kept(aws: None, tmp_path:
     said: list[str] = []
     for _ in range(2):
         cluster.machines().admit(["198.51.100.7/32"], said.append)
-    assert said == ["let in 198.51.100.7/32 alone"]
+    assert said == ["allow access only from 198.51.100.7/32"]
     assert (open_to(22), open_to(9100)) == ({"198.51.100.7/32"}, {"192.0.2.9/32"})
     assert open_to(6443) == {"198.51.100.7/32", cluster.settings.network}
     cluster.destroy()
@@ -459,7 +459,7 @@ def test_master_is_replaced(aws: None, tmp_path: pathlib.Path) -> None:
 
     there = machines.observe_all()
     *_, disk = machines._driver.former_disks()
-    assert (disk.gib, f"the disk {disk.id} of a former" in said[-1]) == (20, True)
+    assert (disk.gib, f"keeping disk {disk.id} of a former" in said[-1]) == (20, True)
     assert {name for name in there if name.startswith("registered/")} == {
         f"registered/{host.address}" for host in after.masters
     }
@@ -542,7 +542,7 @@ def test_tagged_resources_created_elsewhere_are_not_deleted(aws: None, tmp_path:
     cluster.create()
     before = account_resources()
 
-    with pytest.raises(Exception, match="nothing was taken away"):
+    with pytest.raises(Exception, match="nothing was deleted"):
         Cluster(tmp_path / "other", "shared").destroy()
 
     assert account_resources() == before

@@ -84,7 +84,7 @@ def test_destroy_deletes_everything(project: Project, tmp_path: pathlib.Path, di
     Cluster(tmp_path, "neighbour", 1).create()
     before = project.made()
     tried = Cluster(tmp_path, "tried")
-    assert "EUR a month" in tried.machines().monthly_cost(tried.spec.hosts)
+    assert "EUR per month" in tried.machines().monthly_cost(tried.spec.hosts)
     tried.create()
     assert {name: len(found) for name, found in project.made().items()} == {
         "ssh_keys": 2, "networks": 2, "firewalls": 2, "primary_ips": 4, "load_balancers": 1, "servers": 5,
@@ -157,7 +157,7 @@ def test_admin_cidrs_can_be_changed(project: Project, tmp_path: pathlib.Path) ->
         asyncio.run(ensure_endpoints(home, describe_options(home, given()), PlainProgress(sys.stderr)))
         assert len(project.calls) == changes, "who says nothing of them leaves them as they are"
     assert described.record.cloud is not None
-    with pytest.raises(InventoryError, match="no IPv4 network"):
+    with pytest.raises(InventoryError, match="not a valid IPv4 network"):
         describe_options(home, given("home"))
 
 

@@ -41,12 +41,12 @@ def run_with(host: HostSpec, access: SshAccess, tmp_path: pathlib.Path) -> Run:
 
 @pytest.mark.parametrize(
     ("key", "known", "said"),
-    [("client", "own", "it lets us in"), ("stranger", "own", "does not let us in"), ("client", "", "not known")],
+    [("client", "own", "SSH login succeeds"), ("stranger", "own", "does not let us in"), ("client", "", "not known")],
 )
 async def test_responding_host_is_not_dead(sshd: Sshd, tmp_path: pathlib.Path, key: str, known: str, said: str) -> None:
     run = run_with(sshd.spec(key), sshd.access(sshd.host_key if known else ""), tmp_path)
 
-    with pytest.raises(InventoryError, match=f"loop answers: leave --dead out: .*{said}.* turn it off"):
+    with pytest.raises(InventoryError, match=f"loop is still up, so --dead is not allowed: .*{said}.* power it off"):
         await require_dead(run, run.spec.hosts)
 
 
@@ -69,7 +69,7 @@ def test_etcd_restore_rejects_excluding_a_responding_host(
 
     assert done.exit_code == 2, done.output
     assert "m1 answers: leave --without out: the host does not let us in" in done.output
-    assert "Members on hosts that answer are made anew" in done.output
+    assert "Members on reachable hosts are re-created" in done.output
 
 
 async def test_host_that_refuses_connections_is_not_dead(sshd: Sshd, tmp_path: pathlib.Path) -> None:
@@ -121,5 +121,5 @@ async def test_cluster_with_a_responding_host_is_not_recreated_elsewhere(sshd: S
     run = run_with(sshd.spec(), sshd.access(sshd.host_key), tmp_path)
     issue_certificates(run.spec, run.home.pki, dt.datetime.now(dt.UTC))
 
-    with pytest.raises(InventoryError, match="not every host of c is lost: loop: it lets us in"):
+    with pytest.raises(InventoryError, match="not every host of c is lost: loop: SSH login succeeds"):
         await require_old_hosts_down(run)

@@ -166,6 +166,6 @@ def kill(plane: ControlPlane) -> None:
 def test_crashed_control_plane_is_reported_and_leaves_no_keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("TMPDIR", str(tmp_path))
-    with pytest.raises(EndedError, match="ended with -9"), control_plane() as plane:
+    with pytest.raises(EndedError, match="exited with code -9"), control_plane() as plane:
         kill(plane)
     assert not list(tmp_path.iterdir())

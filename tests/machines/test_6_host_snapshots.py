@@ -23,7 +23,7 @@ def test_members_take_turns(cluster: Operator) -> None:
 
 def test_a_snapshot_of_a_host_is_collected_and_restores(cluster: Operator) -> None:
     said = on_host(cluster, 2, "systemctl start etcd-snapshot && journalctl -o cat -u etcd-snapshot")
-    assert "MB sealed" in said
+    assert "MB encrypted" in said
     # What it has can be opened nowhere but here.
     assert on_host(cluster, 2, "ls -A /var/lib/hanse/etcd-snapshots").split()[0].endswith(".snapshot")
     newest = listed(cluster)[-1]

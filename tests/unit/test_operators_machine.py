@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from cluster.cli_support import operator_files
-from cluster.cli_support.operator_files import refusal
+from cluster.cli_support.operator_files import describe_local_error
 from provisioner.cli import frame, provision
 
 TELL = """
@@ -64,7 +64,7 @@ def test_unusable_home_is_reported_in_one_line_with_fix(
 def test_local_errors_are_distinguished_from_bugs(error: OSError, what: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HANSE_HOME", "/srv/home")
 
-    told = refusal(error)
+    told = describe_local_error(error)
 
     assert (told.what if told else "") == what
 

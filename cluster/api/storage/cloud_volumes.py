@@ -119,7 +119,7 @@ def as_csi(volume: Object) -> Object:
     return {**volume, "spec": {**{name: value for name, value in spec.items() if name != kind}, "csi": csi}}
 
 
-def disk_of_pod(volume: Object, namespace: str) -> Object | None:
+def inline_volume_as_csi(volume: Object, namespace: str) -> Object | None:
     """
     Translate an inline in-tree volume of a Pod in `namespace` to a CSI PersistentVolume.
 
@@ -146,11 +146,11 @@ def with_legacy_topology_labels(volume: Object, node_labels: Mapping[str, str]) 
     return {**old, **node_labels}
 
 
-def old_plugin(volume: Object) -> str:
+def in_tree_plugin(volume: Object) -> str:
     """Return the in-tree plugin of a PersistentVolume, such as `kubernetes.io/aws-ebs`, or an empty string."""
     return next((cloud.provisioner for kind, cloud in _CLOUDS.items() if volume["spec"].get(kind)), "")
 
 
-def moved_to(volume: Object) -> str:
+def migrated_driver(volume: Object) -> str:
     """Return the CSI driver that deletes a volume created by an in-tree provisioner, or an empty string."""
     return DRIVERS.get(annotation(volume, annotations.PROVISIONED_BY) or "", "")

@@ -10,7 +10,7 @@ Source: k8s.io/kubernetes, pkg/registry/resource/utils.go.
 from cluster.api import resources
 from cluster.api.validation.rules import listed, mapping
 from cluster.apiserver.admission.plugin import Plugin
-from cluster.apiserver.authorization.authorizer import SUPER_GROUP, refusal
+from cluster.apiserver.authorization.authorizer import SUPER_GROUP, forbidden_error
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest, Attributes, Authorizer, UserInfo
 from cluster.machinery import field_errors
 from cluster.machinery.field_errors import FieldError
@@ -93,7 +93,7 @@ async def _check_binding(
         return []
     detail = (
         'changing status.allocation or status.reservedFor requires resource="resourceclaims/binding", '
-        f'verb="{verb}" permission: {refusal(attributes, decision.reason)}'
+        f'verb="{verb}" permission: {forbidden_error(attributes, decision.reason)}'
     )
     return [field_errors.forbidden("status.allocation", detail)]
 
@@ -114,7 +114,7 @@ async def _check_drivers(
         if not any(decision.allowed for decision in decisions):
             detail = (
                 f'changing status.devices requires resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" '
-                f"permission: {refusal(attributes[0], decisions[0].reason)}"
+                f"permission: {forbidden_error(attributes[0], decisions[0].reason)}"
             )
             errors.append(field_errors.forbidden("status.devices", detail))
     return errors

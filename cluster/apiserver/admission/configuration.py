@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster.machinery.config_files import Fields, Reading, read, value_of
+from cluster.machinery.config_files import ConfigReader, Fields, read, value_of
 from cluster.machinery.field_errors import duplicate, required
 
 API_VERSIONS = ("apiserver.config.k8s.io/v1",)
@@ -21,7 +21,7 @@ class PluginConfiguration:
     fields: Fields
     path: str
 
-    def open(self, kind: str, api_versions: tuple[str, ...]) -> Reading:
+    def open(self, kind: str, api_versions: tuple[str, ...]) -> ConfigReader:
         """Return a reader for the configuration. Raises ValueError if it has the wrong kind or apiVersion."""
         given = self.fields.get("kind"), self.fields.get("apiVersion")
         if given[0] != kind or given[1] not in api_versions:
@@ -29,7 +29,7 @@ class PluginConfiguration:
                 f'{self.path}: no kind "{given[0]}" is registered for version "{given[1]}";'
                 f" expected kind {kind}, apiVersion {api_versions[0]}"
             )
-        return Reading(self.path)
+        return ConfigReader(self.path)
 
 
 Configurations = Mapping[str, PluginConfiguration]
@@ -47,9 +47,9 @@ def load(path: str) -> Configurations:
         reader.known(one, at, ("name", "path", "configuration"))
         name = reader.text(one.get("name"), f"{at}.name")
         if not name:
-            reader.faults.append(required(f"{at}.name"))
+            reader.errors.append(required(f"{at}.name"))
         elif name in configurations:
-            reader.faults.append(duplicate(f"{at}.name", name))
+            reader.errors.append(duplicate(f"{at}.name", name))
         own = reader.text(one.get("path"), f"{at}.path")
         if one.get("configuration") is not None:
             fields = reader.fields(one["configuration"], f"{at}.configuration")

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from cluster.apiserver.admission.plugin import Plugin, PluginContext
 from cluster.apiserver.requests import CREATE, UPDATE, AdmissionRequest
-from cluster.machinery.config_files import Fields, Reading
+from cluster.machinery.config_files import ConfigReader, Fields
 from cluster.machinery.field_errors import invalid, not_supported
 from cluster.machinery.status_errors import TooManyRequests
 
@@ -86,7 +86,7 @@ class EventRateLimit(Plugin):
         reader.known(given.fields, "", ("kind", "apiVersion", "limits"))
         listed = reader.objects(given.fields.get("limits"), "limits")
         if not listed:
-            reader.faults.append(invalid("limits", [], "must not be empty"))
+            reader.errors.append(invalid("limits", [], "must not be empty"))
         limits = [limit for at, one in listed if (limit := _limit(reader, one, at, clock)) is not None]
         reader.finish("event rate limit Configuration")
         self._limits = limits
@@ -98,17 +98,17 @@ class EventRateLimit(Plugin):
             raise errors[-1]
 
 
-def _limit(reader: Reading, given: Fields, path: str, clock: Callable[[], float]) -> Limit | None:
+def _limit(reader: ConfigReader, given: Fields, path: str, clock: Callable[[], float]) -> Limit | None:
     reader.known(given, path, ("type", "qps", "burst", "cacheSize"))
     kind = reader.text(given.get("type"), f"{path}.type")
     if kind not in _KEYS:
-        reader.faults.append(not_supported(f"{path}.type", kind, list(_KEYS)))
+        reader.errors.append(not_supported(f"{path}.type", kind, list(_KEYS)))
     numbers = {name: reader.number(given.get(name), f"{path}.{name}", 0) for name in ("qps", "burst", "cacheSize")}
     for name in ("burst", "qps"):
         if numbers[name] <= 0:
-            reader.faults.append(invalid(f"{path}.{name}", numbers[name], "must be positive"))
+            reader.errors.append(invalid(f"{path}.{name}", numbers[name], "must be positive"))
     if kind != SERVER and numbers["cacheSize"] < 0:
-        reader.faults.append(invalid(f"{path}.cacheSize", numbers["cacheSize"], "must not be negative"))
+        reader.errors.append(invalid(f"{path}.cacheSize", numbers["cacheSize"], "must not be negative"))
     if kind not in _KEYS:
         return None
     return Limit(kind, numbers["qps"], numbers["burst"], numbers["cacheSize"] or DEFAULT_KEYS, clock)

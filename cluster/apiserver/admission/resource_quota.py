@@ -99,8 +99,8 @@ def _limited_resources(given: PluginConfiguration | None) -> tuple[tuple[str, tu
         plural = reader.text(one.get("resource"), f"{at}.resource")
         group = reader.text(one.get("apiGroup"), f"{at}.apiGroup")
         if not plural:
-            reader.faults.append(required(f"{at}.resource"))
-        contains = reader.words(one.get("matchContains"), f"{at}.matchContains")
+            reader.errors.append(required(f"{at}.resource"))
+        contains = reader.strings(one.get("matchContains"), f"{at}.matchContains")
         found.append((f"{plural}.{group}" if group else plural, contains))
     reader.finish("resource quota Configuration")
     return tuple(found)

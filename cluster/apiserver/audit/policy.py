@@ -11,7 +11,7 @@ from enum import IntEnum, StrEnum
 from typing import Any, NamedTuple
 
 from cluster.apiserver.requests import Attributes
-from cluster.machinery.config_files import Fields, Reading, parse
+from cluster.machinery.config_files import ConfigReader, Fields, parse
 from cluster.machinery.field_errors import FieldError, invalid, not_supported, required
 from cluster.machinery.names import dns_subdomain
 
@@ -134,7 +134,7 @@ def load(data: bytes, path: str) -> Policy:
     )
     rules = tuple(_rule(reader, rule, at, shared) for at, rule in reader.objects(found.get("rules"), "rules"))
     if not rules:
-        reader.faults.append(required("rules", "loaded illegal policy with 0 rules"))
+        reader.errors.append(required("rules", "loaded illegal policy with 0 rules"))
     reader.finish("audit Policy")
     return Policy(rules)
 
@@ -150,18 +150,18 @@ _RULE = (
 )  # fmt: skip
 
 
-def _rule(reader: Reading, given: Fields, path: str, shared: _Shared) -> Rule:
+def _rule(reader: ConfigReader, given: Fields, path: str, shared: _Shared) -> Rule:
     reader.known(given, path, _RULE)
     level = reader.text(given.get("level"), f"{path}.level")
     if not level:
-        reader.faults.append(required(f"{path}.level"))
+        reader.errors.append(required(f"{path}.level"))
     elif level not in LEVEL_NAMES:
-        reader.faults.append(not_supported(f"{path}.level", level, list(LEVEL_NAMES)))
-    urls = reader.words(given.get("nonResourceURLs"), f"{path}.nonResourceURLs")
-    reader.faults += _url_errors(urls, f"{path}.nonResourceURLs")
+        reader.errors.append(not_supported(f"{path}.level", level, list(LEVEL_NAMES)))
+    urls = reader.strings(given.get("nonResourceURLs"), f"{path}.nonResourceURLs")
+    reader.errors += _url_errors(urls, f"{path}.nonResourceURLs")
     if urls and (given.get("resources") or given.get("namespaces")):
         why = "rules cannot apply to both regular resources and non-resource URLs"
-        reader.faults.append(invalid(f"{path}.nonResourceURLs", list(urls), why))
+        reader.errors.append(invalid(f"{path}.nonResourceURLs", list(urls), why))
     own = given.get("omitManagedFields")
     listed = reader.objects(given.get("resources"), f"{path}.resources")
     return Rule(
@@ -170,44 +170,44 @@ def _rule(reader: Reading, given: Fields, path: str, shared: _Shared) -> Rule:
             shared.omitted | _stages(reader, given.get("omitStages"), f"{path}.omitStages"),
             omit_managed_fields=reader.flag(own, f"{path}.omitManagedFields", shared.omit_managed_fields),
         ),
-        reader.words(given.get("users"), f"{path}.users"),
-        reader.words(given.get("userGroups"), f"{path}.userGroups"),
-        reader.words(given.get("verbs"), f"{path}.verbs"),
-        reader.words(given.get("namespaces"), f"{path}.namespaces"),
+        reader.strings(given.get("users"), f"{path}.users"),
+        reader.strings(given.get("userGroups"), f"{path}.userGroups"),
+        reader.strings(given.get("verbs"), f"{path}.verbs"),
+        reader.strings(given.get("namespaces"), f"{path}.namespaces"),
         tuple(_resources(reader, one, at) for at, one in listed),
         urls,
     )
 
 
-def _resources(reader: Reading, given: Fields, path: str) -> Resources:
+def _resources(reader: ConfigReader, given: Fields, path: str) -> Resources:
     reader.known(given, path, ("group", "resources", "resourceNames"))
     group = reader.text(given.get("group"), f"{path}.group")
     if group and (wrong := dns_subdomain(group)):
-        reader.faults.append(invalid(f"{path}.group", group, ",".join(wrong)))
-    kinds = reader.words(given.get("resources"), f"{path}.resources")
-    names = reader.words(given.get("resourceNames"), f"{path}.resourceNames")
+        reader.errors.append(invalid(f"{path}.group", group, ",".join(wrong)))
+    kinds = reader.strings(given.get("resources"), f"{path}.resources")
+    names = reader.strings(given.get("resourceNames"), f"{path}.resourceNames")
     if names and not kinds:
         why = "using resourceNames requires at least one resource"
-        reader.faults.append(invalid(f"{path}.resourceNames", list(names), why))
+        reader.errors.append(invalid(f"{path}.resourceNames", list(names), why))
     return Resources(group, kinds, names)
 
 
 def _url_errors(urls: Sequence[str], path: str) -> list[FieldError]:
-    faults = []
+    errors = []
     for at, url in enumerate(urls):
         if url != "*" and not url.startswith("/"):
-            faults.append(invalid(f"{path}[{at}]", url, "non-resource URL rules must begin with a '/' character"))
+            errors.append(invalid(f"{path}[{at}]", url, "non-resource URL rules must begin with a '/' character"))
         if url != "*" and "*" in url[:-1]:
             why = "non-resource URL wildcards '*' must be the final character of the rule"
-            faults.append(invalid(f"{path}[{at}]", url, why))
-    return faults
+            errors.append(invalid(f"{path}[{at}]", url, why))
+    return errors
 
 
-def _stages(reader: Reading, given: Any, path: str) -> frozenset[Stage]:
+def _stages(reader: ConfigReader, given: Any, path: str) -> frozenset[Stage]:
     stages = set()
-    for at, word in enumerate(reader.words(given, path)):
+    for at, word in enumerate(reader.strings(given, path)):
         if word in tuple(Stage):
             stages.add(Stage(word))
         else:
-            reader.faults.append(invalid(f"{path}[{at}]", word, "allowed stages are " + ",".join(Stage)))
+            reader.errors.append(invalid(f"{path}[{at}]", word, "allowed stages are " + ",".join(Stage)))
     return frozenset(stages)

@@ -12,7 +12,7 @@ from cluster.apiserver.authentication.authenticator import (
     extra_from_headers,
 )
 from cluster.apiserver.authentication.service_account_tokens import service_account_groups
-from cluster.apiserver.authorization.authorizer import refusal
+from cluster.apiserver.authorization.authorizer import forbidden_error
 from cluster.apiserver.requests import ANONYMOUS, Attributes, Authorizer, UserInfo
 from cluster.machinery.status_errors import InternalError
 
@@ -94,4 +94,4 @@ async def _require(
     attributes = Attributes(user, "impersonate", group, version, resource, subresource, namespace, name)
     decision = await authorizer.authorize(attributes)
     if not decision.allowed:
-        raise refusal(attributes, decision.reason)
+        raise forbidden_error(attributes, decision.reason)

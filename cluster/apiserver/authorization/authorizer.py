@@ -137,7 +137,7 @@ def _abac_policy(given: object) -> AbacPolicy:
 class UserAuthorizer(Protocol):
     """An authorizer for specific users that considers more than their names and roles."""
 
-    def concerns(self, user: UserInfo) -> bool: ...
+    def handles(self, user: UserInfo) -> bool: ...
 
     async def authorize(self, attributes: Attributes) -> Decision:
         """Authorize a request. Called only for users that this authorizer handles."""
@@ -168,7 +168,7 @@ class UnionAuthorizer:
         if SUPER_GROUP in attributes.user.groups:
             return Decision(True)
         reasons = []
-        if self._first is not None and self._first.concerns(attributes.user):
+        if self._first is not None and self._first.handles(attributes.user):
             decision = await self._first.authorize(attributes)
             if decision.allowed or decision.denied:
                 return decision
@@ -188,7 +188,7 @@ class UnionAuthorizer:
         """
         if SUPER_GROUP in attributes.user.groups:
             return True
-        if self._first is not None and self._first.concerns(attributes.user):
+        if self._first is not None and self._first.handles(attributes.user):
             return False
         for authorizer in self._authorizers:
             match authorizer:
@@ -211,7 +211,7 @@ class UnionAuthorizer:
         The Node, ABAC and webhook authorizers cannot list rules, which makes the result incomplete.
         """
         rules, errors = self.rbac.rules_for(user, namespace) if self.rbac else ([], [])
-        incomplete = self._first is not None and self._first.concerns(user)
+        incomplete = self._first is not None and self._first.handles(user)
         for authorizer in self._authorizers:
             if isinstance(authorizer, NodeAuthorizer) and authorizer.node_name(user) is not None:
                 incomplete = True
@@ -273,7 +273,7 @@ def build_authorizer(
     return UnionAuthorizer(chain, first)
 
 
-def refusal(attributes: Attributes, reason: str = "") -> Forbidden:
+def forbidden_error(attributes: Attributes, reason: str = "") -> Forbidden:
     """Return the 403 error for a request that was not allowed. `reason` comes from the decision."""
     a = attributes
     user = quoted(a.user.name)

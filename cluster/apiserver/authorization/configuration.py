@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cluster.apiserver.authorization.webhook import DENY, NO_OPINION, AccessWebhookSettings
 from cluster.apiserver.configuration.durations import duration
-from cluster.machinery.config_files import Fields, Reading, read
+from cluster.machinery.config_files import ConfigReader, Fields, read
 from cluster.machinery.field_errors import duplicate, invalid, not_supported, required, too_many
 from cluster.machinery.names import dns_subdomain
 
@@ -46,47 +46,47 @@ def load(path: str) -> tuple[AuthorizerSettings, ...]:
     reader.known(found, "", ("kind", "apiVersion", "authorizers"))
     listed = reader.objects(found.get("authorizers"), "authorizers")
     if not listed:
-        reader.faults.append(required("authorizers", "at least one authorization mode must be defined"))
+        reader.errors.append(required("authorizers", "at least one authorization mode must be defined"))
     settings: list[AuthorizerSettings] = []
     for at, one in listed:
         chosen = _authorizer(reader, one, at)
         if chosen.kind != "Webhook" and chosen.kind in [other.kind for other in settings]:
-            reader.faults.append(duplicate(f"{at}.type", chosen.kind))
+            reader.errors.append(duplicate(f"{at}.type", chosen.kind))
         if chosen.name and chosen.name in [other.name for other in settings]:
-            reader.faults.append(duplicate(f"{at}.name", chosen.name))
+            reader.errors.append(duplicate(f"{at}.name", chosen.name))
         settings.append(chosen)
     reader.finish("AuthorizationConfiguration")
     return tuple(settings)
 
 
-def _authorizer(reader: Reading, given: Fields, path: str) -> AuthorizerSettings:
+def _authorizer(reader: ConfigReader, given: Fields, path: str) -> AuthorizerSettings:
     reader.known(given, path, ("type", "name", "webhook"))
     kind = reader.text(given.get("type"), f"{path}.type")
     name = reader.text(given.get("name"), f"{path}.name")
     if not kind:
-        reader.faults.append(required(f"{path}.type"))
+        reader.errors.append(required(f"{path}.type"))
     elif kind not in TYPES:
-        reader.faults.append(not_supported(f"{path}.type", kind, TYPES))
+        reader.errors.append(not_supported(f"{path}.type", kind, TYPES))
     if not name:
-        reader.faults.append(required(f"{path}.name"))
+        reader.errors.append(required(f"{path}.name"))
     elif wrong := dns_subdomain(name):
-        reader.faults.append(invalid(f"{path}.name", name, f"authorizer name is invalid: {', '.join(wrong)}"))
+        reader.errors.append(invalid(f"{path}.name", name, f"authorizer name is invalid: {', '.join(wrong)}"))
     if kind != "Webhook":
         if given.get("webhook") is not None:
-            reader.faults.append(invalid(f"{path}.webhook", "non-null", "may only be specified when type=Webhook"))
+            reader.errors.append(invalid(f"{path}.webhook", "non-null", "may only be specified when type=Webhook"))
         return AuthorizerSettings(kind, name)
     if given.get("webhook") is None:
-        reader.faults.append(required(f"{path}.webhook", "required when type=Webhook"))
+        reader.errors.append(required(f"{path}.webhook", "required when type=Webhook"))
         return AuthorizerSettings(kind, name)
     webhook = reader.fields(given["webhook"], f"{path}.webhook")
     return AuthorizerSettings(kind, name, _webhook(reader, webhook, f"{path}.webhook"))
 
 
-def _webhook(reader: Reading, given: Fields, path: str) -> WebhookSettings:
+def _webhook(reader: ConfigReader, given: Fields, path: str) -> WebhookSettings:
     reader.known(given, path, _WEBHOOK)
     timeout = _seconds(reader, given, path, "timeout", 0.0)
     if timeout > _MAX_TIMEOUT:
-        reader.faults.append(invalid(f"{path}.timeout", str(given["timeout"]), "must be > 0s and <= 30s"))
+        reader.errors.append(invalid(f"{path}.timeout", str(given["timeout"]), "must be > 0s and <= 30s"))
     allowed = _seconds(reader, given, path, "authorizedTTL", 300.0)
     denied = _seconds(reader, given, path, "unauthorizedTTL", 30.0)
     version = _choice(reader, given, path, "subjectAccessReviewVersion", ("v1", "v1beta1"))
@@ -103,35 +103,35 @@ def _webhook(reader: Reading, given: Fields, path: str) -> WebhookSettings:
     )
 
 
-def _seconds(reader: Reading, given: Fields, path: str, name: str, default: float) -> float:
+def _seconds(reader: ConfigReader, given: Fields, path: str, name: str, default: float) -> float:
     text = reader.text(given.get(name), f"{path}.{name}")
     if not text:
         if not default:
-            reader.faults.append(required(f"{path}.{name}"))
+            reader.errors.append(required(f"{path}.{name}"))
         return default
     try:
         seconds = duration(text)
     except ValueError as error:
-        reader.faults.append(invalid(f"{path}.{name}", text, str(error)))
+        reader.errors.append(invalid(f"{path}.{name}", text, str(error)))
         return default
     if seconds <= 0:
-        reader.faults.append(invalid(f"{path}.{name}", text, "must be > 0s"))
+        reader.errors.append(invalid(f"{path}.{name}", text, "must be > 0s"))
     return seconds
 
 
-def _choice(reader: Reading, given: Fields, path: str, name: str, choices: tuple[str, ...]) -> str:
+def _choice(reader: ConfigReader, given: Fields, path: str, name: str, choices: tuple[str, ...]) -> str:
     chosen = reader.text(given.get(name), f"{path}.{name}")
     if not chosen:
-        reader.faults.append(required(f"{path}.{name}"))
+        reader.errors.append(required(f"{path}.{name}"))
     elif chosen not in choices:
-        reader.faults.append(not_supported(f"{path}.{name}", chosen, choices))
+        reader.errors.append(not_supported(f"{path}.{name}", chosen, choices))
     return chosen
 
 
-def _conditions(reader: Reading, given: Fields, path: str) -> tuple[str, ...]:
+def _conditions(reader: ConfigReader, given: Fields, path: str) -> tuple[str, ...]:
     listed = reader.objects(given.get("matchConditions"), f"{path}.matchConditions")
     if len(listed) > _MAX_CONDITIONS:
-        reader.faults.append(too_many(f"{path}.matchConditions", len(listed), _MAX_CONDITIONS))
+        reader.errors.append(too_many(f"{path}.matchConditions", len(listed), _MAX_CONDITIONS))
     if listed:
         _choice(reader, given, path, "matchConditionSubjectAccessReviewVersion", ("v1",))
     found: list[str] = []
@@ -139,38 +139,38 @@ def _conditions(reader: Reading, given: Fields, path: str) -> tuple[str, ...]:
         reader.known(one, at, ("expression",))
         expression = reader.text(one.get("expression"), f"{at}.expression")
         if not expression.strip():
-            reader.faults.append(required(f"{at}.expression"))
+            reader.errors.append(required(f"{at}.expression"))
         elif expression in found:
-            reader.faults.append(duplicate(f"{at}.expression", expression))
+            reader.errors.append(duplicate(f"{at}.expression", expression))
         else:
             _check_expression(reader, expression, f"{at}.expression")
         found.append(expression)
     return tuple(found)
 
 
-def _check_expression(reader: Reading, expression: str, path: str) -> None:
+def _check_expression(reader: ConfigReader, expression: str, path: str) -> None:
     from cluster.apiserver.authorization import webhook_conditions  # imports the CEL engine only if needed
 
     try:
         webhook_conditions.check(expression)
     except ValueError as error:
-        reader.faults.append(invalid(path, expression, f"compilation failed: {error}"))
+        reader.errors.append(invalid(path, expression, f"compilation failed: {error}"))
 
 
-def _kubeconfig(reader: Reading, given: Fields, path: str) -> str:
+def _kubeconfig(reader: ConfigReader, given: Fields, path: str) -> str:
     info = reader.fields(given.get("connectionInfo"), path)
     reader.known(info, path, ("type", "kubeConfigFile"))
     kind = reader.text(info.get("type"), f"{path}.type")
     file = reader.text(info.get("kubeConfigFile"), f"{path}.kubeConfigFile")
     if not kind:
-        reader.faults.append(required(f"{path}.type"))
+        reader.errors.append(required(f"{path}.type"))
     elif kind != "KubeConfigFile":
         # InClusterConfig is for servers that run as Pods of another cluster.
-        reader.faults.append(not_supported(f"{path}.type", kind, ("KubeConfigFile",)))
+        reader.errors.append(not_supported(f"{path}.type", kind, ("KubeConfigFile",)))
     elif not file:
-        reader.faults.append(required(f"{path}.kubeConfigFile"))
+        reader.errors.append(required(f"{path}.kubeConfigFile"))
     elif not Path(file).is_absolute():
-        reader.faults.append(invalid(f"{path}.kubeConfigFile", file, "must be an absolute path"))
+        reader.errors.append(invalid(f"{path}.kubeConfigFile", file, "must be an absolute path"))
     elif not Path(file).is_file():
-        reader.faults.append(invalid(f"{path}.kubeConfigFile", file, "must be a regular file"))
+        reader.errors.append(invalid(f"{path}.kubeConfigFile", file, "must be a regular file"))
     return file

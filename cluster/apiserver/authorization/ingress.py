@@ -28,7 +28,7 @@ class IngressAuthorizer:
         self._named: frozenset[Key] = frozenset()
         self._versions: tuple[int, ...] = ()
 
-    def concerns(self, user: UserInfo) -> bool:
+    def handles(self, user: UserInfo) -> bool:
         return user.name == USER
 
     def authorize(self, a: Attributes) -> Decision:

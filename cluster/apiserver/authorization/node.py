@@ -64,7 +64,7 @@ class NodeAuthorizer:
     async def authorize(self, attributes: Attributes) -> Decision:
         node = node_name_of(attributes.user)
         if node is None:
-            return self._ingress.authorize(attributes) if self._ingress.concerns(attributes.user) else _no_opinion("")
+            return self._ingress.authorize(attributes) if self._ingress.handles(attributes.user) else _no_opinion("")
         if not node:
             return _no_opinion(f'unknown node for user "{attributes.user.name}"')
         if attributes.is_resource:

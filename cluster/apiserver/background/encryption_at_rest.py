@@ -7,7 +7,7 @@ from cluster import prometheus_text
 from cluster.apiserver.configuration.file_reload import FileChanges
 from cluster.apiserver.flags.options import Options
 from cluster.store import encryption_config
-from cluster.store.encryption import Chain, Sealing
+from cluster.store.encryption import Chain, Encryption
 
 _METRIC = "apiserver_encryption_config_controller_last_config_info"
 
@@ -18,20 +18,20 @@ class EncryptionAtRest:
     def __init__(self, options: Options) -> None:
         self._options = options
         self._active_hash = ""
-        self.sealing: Sealing | None = None
+        self.encryption: Encryption | None = None
         """None if encryption is not configured."""
         if options.encryption_provider_config:
-            self.sealing = Sealing(self._read())
+            self.encryption = Encryption(self._read())
 
     def watch_file(self, files: FileChanges) -> None:
         """
         Reload the file on change if `--encryption-provider-config-automatic-reload` is set. Ignore an invalid file.
         """
-        sealing = self.sealing
-        if sealing is None or not self._options.encryption_provider_config_automatic_reload:
+        encryption = self.encryption
+        if encryption is None or not self._options.encryption_provider_config_automatic_reload:
             return
         path = self._options.encryption_provider_config
-        files.on_change("the encryption provider config", [path], lambda: sealing.use(self._read()))
+        files.on_change("the encryption provider config", [path], lambda: encryption.use(self._read()))
 
     def lines(self) -> list[str]:
         """

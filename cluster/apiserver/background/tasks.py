@@ -130,7 +130,7 @@ class BackgroundTasks:
         await self.booted.wait()
         reconciler = self._endpoint_reconciler(port)
         if reconciler is not None:
-            self.cache.on_gone(LEASE_PREFIX, reconciler.server_removed.set)
+            self.cache.on_key_deleted(LEASE_PREFIX, reconciler.server_removed.set)
             await reconciler.run()
 
     async def _repair_services(self) -> None:

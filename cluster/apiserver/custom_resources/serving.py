@@ -29,7 +29,7 @@ from cluster.machinery.status_errors import ApiError, Conflict, NotFound
 from cluster.machinery.timestamps import format_time
 from cluster.store.backend import StoreError
 from cluster.store.cacher import Cacher
-from cluster.store.keys import place
+from cluster.store.keys import storage_prefix
 from cluster.store.watch_cache import Change
 
 if TYPE_CHECKING:
@@ -167,7 +167,7 @@ class CustomResources:
         converter = self._converter(spec)
         for resource in found:
             schemas().add_custom(resource.api_version, resource.kind, resource.schema)
-            where = place(resource, custom=True)
+            where = storage_prefix(resource, custom=True)
             cache = self._cache.register(where)
             for entry in cache.entries():
                 entry.fields = None  # the selectable fields may have changed
@@ -292,7 +292,7 @@ class CustomResources:
             spec["scope"] == "Namespaced",
             schema={"type": "object", "x-kubernetes-preserve-unknown-fields": True},
         )
-        where = place(resource, custom=True)
+        where = storage_prefix(resource, custom=True)
         return CustomKind(
             resource=resource,
             place=where,

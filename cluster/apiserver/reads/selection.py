@@ -64,7 +64,7 @@ def _by_labels(labels: Selector) -> Matches:
 def _unsupported_field_message(resource: Resource, field: str) -> str:
     if isinstance(resource, CustomResource):
         return f"field label not supported: {field}"
-    return selectable_fields.refusal(resource, field)
+    return selectable_fields.unsupported_field_message(resource, field)
 
 
 def field_values(resource: Resource, entry: Entry) -> dict[str, str]:

@@ -23,7 +23,7 @@ from cluster.apiserver.registry.kinds import Kind
 from cluster.apiserver.registry.strategy import Undo
 from cluster.apiserver.requests import LOOPBACK, Admission, AdmissionRequest, UserInfo
 from cluster.machinery.field_errors import FieldError
-from cluster.machinery.given_empty import GivenEmpty, is_left, put_back
+from cluster.machinery.given_empty import GivenEmpty, is_still_unset, restore_empty_values
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.status_errors import (
     ApiError,
@@ -120,7 +120,7 @@ def _errors_as_submitted(
     if not context.given_empty:
         return list(errors)
     submitted = copy_object(obj)
-    put_back(submitted, context.given_empty)
+    restore_empty_values(submitted, context.given_empty)
     return list(validator(submitted) or errors)
 
 
@@ -217,7 +217,7 @@ class Writer:
             raise
 
     def _track(self, kind: Kind, old: Object | None, new: Object, context: WriteContext, subresource: str) -> None:
-        given = put_back(new, [given for given in context.given_empty if given.written])
+        given = restore_empty_values(new, [given for given in context.given_empty if given.written])
         rules.managed_fields.on_update(
             kind.resource, old, new, context.field_manager or "unknown", now_text(), subresource
         )
@@ -305,7 +305,7 @@ class Writer:
             try:
                 known = kind.cache.get(namespace, name)
                 entry, written = await self.store.update(
-                    kind.place, namespace, name, change, known=known, ttl=kind.ttl, reseal=not context.dry_run
+                    kind.place, namespace, name, change, known=known, ttl=kind.ttl, reencrypt=not context.dry_run
                 )
                 if not written:
                     await release()
@@ -388,7 +388,7 @@ class Writer:
         try:
             strategy.prepare_for_update(new, old, subresource)
             if strategy.counts_empty and any(
-                given.path[0] != "metadata" and is_left(new, given) for given in context.given_empty
+                given.path[0] != "metadata" and is_still_unset(new, given) for given in context.given_empty
             ):
                 metadata["generation"] = before.get("generation", 0) + 1
             errors = rules.validate_update(resource, new, old, subresource) if validate else []

@@ -13,7 +13,7 @@ from cluster.apiserver.registry.strategy import MakeStrategy, Strategy
 from cluster.machinery.objects import Object
 from cluster.machinery.status_errors import NotFound
 from cluster.store.cacher import Cacher
-from cluster.store.keys import place
+from cluster.store.keys import storage_prefix
 from cluster.store.object_store import ObjectStore
 
 # The storage version of each resource that is served in several versions.
@@ -48,7 +48,7 @@ class Registry:
 
     def add(self, resource: Resource, strategy: Strategy) -> Kind:
         """Register a stored resource. Virtual resources such as reviews are not registered."""
-        where = place(resource)
+        where = storage_prefix(resource)
         make = RevisionKind if resource.plural == "controllerrevisions" else Kind
         kind = make(
             resource=resource,

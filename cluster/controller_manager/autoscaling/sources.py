@@ -164,6 +164,6 @@ def _read(api: str, read: Callable[[], T]) -> T:
 
 def _text(error: ApiError, name: str, group: str) -> str:
     """Return the error message, using client-go's wording for a 404 without a Status."""
-    if isinstance(error, NotFound) and error.message.startswith("the server answered 404"):
+    if isinstance(error, NotFound) and error.message.startswith("the server responded with 404"):
         return f"the server could not find the requested resource (get {name}.{group})"
     return error.message

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from cluster.api.storage.attachments import name_on_node
-from cluster.api.storage.cloud_volumes import as_csi, disk_of_pod
+from cluster.api.storage.cloud_volumes import as_csi, inline_volume_as_csi
 from cluster.client.informer import Informer
 from cluster.controller_manager.pods import is_terminal
 from cluster.controller_manager.volumes.protection import PODS_BY_CLAIM, claim_index, claims_of_pod
@@ -95,6 +95,6 @@ class AttachableVolumes:
 def _disks(pod: Object) -> dict[str, Object]:
     """Return the Pod's inline cloud disks by name."""
     namespace = key_of(pod).namespace
-    found = (disk_of_pod(volume, namespace) for volume in pod["spec"].get("volumes") or ())
+    found = (inline_volume_as_csi(volume, namespace) for volume in pod["spec"].get("volumes") or ())
     disks = (disk for disk in found if disk is not None)
     return {name_on_node(disk["spec"]["csi"]["driver"], disk["spec"]["csi"]["volumeHandle"]): disk for disk in disks}

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from cluster.api.storage import annotations
 from cluster.api.storage.claims import annotation, class_of_claim, has_chosen_class, volume_mode
 from cluster.api.storage.classes import LOCAL_PROVISIONER, NO_PROVISIONER, binds_late, default_class
-from cluster.api.storage.cloud_volumes import DRIVERS, moved_to
+from cluster.api.storage.cloud_volumes import DRIVERS, migrated_driver
 from cluster.api.storage.matching import (
     by_access_modes,
     find_matching_volume,
@@ -157,7 +157,7 @@ class VolumeStep:
 
 def plan_volume(volume: Object, claim: Object | None) -> VolumeStep:
     """Plan a volume's next step. `claim` is the claim bound by UID, or None if it is confirmed deleted."""
-    if (driver := moved_to(volume)) and annotation(volume, annotations.MIGRATED_TO) != driver:
+    if (driver := migrated_driver(volume)) and annotation(volume, annotations.MIGRATED_TO) != driver:
         return VolumeStep(moved_to=driver)
     holder = volume["spec"].get("claimRef")
     if holder is None or not holder.get("uid"):

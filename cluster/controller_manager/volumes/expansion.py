@@ -8,7 +8,7 @@ expands volumes of the class `local`. Source: kube-controller-manager, pkg/contr
 from cluster.api.storage.annotations import PROVISIONED_BY, RESIZER
 from cluster.api.storage.claims import annotation, requested_bytes
 from cluster.api.storage.classes import LOCAL_PROVISIONER
-from cluster.api.storage.cloud_volumes import DRIVERS, old_plugin
+from cluster.api.storage.cloud_volumes import DRIVERS, in_tree_plugin
 from cluster.client.controller import Controller
 from cluster.controller_manager.context import Context
 from cluster.controller_manager.volumes.protection import CLAIMS, VOLUMES
@@ -49,7 +49,7 @@ class ExpansionController:
         if volume is None or annotation(volume, PROVISIONED_BY) == LOCAL_PROVISIONER:
             return
         text = "waiting for an external controller to expand this PVC"
-        if old := old_plugin(volume):
+        if old := in_tree_plugin(volume):
             text = f"CSI migration enabled for {old}; waiting for external resizer to expand the pvc"
             await self._name_resizer(claim, DRIVERS[old])
         self._events.record(claim, "Normal", "ExternalExpanding", text)

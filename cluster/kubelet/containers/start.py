@@ -49,7 +49,7 @@ from cluster.kubelet.volumes.container_mounts import container_devices, containe
 from cluster.kubelet.volumes.image_volumes import mount_image
 from cluster.kubelet.volumes.volume import Volume, VolumeFault
 from cluster.machinery.objects import Object
-from cluster.process.cancellation import finished
+from cluster.process.cancellation import run_uninterrupted
 
 log = logging.getLogger(__name__)
 
@@ -120,7 +120,7 @@ class ContainerStart:
             given = dataclasses.replace(given, devices=(*given.devices, *disks))
             env = {**given.env, **self._environment(container, files)}
             attempt = start.attempt or await asyncio.to_thread(self._attempt_by_logs, start.container.name)
-            mounts = await finished(asyncio.to_thread(self._mounts, start, attempt, env, images))
+            mounts = await run_uninterrupted(asyncio.to_thread(self._mounts, start, attempt, env, images))
             inputs = ContainerInputs(
                 attempt=attempt,
                 restart_count=attempt,
@@ -152,7 +152,7 @@ class ContainerStart:
     async def _create(self, start: Start, spec: ContainerSpec) -> None:
         logs = Path(log_directory(self.node.settings.log_dir, self.pod)) / spec.log_path
         await asyncio.to_thread(logs.parent.mkdir, parents=True, exist_ok=True)
-        container_id = await finished(self._run(start, spec))
+        container_id = await run_uninterrupted(self._run(start, spec))
         await asyncio.to_thread(
             link_log, self.node.settings.log_dir, self.pod, start.container.name, container_id, logs
         )

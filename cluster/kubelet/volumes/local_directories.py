@@ -23,7 +23,7 @@ from cluster.kubelet.volumes import project_quotas
 from cluster.kubelet.volumes.disk_usage import bytes_below
 from cluster.kubelet.volumes.local_copies import RESERVATIONS, copy_files, locked
 from cluster.kubelet.volumes.local_images import grow_image, make_image
-from cluster.process.cancellation import finished
+from cluster.process.cancellation import run_uninterrupted
 
 log = logging.getLogger(__name__)
 
@@ -75,7 +75,7 @@ class LocalDirectories:
     async def make(self, name: str, size: int, *, as_image: bool = False) -> Path:
         """Create or grow a volume and return its directory or disk image. Raises NoSpace, VolumeFault or OSError."""
         async with self._lock:
-            return await finished(asyncio.to_thread(self._make, name, size, as_image))
+            return await run_uninterrupted(asyncio.to_thread(self._make, name, size, as_image))
 
     async def copy(
         self, name: str, size: int, source: str, *, as_image: bool = False, live: bool = False
@@ -125,7 +125,7 @@ class LocalDirectories:
                 await asyncio.to_thread(project_quotas.limit, new, size)
         except BaseException:
             (self._reservations / name).unlink(missing_ok=True)
-            await finished(asyncio.to_thread(shutil.rmtree, new, ignore_errors=True))
+            await run_uninterrupted(asyncio.to_thread(shutil.rmtree, new, ignore_errors=True))
             raise
         new.rename(self._root / name)
 

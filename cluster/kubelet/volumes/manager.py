@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from cluster.api import resources
-from cluster.api.storage.cloud_volumes import disk_of_pod
+from cluster.api.storage.cloud_volumes import inline_volume_as_csi
 from cluster.kubelet import series
 from cluster.kubelet.containers.environment import MissingReference, PodFacts
 from cluster.kubelet.csi.requests import of_pod_volume, of_volume
@@ -31,7 +31,7 @@ from cluster.kubelet.volumes.persistent import LOCAL, PersistentVolumes
 from cluster.kubelet.volumes.projections import FileSources, has_projected_files, volume_files
 from cluster.kubelet.volumes.volume import MountFault, NodeFull, Volume, VolumeFault, Warn
 from cluster.machinery.objects import Object
-from cluster.process.cancellation import finished
+from cluster.process.cancellation import run_uninterrupted
 
 log = logging.getLogger(__name__)
 
@@ -142,7 +142,7 @@ class Volumes:
         if source := volume.get("hostPath"):
             await asyncio.to_thread(check_host_path, source["path"], source.get("type") or "")
             return Volume(Path(source["path"]), is_measured=False)
-        disk = disk_of_pod(volume, pod["metadata"]["namespace"])
+        disk = inline_volume_as_csi(volume, pod["metadata"]["namespace"])
         if disk is not None or volume.get("csi") is not None:
             if self._csi is None:
                 raise VolumeFault("CSI volumes require an apiserver")
@@ -197,9 +197,9 @@ class Volumes:
         if self._csi is not None:
             await self._csi.tear_down(uid)
         await nfs.unmount_nfs(self.pod_dir(uid))
-        await finished(asyncio.to_thread(_unmount_all, self.pod_dir(uid)))
+        await run_uninterrupted(asyncio.to_thread(_unmount_all, self.pod_dir(uid)))
         await self._persistent.release(uid)
-        await finished(asyncio.to_thread(_remove, self.pod_dir(uid)))
+        await run_uninterrupted(asyncio.to_thread(_remove, self.pod_dir(uid)))
         self._volumes.pop(uid, None)
 
 

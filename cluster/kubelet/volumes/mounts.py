@@ -1,6 +1,4 @@
-"""
-Mounting on this host: tmpfs, bind mounts of an open file, and what is mounted below a directory. All blocking.
-"""
+"""Mount helpers: tmpfs, bind mounts and listing mount points. All functions block."""
 
 import ctypes
 import errno
@@ -15,7 +13,7 @@ from cluster.kubelet.runtime.interface import HostMount
 MS_RDONLY, MS_REMOUNT, MS_BIND, MS_REC = 0x1, 0x20, 0x1000, 0x4000
 _FLAGS = {"ro": MS_RDONLY, "nosuid": 0x2, "nodev": 0x4, "noexec": 0x8, "noatime": 0x400, "nodiratime": 0x800,
           "relatime": 0x200000}  # fmt: skip
-"""What a bind mount can have of its own."""
+"""The mount flags that can be set per bind mount."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -43,16 +41,15 @@ def mount_tmpfs(path: Path, size: int = 0) -> None:
 
 
 def bind_open_file(descriptor: int, target: Path) -> None:
-    """Mount exactly the file or directory that is open, whatever its path leads to by now. Raises OSError."""
+    """Bind-mount an open file or directory, regardless of what its path now refers to. Raises OSError."""
     _mount(f"/proc/self/fd/{descriptor}", target, "", MS_BIND | MS_REC, "")
 
 
 def bind(source: Path, target: Path, options: Iterable[str] = ()) -> None:
     """
-    Show `source` at `target` too, what is mounted below it not. Raises OSError; then nothing is mounted.
+    Bind-mount `source` at `target`, without submounts. Raises OSError, leaving nothing mounted.
 
-    Args:
-        options: `ro` and the like; those that only a file system as a whole can have are passed over.
+    `options` are flags such as `ro`. Options that apply only to an entire file system are ignored.
     """
     _mount(str(source), target, "", MS_BIND, "")
     flags = functools.reduce(operator.or_, (_FLAGS.get(option, 0) for option in options), 0)
@@ -66,7 +63,7 @@ def bind(source: Path, target: Path, options: Iterable[str] = ()) -> None:
 
 
 def mount_host(mount: HostMount, target: Path) -> None:
-    """Raises OSError."""
+    """Perform a mount that the runtime specified. Raises OSError."""
     flags = 0
     if "rbind" in mount.options or "bind" in mount.options:
         flags = MS_BIND | MS_REC
@@ -75,14 +72,14 @@ def mount_host(mount: HostMount, target: Path) -> None:
 
 
 def unmount(path: Path) -> None:
-    """Raises OSError."""
+    """Call umount2(2). Raises OSError."""
     if _libc.umount2(os.fsencode(path), 0):
         number = ctypes.get_errno()
         raise OSError(number, f"cannot unmount {path}: {os.strerror(number)}")
 
 
 def mounts_below(root: Path, kind: str = "") -> list[str]:
-    """Mount points at or below `root`, the latest first; `kind`: how the name of their file system begins."""
+    """Return the mount points at or below `root`, newest first. `kind` filters by file system type prefix."""
     points = []
     for line in Path("/proc/self/mountinfo").read_text().splitlines():
         point = line.split()[4].encode().decode("unicode_escape")
@@ -93,15 +90,15 @@ def mounts_below(root: Path, kind: str = "") -> list[str]:
 
 
 def is_mount_point(path: Path) -> bool:
-    """Also for a directory of the same file system, which `os.path.ismount` cannot tell."""
+    """Return whether the path is a mount point. Unlike `os.path.ismount`, this detects bind mounts."""
     return str(path) in mounts_below(path)
 
 
 def remove_mount_points(pattern: str, root: Path) -> None:
     """
-    Delete what volumes were mounted on, never what is in a volume. Raises OSError for one that is mounted.
+    Delete empty mount points. Raises OSError if one is still mounted.
 
-    To delete whole trees would follow a mount that comes meanwhile, into somebody's data.
+    A recursive delete could follow a concurrent mount into a user's data.
     """
     for place in root.glob(pattern):
         if place.is_dir():
@@ -111,7 +108,7 @@ def remove_mount_points(pattern: str, root: Path) -> None:
 
 
 def is_mounted_disk(device: Path) -> bool:
-    """Whether the files of a block device are shown anywhere here."""
+    """Return whether a block device is mounted on this host."""
     number = device.stat().st_rdev
     wanted = f"{os.major(number)}:{os.minor(number)}"
     return any(line.split()[2] == wanted for line in Path("/proc/self/mountinfo").read_text().splitlines())

@@ -24,7 +24,7 @@ from cluster.kubelet.volumes.mounts import bind, is_mount_point, mounts_below
 from cluster.kubelet.volumes.slow_ownership import apply_fs_group_with_events
 from cluster.kubelet.volumes.volume import MountFault, Volume, VolumeFault, Warn
 from cluster.machinery.objects import Object
-from cluster.process.cancellation import finished
+from cluster.process.cancellation import run_uninterrupted
 
 LOCAL = "kubernetes.io~local-volume"
 
@@ -58,14 +58,14 @@ class PersistentVolumes:
     async def _local(self, pod: Object, bound: BoundVolume) -> Volume:
         uid, name = uid_of(pod), bound.name
         if bound.is_block:
-            device = await finished(asyncio.to_thread(self._disks.device_of, bound.volume, uid))
+            device = await run_uninterrupted(asyncio.to_thread(self._disks.device_of, bound.volume, uid))
             return Volume(device, bound.read_only, is_block=True, is_measured=False)
         target = self._pods_dir / uid / "volumes" / LOCAL / name
         if await asyncio.to_thread(is_mount_point, target):
             return Volume(target, bound.read_only, is_own_disk=True)
         spec = bound.volume["spec"]
         try:
-            source = await finished(asyncio.to_thread(self._source, bound.volume))
+            source = await run_uninterrupted(asyncio.to_thread(self._source, bound.volume))
         except VolumeFault as fault:
             raise MountFault("MountVolume.NewMounter initialization", name, fault) from fault
         context = pod["spec"].get("securityContext") or {}
@@ -80,7 +80,7 @@ class PersistentVolumes:
                 text = f"The requested fsGroup is {group}, but the volume {name} has GID {current_group}."
                 self._warn(pod, "AlreadyMountedVolume", f"{text} The volume may not be shareable.")
         options = [*(spec.get("mountOptions") or ()), *(["ro"] if bound.read_only else [])]
-        await finished(asyncio.to_thread(_bind_mount, source, target, options))
+        await run_uninterrupted(asyncio.to_thread(_bind_mount, source, target, options))
         return Volume(target, bound.read_only, is_own_disk=True)
 
     def _source(self, volume: Object) -> Path:
@@ -90,11 +90,11 @@ class PersistentVolumes:
 
     async def release(self, uid: str) -> None:
         """Release the disks that are unused now that this pod has unmounted them. Raises OSError."""
-        await finished(asyncio.to_thread(self._disks.release, uid))
+        await run_uninterrupted(asyncio.to_thread(self._disks.release, uid))
         for name in await asyncio.to_thread(self._disks.mounted):
             async with self._locks.setdefault(name, asyncio.Lock()):
                 if not await asyncio.to_thread(self.users, name):
-                    await finished(asyncio.to_thread(self._disks.unmount, name))
+                    await run_uninterrupted(asyncio.to_thread(self._disks.unmount, name))
 
     def users(self, name: str) -> list[str]:
         """Return the UIDs of the pods that have the volume mounted. Blocking."""

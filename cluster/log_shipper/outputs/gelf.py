@@ -33,7 +33,7 @@ class GelfOutput:
         texts = [orjson.dumps(gelf(record)) for record in records]
         try:
             self._socket = self._socket or self._connect()
-            if self._receiver.way == "udp":
+            if self._receiver.transport == "udp":
                 for text in texts:
                     for datagram in chunks(text, next(self._numbers)):
                         self._socket.send(datagram)
@@ -62,7 +62,7 @@ class GelfOutput:
 
     def _connect(self) -> socket.socket:
         host, port = self._receiver.servers[0]
-        if self._receiver.way == "udp":
+        if self._receiver.transport == "udp":
             family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
             connection = socket.socket(family, kind, protocol)
             connection.connect(address)
@@ -70,7 +70,7 @@ class GelfOutput:
         connection = socket.create_connection((host, port), timeout=TIMEOUT)
         return (
             tls(self._receiver).wrap_socket(connection, server_hostname=host)
-            if self._receiver.way == "tls"
+            if self._receiver.transport == "tls"
             else connection
         )
 

@@ -108,7 +108,7 @@ class HttpOutput:
 
     def _connect(self) -> http.client.HTTPConnection:
         host, port = self._receiver.servers[0]
-        if self._receiver.way == "http":
+        if self._receiver.transport == "http":
             return http.client.HTTPConnection(host, port, timeout=TIMEOUT)
         return http.client.HTTPSConnection(host, port, timeout=TIMEOUT, context=tls(self._receiver))
 

@@ -75,7 +75,7 @@ class KafkaOutput:
             user, _, password = receiver.credentials().partition(":")
         except OSError as error:
             raise RetryableError(f"cannot read the credentials: {error}") from error
-        secure = "SSL" if receiver.way == "tls" else "PLAINTEXT"
+        secure = "SSL" if receiver.transport == "tls" else "PLAINTEXT"
         settings: dict[str, Any] = {
             "bootstrap.servers": ",".join(f"{host}:{port}" for host, port in receiver.servers),
             "acks": "all",

@@ -8,7 +8,7 @@ Directives in a patch: `$patch` (replace, delete, merge), `$retainKeys`, `$setEl
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.machinery.go_printing import as_go_prints
+from cluster.machinery.go_printing import format_go_value
 from cluster.machinery.objects import Object, copy_object
 from cluster.machinery.patches.merge_patch import require_map
 from cluster.machinery.shapes import ANY, Field, Shape, Shaped
@@ -45,7 +45,7 @@ def _merge_map(shape: Shape, original: Object, patch: Object) -> Object:
     if directive == "delete":
         return {}
     if directive is not None:
-        raise _failed(f"unknown patch type: {directive} in map: {as_go_prints({_PATCH: directive, **patch})}")
+        raise _failed(f"unknown patch type: {directive} in map: {format_go_value({_PATCH: directive, **patch})}")
     _retain_keys(original, patch)
     _set_element_orders(shape, original, patch)
     for key, value in patch.items():
@@ -114,7 +114,7 @@ def _require_ordered(change: list[Any] | None, order: list[Any], key: str) -> No
     kept = [item for item in change or () if not (isinstance(item, dict) and item.get(_PATCH) == "delete")]
     places = [_place(item, order, key) for item in kept if not (isinstance(item, dict) and _PATCH in item)]
     if any(place < 0 for place in places) or places != sorted(places):
-        listed = f"{as_go_prints(kept)}\n doesn't match $setElementOrder list:\n{as_go_prints(list(order))}\n"
+        listed = f"{format_go_value(kept)}\n doesn't match $setElementOrder list:\n{format_go_value(list(order))}\n"
         raise _failed(f"The order in patch list:\n{listed}")
 
 
@@ -149,7 +149,7 @@ def _special_items(original: list[Any], patch: list[Any], key: str) -> tuple[lis
         elif directive == "replace":
             replaces = True
         else:
-            raise _failed(f"unknown patch type: {directive} in map: {as_go_prints(item)}")
+            raise _failed(f"unknown patch type: {directive} in map: {format_go_value(item)}")
     return (changes, None) if replaces else (original, changes)
 
 
@@ -167,7 +167,7 @@ def _merge_items(element: Shape, original: list[Any], changes: list[Any], key: s
 
 def _key_value(item: Any, key: str) -> Any:
     if not isinstance(item, dict) or item.get(key) is None:
-        raise _failed(f"map: {as_go_prints(item)} does not contain declared merge key: {key}")
+        raise _failed(f"map: {format_go_value(item)} does not contain declared merge key: {key}")
     return item[key]
 
 

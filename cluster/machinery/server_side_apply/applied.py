@@ -8,7 +8,7 @@ mode. Source: structured-merge-diff, typed (validate.go); apimachinery, managedf
 from typing import Any
 
 from cluster.machinery.field_errors import quoted
-from cluster.machinery.go_printing import as_go_prints
+from cluster.machinery.go_printing import format_go_value
 from cluster.machinery.objects import Object
 from cluster.machinery.server_side_apply import field_sets
 from cluster.machinery.shapes import Shape, Shaped
@@ -71,7 +71,7 @@ def _check(shape: Shape, value: Any, path: str, faults: list[str]) -> None:
 
 def _check_list(shape: Shape, value: Any, path: str, faults: list[str]) -> None:
     if not isinstance(value, list):
-        got = f"&{{{as_go_prints(value)}}}" if isinstance(value, dict) else _shown(value)
+        got = f"&{{{format_go_value(value)}}}" if isinstance(value, dict) else _shown(value)
         faults.append(f"{path}: expected list, got {got}")
         return
     seen: set[str] = set()

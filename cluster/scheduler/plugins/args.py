@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from cluster.api.node_terms import NodeTerm
-from cluster.machinery.config_files import Fields, Reading
+from cluster.machinery.config_files import ConfigReader, Fields
 from cluster.machinery.field_errors import FieldError, duplicate, forbidden, invalid, not_supported, required
 from cluster.machinery.names import qualified_name
 from cluster.scheduler.pod_terms import preferred_nodes, required_nodes
@@ -22,7 +22,7 @@ Arguments = dict[str, Any]
 """Fields of a Profile."""
 
 
-def read_arguments(reading: Reading, configs: Any, path: str, api_version: str) -> Arguments:
+def read_arguments(reading: ConfigReader, configs: Any, path: str, api_version: str) -> Arguments:
     """Return `pluginConfig` as Profile fields. Errors are added to `reading`."""
     found: Arguments = {}
     seen = set()
@@ -31,29 +31,29 @@ def read_arguments(reading: Reading, configs: Any, path: str, api_version: str) 
         name = reading.text(config.get("name"), f"{at}.name")
         args, place = reading.fields(config.get("args"), f"{at}.args"), f"{at}.args"
         if name in seen:
-            reading.faults.append(duplicate(at, name))
+            reading.errors.append(duplicate(at, name))
         seen.add(name)
         if name not in _READERS:
-            reading.faults.append(not_supported(f"{at}.name", name, sorted(_READERS)))
+            reading.errors.append(not_supported(f"{at}.name", name, sorted(_READERS)))
             continue
         if args.get("kind", f"{name}Args") != f"{name}Args" or args.get("apiVersion", api_version) != api_version:
-            reading.faults.append(invalid(place, args.get("kind"), f"must be {api_version}, kind {name}Args"))
+            reading.errors.append(invalid(place, args.get("kind"), f"must be {api_version}, kind {name}Args"))
             continue
         found |= _READERS[name](reading, args, place)
     return found
 
 
-def _preemption(reading: Reading, args: Fields, path: str) -> Arguments:
+def _preemption(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "minCandidateNodesPercentage", "minCandidateNodesAbsolute"))
     percentage = _within(reading, args, path, "minCandidateNodesPercentage", 10, 0, 100)
     least = _within(reading, args, path, "minCandidateNodesAbsolute", 100, 0, None)
     if not percentage and not least:
         text = "cannot be zero at the same time as minCandidateNodesAbsolute"
-        reading.faults.append(invalid(f"{path}.minCandidateNodesPercentage", 0, text))
+        reading.errors.append(invalid(f"{path}.minCandidateNodesPercentage", 0, text))
     return {"candidate_percentage": percentage, "candidates": least}
 
 
-def _pod_affinity(reading: Reading, args: Fields, path: str) -> Arguments:
+def _pod_affinity(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "hardPodAffinityWeight", "ignorePreferredTermsOfExistingPods"))
     ignores = reading.flag(args.get("ignorePreferredTermsOfExistingPods"), f"{path}.ignorePreferredTermsOfExistingPods")
     return {
@@ -62,7 +62,7 @@ def _pod_affinity(reading: Reading, args: Fields, path: str) -> Arguments:
     }
 
 
-def _node_affinity(reading: Reading, args: Fields, path: str) -> Arguments:
+def _node_affinity(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "addedAffinity"))
     added = reading.fields(args.get("addedAffinity"), f"{path}.addedAffinity")
     required_, preferred = (f"{kind}DuringSchedulingIgnoredDuringExecution" for kind in ("required", "preferred"))
@@ -71,21 +71,21 @@ def _node_affinity(reading: Reading, args: Fields, path: str) -> Arguments:
     try:
         terms, preferred_terms = required_nodes(added), preferred_nodes(added)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
-        reading.faults.append(invalid(f"{path}.addedAffinity", added, f"is not a valid node affinity: {error!r}"))
+        reading.errors.append(invalid(f"{path}.addedAffinity", added, f"is not a valid node affinity: {error!r}"))
         preferred_terms = ()
     return {"added_nodes": terms, "added_preferred_nodes": preferred_terms}
 
 
-def _fit(reading: Reading, args: Fields, path: str) -> Arguments:
+def _fit(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "ignoredResources", "ignoredResourceGroups", "scoringStrategy"))
-    resources = reading.words(args.get("ignoredResources"), f"{path}.ignoredResources")
-    groups = reading.words(args.get("ignoredResourceGroups"), f"{path}.ignoredResourceGroups")
+    resources = reading.strings(args.get("ignoredResources"), f"{path}.ignoredResources")
+    groups = reading.strings(args.get("ignoredResourceGroups"), f"{path}.ignoredResourceGroups")
     for field_name, values in (("ignoredResources", resources), ("ignoredResourceGroups", groups)):
         for at, value in enumerate(values):
             place = f"{path}.{field_name}[{at}]"
-            reading.faults += [invalid(place, value, fault) for fault in qualified_name(value)]
+            reading.errors += [invalid(place, value, fault) for fault in qualified_name(value)]
             if field_name == "ignoredResourceGroups" and "/" in value:
-                reading.faults.append(invalid(place, value, "resource group name can't contain '/'"))
+                reading.errors.append(invalid(place, value, "resource group name can't contain '/'"))
     strategy = _strategy(reading, args.get("scoringStrategy"), f"{path}.scoringStrategy")
     return {
         "ignored_resources": frozenset(resources),
@@ -94,42 +94,42 @@ def _fit(reading: Reading, args: Fields, path: str) -> Arguments:
     }
 
 
-def _strategy(reading: Reading, value: Any, path: str) -> ScoringStrategy:
+def _strategy(reading: ConfigReader, value: Any, path: str) -> ScoringStrategy:
     given = reading.fields(value, path)
     if not given:
         return ScoringStrategy()
     reading.known(given, path, ("type", "resources", "requestedToCapacityRatio"))
     type_ = reading.text(given.get("type"), f"{path}.type")
     if type_ not in _STRATEGIES:
-        reading.faults.append(not_supported(f"{path}.type", type_, _STRATEGIES))
+        reading.errors.append(not_supported(f"{path}.type", type_, _STRATEGIES))
     resources = _resources(reading, given.get("resources"), f"{path}.resources", most=100)
     ratio, at = given.get("requestedToCapacityRatio"), f"{path}.requestedToCapacityRatio"
     shape: tuple[tuple[int, int], ...] = ()
     if type_ == "RequestedToCapacityRatio":
         if ratio is None:
-            reading.faults.append(required(at, "must be specified when type is RequestedToCapacityRatio"))
+            reading.errors.append(required(at, "must be specified when type is RequestedToCapacityRatio"))
         else:
             reading.known(reading.fields(ratio, at), at, ("shape",))
             shape = _shape(reading, reading.fields(ratio, at).get("shape"), f"{at}.shape")
     elif ratio is not None:
-        reading.faults.append(forbidden(at, "must be nil when type is not RequestedToCapacityRatio"))
+        reading.errors.append(forbidden(at, "must be nil when type is not RequestedToCapacityRatio"))
     return ScoringStrategy(type_, resources or ScoringStrategy().resources, shape)
 
 
-def _shape(reading: Reading, value: Any, path: str) -> tuple[tuple[int, int], ...]:
+def _shape(reading: ConfigReader, value: Any, path: str) -> tuple[tuple[int, int], ...]:
     points: list[tuple[int, int]] = []
     for at, point in reading.objects(value, path):
         reading.known(point, at, ("utilization", "score"))
         use = _within(reading, point, at, "utilization", 0, 0, 100)
         if points and use <= points[-1][0]:
-            reading.faults.append(invalid(f"{at}.utilization", use, "values must be sorted in increasing order"))
+            reading.errors.append(invalid(f"{at}.utilization", use, "values must be sorted in increasing order"))
         points.append((use, 10 * _within(reading, point, at, "score", 0, 0, 10)))
     if not points:
-        reading.faults.append(required(path, "at least one point must be specified"))
+        reading.errors.append(required(path, "at least one point must be specified"))
     return tuple(points)
 
 
-def _resources(reading: Reading, value: Any, path: str, *, most: int) -> tuple[tuple[str, int], ...]:
+def _resources(reading: ConfigReader, value: Any, path: str, *, most: int) -> tuple[tuple[str, int], ...]:
     found: dict[str, int] = {}
     for at, resource in reading.objects(value, path):
         reading.known(resource, at, ("name", "weight"))
@@ -137,82 +137,84 @@ def _resources(reading: Reading, value: Any, path: str, *, most: int) -> tuple[t
         weight = reading.number(resource.get("weight"), f"{at}.weight", 1) or 1
         if not 0 < weight <= most:
             text = "must be 1" if most == 1 else f"resource weight of {name} not in valid range (0, 100]"
-            reading.faults.append(invalid(f"{at}.weight", weight, text))
+            reading.errors.append(invalid(f"{at}.weight", weight, text))
         if name in found:
-            reading.faults.append(duplicate(f"{at}.name", name))
+            reading.errors.append(duplicate(f"{at}.name", name))
         found[name] = weight
     return tuple(found.items())
 
 
-def _balanced(reading: Reading, args: Fields, path: str) -> Arguments:
+def _balanced(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "resources"))
     resources = _resources(reading, args.get("resources"), f"{path}.resources", most=1)
     return {"balanced_resources": tuple(name for name, _ in resources)} if resources else {}
 
 
-def _spread(reading: Reading, args: Fields, path: str) -> Arguments:
+def _spread(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "defaultConstraints", "defaultingType"))
     type_ = reading.text(args.get("defaultingType"), f"{path}.defaultingType") or "System"
     given = reading.objects(args.get("defaultConstraints"), f"{path}.defaultConstraints")
     if type_ not in ("System", "List"):
-        reading.faults.append(not_supported(f"{path}.defaultingType", type_, ("List", "System")))
+        reading.errors.append(not_supported(f"{path}.defaultingType", type_, ("List", "System")))
     if type_ == "System":
         if given:
             text = "when .defaultConstraints are not empty"
-            reading.faults.append(invalid(f"{path}.defaultingType", type_, text))
+            reading.errors.append(invalid(f"{path}.defaultingType", type_, text))
         return {}
     spreads: list[DefaultSpread] = []
     for at, constraint in given:
         spread = _default_spread(reading, constraint, at)
         if any((s.topology_key, s.hard) == (spread.topology_key, spread.hard) for s in spreads):
             action = constraint.get("whenUnsatisfiable")
-            reading.faults.append(duplicate(at, f"{{{spread.topology_key}, {action}}}"))
+            reading.errors.append(duplicate(at, f"{{{spread.topology_key}, {action}}}"))
         spreads.append(spread)
     return {"default_spreads": tuple(spreads), "needs_all_topologies": True}
 
 
-def _default_spread(reading: Reading, constraint: Fields, path: str) -> DefaultSpread:
+def _default_spread(reading: ConfigReader, constraint: Fields, path: str) -> DefaultSpread:
     reading.known(constraint, path, ("maxSkew", "topologyKey", "whenUnsatisfiable", "labelSelector"))
     skew = reading.number(constraint.get("maxSkew"), f"{path}.maxSkew", 0)
     key = reading.text(constraint.get("topologyKey"), f"{path}.topologyKey")
     action = reading.text(constraint.get("whenUnsatisfiable"), f"{path}.whenUnsatisfiable")
-    faults: list[FieldError] = []
+    errors: list[FieldError] = []
     if skew <= 0:
-        faults.append(invalid(f"{path}.maxSkew", skew, "not in valid range (0, inf)"))
+        errors.append(invalid(f"{path}.maxSkew", skew, "not in valid range (0, inf)"))
     if not key:
-        faults.append(required(f"{path}.topologyKey", "can not be empty"))
+        errors.append(required(f"{path}.topologyKey", "can not be empty"))
     elif broken := qualified_name(key):
-        faults += [invalid(f"{path}.topologyKey", key, fault) for fault in broken]
+        errors += [invalid(f"{path}.topologyKey", key, fault) for fault in broken]
     if not action:
-        faults.append(required(f"{path}.whenUnsatisfiable", "can not be empty"))
+        errors.append(required(f"{path}.whenUnsatisfiable", "can not be empty"))
     elif action not in _ACTIONS:
-        faults.append(not_supported(f"{path}.whenUnsatisfiable", action, _ACTIONS))
+        errors.append(not_supported(f"{path}.whenUnsatisfiable", action, _ACTIONS))
     if constraint.get("labelSelector") is not None:
         text = "constraint must not define a selector, as they deduced for each pod"
-        faults.append(forbidden(f"{path}.labelSelector", text))
-    reading.faults += faults
+        errors.append(forbidden(f"{path}.labelSelector", text))
+    reading.errors += errors
     return DefaultSpread(key, skew, action == "DoNotSchedule")
 
 
-def _volumes(reading: Reading, args: Fields, path: str) -> Arguments:
+def _volumes(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "bindTimeoutSeconds"))
     return {"bind_timeout": _within(reading, args, path, "bindTimeoutSeconds", 600, 0, None)}
 
 
-def _devices(reading: Reading, args: Fields, path: str) -> Arguments:
+def _devices(reading: ConfigReader, args: Fields, path: str) -> Arguments:
     reading.known(args, path, (*_TYPE, "filterTimeout", "bindingTimeout"))
     return {}
 
 
-def _within(reading: Reading, given: Fields, path: str, name: str, default: int, low: int, high: int | None) -> int:
+def _within(
+    reading: ConfigReader, given: Fields, path: str, name: str, default: int, low: int, high: int | None
+) -> int:
     value = reading.number(given.get(name), f"{path}.{name}", default)
     if value < low or (high is not None and value > high):
         limits = f"[{low}, inf)" if high is None else f"[{low}, {high}]"
-        reading.faults.append(invalid(f"{path}.{name}", value, f"not in valid range {limits}"))
+        reading.errors.append(invalid(f"{path}.{name}", value, f"not in valid range {limits}"))
     return value
 
 
-_READERS: Mapping[str, Callable[[Reading, Fields, str], Arguments]] = {
+_READERS: Mapping[str, Callable[[ConfigReader, Fields, str], Arguments]] = {
     "DefaultPreemption": _preemption,
     "InterPodAffinity": _pod_affinity,
     "NodeAffinity": _node_affinity,

@@ -7,7 +7,7 @@ Pure. Source: apis/config/v1/default_plugins.go, framework/runtime/framework.go 
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cluster.machinery.config_files import Fields, Reading
+from cluster.machinery.config_files import ConfigReader, Fields
 from cluster.machinery.field_errors import duplicate, invalid, not_supported
 from cluster.scheduler.profile import FILTERS, WEIGHTS
 
@@ -65,7 +65,7 @@ class Plugins:
     preempts: bool
 
 
-def read_plugins(reading: Reading, given: Fields, path: str) -> Plugins:
+def read_plugins(reading: ConfigReader, given: Fields, path: str) -> Plugins:
     """Return the plugins that a profile enables. Errors are added to `reading`."""
     reading.known(given, path, (*EXTENSION_POINTS, "multiPoint"))
     everywhere = _read_set(reading, given.get("multiPoint"), f"{path}.multiPoint", "")
@@ -79,14 +79,14 @@ def read_plugins(reading: Reading, given: Fields, path: str) -> Plugins:
         } | here.enabled
     for name, point in _ALWAYS.items():
         if name not in on[point]:
-            reading.faults.append(
+            reading.errors.append(
                 invalid(f"{path}.{point}", name, "cannot be disabled: no other plugin can replace it")
             )
     for first, then in (("preFilter", "filter"), ("preScore", "score")):
         for name in on[then]:
             if first in POINTS[name] and name not in on[first]:
                 text = f"must be enabled here because it is enabled at {then}"
-                reading.faults.append(invalid(f"{path}.{first}", name, text))
+                reading.errors.append(invalid(f"{path}.{first}", name, text))
     return Plugins(
         filters=FILTERS & frozenset(on["filter"]),
         weights={name: on["score"][name] or WEIGHTS[name] for name in WEIGHTS if name in on["score"]},
@@ -94,7 +94,7 @@ def read_plugins(reading: Reading, given: Fields, path: str) -> Plugins:
     )
 
 
-def _read_set(reading: Reading, value: object, path: str, point: str) -> _Set:
+def _read_set(reading: ConfigReader, value: object, path: str, point: str) -> _Set:
     given = reading.fields(value, path)
     reading.known(given, path, ("enabled", "disabled"))
     enabled: dict[str, int] = {}
@@ -102,13 +102,13 @@ def _read_set(reading: Reading, value: object, path: str, point: str) -> _Set:
         reading.known(plugin, at, ("name", "weight"))
         name, weight = reading.text(plugin.get("name"), f"{at}.name"), reading.number(plugin.get("weight"), at, 0)
         if name not in POINTS:
-            reading.faults.append(not_supported(f"{at}.name", name, sorted(POINTS)))
+            reading.errors.append(not_supported(f"{at}.name", name, sorted(POINTS)))
         elif point and point not in POINTS[name]:
-            reading.faults.append(invalid(f"{at}.name", name, f"does not implement {point}"))
+            reading.errors.append(invalid(f"{at}.name", name, f"does not implement {point}"))
         elif name in enabled:
-            reading.faults.append(duplicate(f"{at}.name", name))
+            reading.errors.append(duplicate(f"{at}.name", name))
         elif weight < 0:
-            reading.faults.append(invalid(f"{at}.weight", weight, "must not be negative"))
+            reading.errors.append(invalid(f"{at}.weight", weight, "must not be negative"))
         else:
             enabled[name] = weight or (1 if point == "score" else 0)
     disabled = set()
@@ -116,6 +116,6 @@ def _read_set(reading: Reading, value: object, path: str, point: str) -> _Set:
         reading.known(plugin, at, ("name", "weight"))
         name = reading.text(plugin.get("name"), f"{at}.name")
         if name != "*" and name not in POINTS:
-            reading.faults.append(not_supported(f"{at}.name", name, ["*", *sorted(POINTS)]))
+            reading.errors.append(not_supported(f"{at}.name", name, ["*", *sorted(POINTS)]))
         disabled.add(name)
     return _Set(enabled, frozenset(disabled))

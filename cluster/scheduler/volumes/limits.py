@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 
 from cluster.api.storage.claims import class_of_claim
-from cluster.api.storage.cloud_volumes import as_csi, disk_of_pod
+from cluster.api.storage.cloud_volumes import as_csi, inline_volume_as_csi
 from cluster.machinery.objects import Key, Object
 from cluster.scheduler.node_info import NodeInfo
 from cluster.scheduler.plugins.claims import Lookup
@@ -38,7 +38,7 @@ class Attached:
         namespace = pod["metadata"]["namespace"]
         claims = (self.claim(Key(namespace, name)) for name, _ in claim_names(pod))
         found = {handle for claim in claims if claim is not None and (handle := self._handle(claim))}
-        disks = (disk_of_pod(volume, namespace) for volume in pod["spec"].get("volumes") or ())
+        disks = (inline_volume_as_csi(volume, namespace) for volume in pod["spec"].get("volumes") or ())
         return found | {handle for disk in disks if disk is not None and (handle := handle_of(disk))}
 
     def _handle(self, claim: Object) -> Handle | None:

@@ -25,7 +25,7 @@ from federation.controllers.placement.template_info import TemplateInfo
 from federation.controllers.placement.unready_pods import UnreadyPods
 from federation.placement.members import Member
 from federation.placement.plan import plan, uses_capacity
-from federation.placement.plans import Plan, Situation
+from federation.placement.plans import Plan, PlanInput
 from federation.placement.v1_preferences import with_annotations
 from federation.placement.workloads import AUTOSCALER, JOB, group_kind, is_divided
 
@@ -101,7 +101,7 @@ class Planning:
         idle, later = self.fleet.idle({one.cluster for one in held} | running.keys())
         unready, soon = self.unready_pods.evaluate(info)
         together, apart = self.colocation.evaluate(ref, template, policy)
-        plan_input = Situation(
+        plan_input = PlanInput(
             held=held,
             running=running,
             limits={**self.fleet.limits(ref), **dict.fromkeys(idle, 0)},
@@ -124,7 +124,7 @@ class Planning:
         stored = (self.store.get(one) for one in self.related.autoscalers_of(ref))
         return {name: count for one in stored if one is not None for name, count in scaled_by(reports_of(one)).items()}
 
-    def _run_planner(self, info: TemplateInfo, plan_input: Situation) -> Plan:
+    def _run_planner(self, info: TemplateInfo, plan_input: PlanInput) -> Plan:
         """Run the planner on the members' capacity minus existing reservations."""
         members = self._members(info)
         if not (is_divided(info.template) and uses_capacity(with_annotations(info.policy, info.template))):

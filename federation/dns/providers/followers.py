@@ -20,7 +20,7 @@ import dns.rcode
 import dns.rdatatype
 
 from cluster.client.metrics import Gauge
-from cluster.process.cancellation import remember_cancelling
+from cluster.process.cancellation import propagate_cancellation
 from federation.dns.ownership import unused_sibling_name
 from federation.dns.plan import content
 from federation.dns.recordsets import Group, RecordSet, Target
@@ -119,7 +119,7 @@ async def _query(server: Server, name: str, rtype: str) -> tuple[str, list[tuple
     """Query one server. Return an error message (empty on success) and the (TTL, value) pairs of exactly this name."""
     query = dns.message.make_query(name, rtype, flags=0)
     try:
-        answer, _ = await remember_cancelling(
+        answer, _ = await propagate_cancellation(
             dns.asyncquery.udp_with_fallback(query, server.address, timeout=TIMEOUT, port=server.port)
         )
     except (OSError, EOFError, dns.exception.DNSException) as error:

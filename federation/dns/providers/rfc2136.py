@@ -26,7 +26,7 @@ import dns.rdatatype
 import dns.tsig
 import dns.update
 
-from cluster.process.cancellation import remember_cancelling
+from cluster.process.cancellation import propagate_cancellation
 from federation.dns.key_files import KeyFileError, TsigSecret
 from federation.dns.ownership import Owner, next_generation, owner_name, read_owner, unused_sibling_name
 from federation.dns.plan import Change, Observed, content
@@ -181,7 +181,7 @@ class Rfc2136Provider:
         """Send a message to the primary. Raises ProviderError if there is no signed response."""
         try:
             async with self._slots:
-                answer = await remember_cancelling(
+                answer = await propagate_cancellation(
                     dns.asyncquery.tcp(message, self._primary.address, timeout=TIMEOUT, port=self._primary.port)
                 )
         except dns.tsig.PeerBadTime as error:

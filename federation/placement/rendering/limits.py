@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from cluster.machinery.objects import Object
 from cluster.machinery.quantity import Quantity, QuantityError
 from federation.placement import workloads
-from federation.placement.plans import Assignment, Situation
+from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import DIVIDED, PropagationPolicy
 from federation.placement.select import Selection
 from federation.placement.shares import Assigned, weights_of
@@ -27,7 +27,7 @@ def are_divided(template: Object, policy: PropagationPolicy) -> bool:
 
 
 def divide(
-    template: Object, selection: Selection, policy: PropagationPolicy, plan_input: Situation, key: str
+    template: Object, selection: Selection, policy: PropagationPolicy, plan_input: PlanInput, key: str
 ) -> Assigned:
     """
     Divide the limits by the policy's weights, so that the shares add up exactly to the total.

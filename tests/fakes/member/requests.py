@@ -139,7 +139,7 @@ class Api:
         fields = FieldSelector.parse(query["fieldSelector"]) if query.get("fieldSelector") else None
         for term in fields.terms if fields is not None else ():
             if not selectable_fields.is_selectable(resource, term.field):
-                raise BadRequest(selectable_fields.refusal(resource, term.field))
+                raise BadRequest(selectable_fields.unsupported_field_message(resource, term.field))
         if labels is None and fields is None and not name:
             return None
 

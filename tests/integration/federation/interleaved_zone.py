@@ -14,7 +14,7 @@ import dns.rdatatype
 import dns.tsig
 import dns.update
 
-from cluster.process.cancellation import remember_cancelling
+from cluster.process.cancellation import propagate_cancellation
 from federation.dns.key_files import TsigSecret
 from federation.dns.ownership import owner_name, read_owner
 from federation.dns.plan import Desired, plan_changes
@@ -125,7 +125,7 @@ async def _look(port: int, counted: Counted) -> None:
         for name in STEADY:
             with contextlib.suppress(dns.exception.Timeout):
                 query = dns.message.make_query(name, "A")
-                answer = await remember_cancelling(dns.asyncquery.udp(query, "127.0.0.1", 2, port))
+                answer = await propagate_cancellation(dns.asyncquery.udp(query, "127.0.0.1", 2, port))
                 counted.looks += 1
                 if answer.rcode() != dns.rcode.NOERROR or not answer.answer:
                     counted.faults.append(f"{name} was {dns.rcode.to_text(answer.rcode())} for a moment")

@@ -92,5 +92,5 @@ def test_an_agent_that_is_shown_another_ca_tells_nobody_its_token(
     wrong = f"--discovery-token-ca-cert-hash=sha256:{'0' * 64}"
     before = len(world.call(lambda client: client.list(REQUESTS))["items"])
     with agent(tmp_path / "log", member.kubeconfig, [*arguments, wrong]):
-        eventually(lambda: "none of the CAs" in (tmp_path / "log").read_text(), "it says so")
+        eventually(lambda: "none of the presented CAs" in (tmp_path / "log").read_text(), "it says so")
     assert len(world.call(lambda client: client.list(REQUESTS))["items"]) == before

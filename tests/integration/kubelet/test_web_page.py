@@ -96,11 +96,11 @@ async def test_a_terminal_is_one_and_tells_when_its_server_goes(
         await command(page, "echo ended-with-$?")
         await on_screen(page, "ended-with-130")
         page.expected = ("net::ERR_", "WebSocket")
-    await shows(page, "The connection is gone.")
+    await shows(page, "Connection lost.")
 
     async with serving(etcd_url, tmp_path / "second", f"--secure-port={port}"):
         await page.until(IS_SHOWN)
-        await press_button(page, "Open again")
+        await press_button(page, "Reconnect")
         await page.until("document.querySelector('.cursor')")
         await page.run("document.querySelector('.keys').focus()")
         await command(page, "cat /tmp/note")
@@ -181,12 +181,12 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
 
     await sign_in(page, api.url, TOKEN)
     # What is broken, what it said before its end, and what happened to it.
-    await shows(page, "crashing", "ends with exit code 3")
+    await shows(page, "crashing", "exits with code 3")
     await tab_to(page, "crashing")
     await page.press("Enter")
     await shows(page, "Containers")
     await open_tab(page, "Logs")
-    await tab_to(page, "Before the last restart")
+    await tab_to(page, "Previous container")
     await page.press(" ")
     await shows(page, "last words")
     await open_tab(page, "Events")
@@ -200,10 +200,10 @@ async def test_keys_alone_do_the_work_of_a_day(api: "Api", node: NodeUnderTest, 
     while "deployments" not in await page.run("document.activeElement.getAttribute('aria-activedescendant') ?? ''"):
         await page.press("ArrowDown")
     await page.press("Enter")
-    await shows(page, "At a glance")
+    await shows(page, "Details")
     await open_tab(page, "Logs")
     await shows(page, "the shop is open", "<script>window.ran=1</script>")
-    await tab_to(page, "Only lines with")
+    await tab_to(page, "Filter lines")
     await page.type("OPEN")
     await page.until("document.querySelector('.log mark')?.textContent === 'open'")
     await tab_to(page, "Download")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.api.storage.cloud_volumes import OLD_ZONE, ZONE, as_csi, disk_of_pod
+from cluster.api.storage.cloud_volumes import OLD_ZONE, ZONE, as_csi, inline_volume_as_csi
 from cluster.api.storage.matching import volume_reaches_node
 from cluster.machinery.objects import Object
 
@@ -76,7 +76,7 @@ def test_legacy_zone_affinity_matches_current_node_labels() -> None:
 )  # fmt: skip
 def test_inline_volume_is_translated_to_csi(source: Object, name: str, handle: str, mode: str) -> None:
     """Names, handles and modes match upstream's TranslateInTreeInlineVolumeToCSI."""
-    disk = disk_of_pod({"name": "mine", **source}, "lab")
+    disk = inline_volume_as_csi({"name": "mine", **source}, "lab")
     assert disk is not None
     spec = disk["spec"]
     assert (disk["metadata"]["name"], spec["csi"]["volumeHandle"], spec["accessModes"]) == (name, handle, [mode])
@@ -84,4 +84,4 @@ def test_inline_volume_is_translated_to_csi(source: Object, name: str, handle: s
 
 
 def test_other_inline_volumes_are_not_translated() -> None:
-    assert disk_of_pod({"name": "cache", "emptyDir": {}}, "lab") is None
+    assert inline_volume_as_csi({"name": "cache", "emptyDir": {}}, "lab") is None

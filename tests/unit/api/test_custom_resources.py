@@ -20,16 +20,16 @@ SHIPS = CustomResource("g.example.com", "v1", "ships", "Ship", namespaced=True, 
 def test_status_update_validates_only_status() -> None:
     old = {"spec": {}, "status": {"phase": "Ready"}}
 
-    assert not SHIPS.faults({**old, "status": {"phase": "Ready"}}, old, "status")
-    [fault] = SHIPS.faults({**old, "status": {"phase": "Lost"}}, old, "status")
+    assert not SHIPS.validation_errors({**old, "status": {"phase": "Ready"}}, old, "status")
+    [fault] = SHIPS.validation_errors({**old, "status": {"phase": "Lost"}}, old, "status")
     assert fault.field == "status.phase"
 
 
 def test_stored_duplicate_set_items_are_tolerated() -> None:
     wrong = {"spec": {"name": "a", "hosts": ["x", "x"]}}
 
-    assert not SHIPS.faults({**wrong, "status": {"phase": "Ready"}}, wrong)
-    assert SHIPS.faults(wrong, {"spec": {"name": "a"}})
+    assert not SHIPS.validation_errors({**wrong, "status": {"phase": "Ready"}}, wrong)
+    assert SHIPS.validation_errors(wrong, {"spec": {"name": "a"}})
 
 
 def test_new_unqualified_finalizers_get_warnings() -> None:

@@ -39,7 +39,7 @@ def test_crd_rules_are_enforced() -> None:
         "spec": {"gatewayClassName": "hanse", "listeners": [{"name": "a", "port": 443, "protocol": "HTTPS"}]},
     }
     gateway.complete(obj)
-    assert [fault.message for fault in gateway.faults(obj)] == []
+    assert [fault.message for fault in gateway.validation_errors(obj)] == []
     obj["spec"]["listeners"].append({"name": "b", "port": 443, "protocol": "HTTPS"})  # type: ignore[index]
-    (fault,) = gateway.faults(obj)
+    (fault,) = gateway.validation_errors(obj)
     assert "Combination of port, protocol and hostname must be unique" in fault.message

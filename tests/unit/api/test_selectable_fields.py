@@ -1,7 +1,7 @@
 import pytest
 
 from cluster.api import resources
-from cluster.api.selectable_fields import is_selectable, refusal, selectable_fields
+from cluster.api.selectable_fields import is_selectable, selectable_fields, unsupported_field_message
 from cluster.machinery.field_selectors import FieldSelector
 from cluster.machinery.objects import Object
 
@@ -39,7 +39,7 @@ def test_every_returned_field_is_selectable(resource: resources.Resource) -> Non
 
 
 def test_unknown_field_has_kind_specific_message() -> None:
-    assert refusal(resources.PODS, "spec.x") == "field label not supported: spec.x"
-    assert refusal(resources.CONFIG_MAPS, "data.k") == (
+    assert unsupported_field_message(resources.PODS, "spec.x") == "field label not supported: spec.x"
+    assert unsupported_field_message(resources.CONFIG_MAPS, "data.k") == (
         '"data.k" is not a known field selector: only "metadata.name", "metadata.namespace"'
     )

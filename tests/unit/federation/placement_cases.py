@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from federation.placement.affinity import EVERYWHERE, Affinity
 from federation.placement.members import Capacity, Member
-from federation.placement.plan import Assignment, Displaced, Plan, Situation, plan
+from federation.placement.plan import Assignment, Displaced, Plan, PlanInput, plan
 from federation.placement.policies import (
     AGGREGATED,
     CAPACITY,
@@ -32,7 +32,7 @@ class Case:
     total: int
     members: tuple[Member, ...]
     policy: PropagationPolicy
-    plan_input: Situation
+    plan_input: PlanInput
 
     def plan(self) -> Plan:
         return plan(self.template, self.members, self.policy, self.plan_input)
@@ -49,7 +49,7 @@ def case(number: int) -> Case:
     for name, count in held.items():
         starts[name], at = at, at + count
     ordered = kind == "StatefulSet"
-    plan_input = Situation(
+    plan_input = PlanInput(
         held=tuple(Assignment(name, count, None, starts[name] if ordered else None) for name, count in held.items()),
         limits={name: rng.randrange(60) for name in names if rng.random() < 0.2},
         lost=frozenset(one.name for one in members if one.phase == "Unreachable" and rng.random() < 0.5),

@@ -11,7 +11,7 @@ from cluster.machinery.quantity import Quantity
 from federation.placement.affinity import Affinity
 from federation.placement.members import Member
 from federation.placement.plan import plan
-from federation.placement.plans import Assignment, Plan, Situation
+from federation.placement.plans import Assignment, Plan, PlanInput
 from federation.placement.policies import DEFAULT_POLICY, DUPLICATED, Division, PropagationPolicy, Weight
 from federation.placement.rendering.render import render
 from federation.placement.status.aggregate import Reported, aggregate
@@ -85,7 +85,7 @@ def test_duplicated_autoscalers_stay_whole() -> None:
 def test_others_share_the_whole_when_a_member_is_lost() -> None:
     known = [Member("a"), Member("b"), Member("c", phase="Unreachable")]
     held = plan(autoscaler(9, 3), members("a", "b", "c")).assignments
-    found = by_cluster(plan(autoscaler(9, 3), known, plan_input=Situation(held, lost=frozenset(["c"]))))
+    found = by_cluster(plan(autoscaler(9, 3), known, plan_input=PlanInput(held, lost=frozenset(["c"]))))
     assert (found["a"].replicas or 0) + (found["b"].replicas or 0) == 9
 
 

@@ -19,11 +19,11 @@ def kind(name: str) -> CustomResource:
     return served(next(one for one in definitions() if one["spec"]["names"]["kind"] == name))[0]
 
 
-def faults(name: str, spec: dict[str, Any]) -> list[str]:
+def validation_errors(name: str, spec: dict[str, Any]) -> list[str]:
     resource = kind(name)
     obj = {"apiVersion": resource.api_version, "kind": name, "metadata": {"name": "x"}, "spec": spec}
     resource.complete(obj)
-    return [error.field for error in resource.faults(obj)]
+    return [error.field for error in resource.validation_errors(obj)]
 
 
 @pytest.mark.parametrize("definition", definitions(), ids=NAMES)
@@ -45,15 +45,15 @@ def test_policies_and_placements_exist_in_namespaces_and_cluster_wide() -> None:
 
 
 def test_a_cluster_needs_an_address_and_keeps_its_identity() -> None:
-    assert "spec.serverAddressByClientCIDRs" in faults("Cluster", {})
+    assert "spec.serverAddressByClientCIDRs" in validation_errors("Cluster", {})
     address = {"clientCIDR": "0.0.0.0/0", "serverAddress": "https://192.0.2.1:6443"}
-    assert faults("Cluster", {"serverAddressByClientCIDRs": [address]}) == []
-    assert faults("Cluster", {"syncMode": "Pull"}) == []
+    assert validation_errors("Cluster", {"serverAddressByClientCIDRs": [address]}) == []
+    assert validation_errors("Cluster", {"syncMode": "Pull"}) == []
 
 
 def test_a_policy_selects_something_and_knows_its_modes() -> None:
-    assert faults("PropagationPolicy", {"resourceSelectors": []}) == ["spec.resourceSelectors"]
+    assert validation_errors("PropagationPolicy", {"resourceSelectors": []}) == ["spec.resourceSelectors"]
     selector = {"apiVersion": "apps/v1", "kind": "Deployment"}
     wrong = {"resourceSelectors": [selector], "placement": {"replicaScheduling": {"mode": "Some"}}}
-    assert faults("PropagationPolicy", wrong) == ["spec.placement.replicaScheduling.mode"]
-    assert faults("ClusterPropagationPolicy", {"resourceSelectors": [selector]}) == []
+    assert validation_errors("PropagationPolicy", wrong) == ["spec.placement.replicaScheduling.mode"]
+    assert validation_errors("ClusterPropagationPolicy", {"resourceSelectors": [selector]}) == []

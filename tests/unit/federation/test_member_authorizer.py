@@ -105,5 +105,5 @@ async def test_who_has_no_certificate_yet_asks_for_one_and_for_nothing_else() ->
 
 async def test_others_are_not_its_concern() -> None:
     judge = MemberAuthorizer(stored())
-    assert not judge.concerns(UserInfo("alice", ("system:authenticated",)))
-    assert all(judge.concerns(user) for user in (EAST, COMER, UserInfo("x", (agents.RETURNING,))))
+    assert not judge.handles(UserInfo("alice", ("system:authenticated",)))
+    assert all(judge.handles(user) for user in (EAST, COMER, UserInfo("x", (agents.RETURNING,))))

@@ -56,7 +56,7 @@ def test_a_kubeconfig_counts_and_else_a_token_for_the_clusters_address() -> None
         (cluster(), secret(), "neither `kubeconfig` nor `token`"),
         (cluster(), secret(kubeconfig="[]"), "not a mapping"),
         (cluster(), secret(kubeconfig=kubeconfig(tokenFile="/etc/shadow")), "names files"),
-        (cluster(), secret(kubeconfig=kubeconfig(exec=PLUGIN)), "not run here"),
+        (cluster(), secret(kubeconfig=kubeconfig(exec=PLUGIN)), "exec plugins are not allowed"),
         (cluster(), {"metadata": {}, "data": {"token": "!"}}, "no base64"),
     ],
 )

@@ -107,5 +107,5 @@ async def test_a_program_that_is_missing_is_told_before_anybody_is_asked(
     how = {"apiVersion": "client.authentication.k8s.io/v1beta1", "command": "gke-auth", "installHint": "Install it so."}
     write(tmp_path / "a", "https://api.example", exec=how)
     monkeypatch.setenv("PATH", str(tmp_path))  # whatever is installed here
-    with pytest.raises(WrongInputError, match=r"gke-auth, which is not here\. Install it so\."):
+    with pytest.raises(WrongInputError, match=r"gke-auth was not found\. Install it so\."):
         await load_member_config("east", tmp_path / "a", "east")

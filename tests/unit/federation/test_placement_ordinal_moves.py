@@ -10,7 +10,7 @@ from federation.controllers.placement.decide import TransitionInput, decide
 from federation.controllers.placement.reports import Report
 from federation.placement.members import Member
 from federation.placement.plan import plan
-from federation.placement.plans import Assignment, Plan, Situation
+from federation.placement.plans import Assignment, Plan, PlanInput
 from federation.placement.policies import DEFAULT_POLICY, PropagationPolicy, propagation_policy_of
 from federation.placement.record import LeftVolumes, Record, record_of, spec_of
 from federation.placement.status.events import event_entries
@@ -97,7 +97,7 @@ def _history(chance: random.Random, seed: int) -> None:
         if step < 70 and settled:
             policy, total = _policy(chance), chance.randint(1, 7)
         held = record.clusters if record is not None else ()
-        found = plan(template(total), members, policy, Situation(held=held))
+        found = plan(template(total), members, policy, PlanInput(held=held))
         record = decide(DB, template(total), record, found, policy, replace(AROUND, reports=told)).record
         for name in chance.sample(NAMES, chance.randint(1, 3)) if step < 70 else NAMES:
             _work(name, record, pods[name])

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from federation.placement.members import Capacity, Member
-from federation.placement.plan import Assignment, Displaced, Plan, Situation, plan
+from federation.placement.plan import Assignment, Displaced, Plan, PlanInput, plan
 from federation.placement.plans import OldCopy
 from federation.placement.policies import PropagationPolicy, propagation_policy_of
 from tests.scenario_files import read_yaml
@@ -84,10 +84,10 @@ def assignment_of(kind: str, cluster: str, given: Any) -> Assignment:
     return Assignment(cluster, given[0], given[1]) if kind == "Job" else Assignment(cluster, given[0], None, given[1])
 
 
-def situation_of(case: dict[str, Any]) -> Situation:
+def situation_of(case: dict[str, Any]) -> PlanInput:
     kind = case.get("kind", "Deployment")
     displaced = [assignment_of(kind, name, given) for name, given in case.get("displaced", {}).items()]
-    return Situation(
+    return PlanInput(
         held=tuple(assignment_of(kind, name, given) for name, given in case.get("held", {}).items()),
         limits=case.get("limits", {}),
         lost=frozenset(case.get("lost", ())),

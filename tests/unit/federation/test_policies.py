@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from federation.placement.members import Capacity, Demand, Member, member_of
-from federation.placement.plan import Assignment, Situation, plan
+from federation.placement.plan import Assignment, PlanInput, plan
 from federation.placement.policies import DEFAULT_POLICY, policy_for, propagation_policy_of
 
 WEB: dict[str, Any] = {
@@ -67,7 +67,7 @@ def test_a_policy_that_cannot_be_understood_changes_nothing() -> None:
     broken = policy("broken", ALL)
     expression = {"key": "a", "operator": "Near", "values": ["b"]}
     broken["spec"]["placement"] = {"clusterAffinity": {"labelSelector": {"matchExpressions": [expression]}}}
-    held = Situation(held=(Assignment("eu", 3),))
+    held = PlanInput(held=(Assignment("eu", 3),))
 
     found = plan(WEB, [Member("eu"), Member("us")], propagation_policy_of(broken), held)
 

@@ -66,7 +66,7 @@ def test_options_become_the_flags_of_the_same_name() -> None:
     [
         (HostOptions(nodes=4), "4 etcd members are an even number"),
         (HostOptions(hosts="192.0.2.1,192.0.2.1,192.0.2.3"), '"192.0.2.1" is already the address of hosts'),
-        (HostOptions(inventory=pathlib.Path("/nowhere.yaml")), "it cannot be read: No such file"),
+        (HostOptions(inventory=pathlib.Path("/nowhere.yaml")), "cannot read the file: No such file"),
     ],
 )
 def test_what_the_provisioner_refuses_leaves_nothing(
@@ -107,7 +107,7 @@ def test_a_federation_whose_hosts_cannot_be_removed_yet_is_not_forgotten(
     }
     (tmp_path / "federation-hosts/prod").mkdir(parents=True)
     (tmp_path / "federation-hosts/prod/cluster.json").write_text(json.dumps(record))
-    with pytest.raises(WrongInputError, match="names no file that can be read"):
+    with pytest.raises(WrongInputError, match="cannot read the file in"):
         hosts.destroy(home, lambda _: None)
     assert home.path.exists()
 

@@ -14,7 +14,7 @@ from federation.controllers.placement.replica_ownership import (
 from federation.controllers.placement.reports import Report
 from federation.placement.members import Member
 from federation.placement.plan import plan
-from federation.placement.plans import Assignment, Situation
+from federation.placement.plans import Assignment, PlanInput
 from federation.placement.policies import DEFAULT_POLICY, DUPLICATED, Division
 from federation.placement.record import Record
 
@@ -53,7 +53,7 @@ def test_nothing_is_written_where(obj: dict[str, Any], before: Record | None, re
 
 def started(held: tuple[Assignment, ...], replicas: int = 6, **policy: Any) -> dict[str, tuple[int | None, int | None]]:
     members = [Member("east"), Member("north"), Member("west")]
-    found = plan(template(replicas), members, replace(DEFAULT_POLICY, **policy), Situation(held=held, autoscaled=True))
+    found = plan(template(replicas), members, replace(DEFAULT_POLICY, **policy), PlanInput(held=held, autoscaled=True))
     assert all(one.replicas is None for one in found.assignments)
     return {one.cluster: (one.initial, one.scaled) for one in found.assignments}
 

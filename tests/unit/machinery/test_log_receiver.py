@@ -6,7 +6,7 @@ from cluster.machinery.log_receiver import ReceiverError, read_receiver
 
 
 @pytest.mark.parametrize(
-    ("address", "kind", "way", "servers", "path"),
+    ("address", "kind", "transport", "servers", "path"),
     [
         ("kafka://b1:9092,b2/logs", "kafka", "tcp", (("b1", 9092), ("b2", 9092)), "logs"),
         ("kafka+tls://[::1]:9093/logs?sasl.mechanism=SCRAM-SHA-512", "kafka", "tls", (("::1", 9093),), "logs"),
@@ -18,10 +18,10 @@ from cluster.machinery.log_receiver import ReceiverError, read_receiver
     ],
 )
 def test_url_specifies_type_transport_servers_and_path(
-    address: str, kind: str, way: str, servers: tuple[tuple[str, int], ...], path: str
+    address: str, kind: str, transport: str, servers: tuple[tuple[str, int], ...], path: str
 ) -> None:
     found = read_receiver(address)
-    assert (found.kind, found.way, found.servers, found.path) == (kind, way, servers, path)
+    assert (found.kind, found.transport, found.servers, found.path) == (kind, transport, servers, path)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from hypothesis import given, strategies as st
 from cluster.api import resources
 from cluster.api.resources import Resource
 from cluster.api.schema import Undecodable, schemas
-from cluster.machinery.given_empty import GivenEmpty, put_back
+from cluster.machinery.given_empty import GivenEmpty, restore_empty_values
 from cluster.machinery.status_errors import BadRequest
 
 
@@ -271,7 +271,7 @@ def test_explicitly_empty_values_can_be_restored() -> None:
     container = obj["spec"]["containers"][0]
     assert "volumes" not in obj["spec"]
     assert "ports" not in container
-    put_back(obj, empty)
+    restore_empty_values(obj, empty)
     assert (obj["spec"]["volumes"], container["ports"], container["resources"]) == ([], [], {"limits": {}})
     assert "tolerations" not in obj["spec"]
     schemas().normalize(resources.named("roles.rbac.authorization.k8s.io"), role, empty)
@@ -282,7 +282,7 @@ def test_explicitly_empty_values_can_be_restored() -> None:
 def test_restoring_empty_values_keeps_newer_values() -> None:
     obj: dict[str, Any] = {"a": {"b": [1]}, "list": []}
 
-    put_back(obj, [GivenEmpty(("a", "b"), [], False), GivenEmpty(("list", 3, "c"), {}, False)])
+    restore_empty_values(obj, [GivenEmpty(("a", "b"), [], False), GivenEmpty(("list", 3, "c"), {}, False)])
 
     assert obj == {"a": {"b": [1]}, "list": []}
 

@@ -114,18 +114,20 @@ def test_older_format_passes_through_all_later_migrations() -> None:
 
     assert stored_formats.migrate_to_current(third, {"one": 1}, "x") == {"three": 1}
     assert stored_formats.migrate_to_current(third, {"format": 2, "two": 2}, "x") == {"three": 2}
-    assert stored_formats.migrate_to_current(third, stored_formats.marked(third, {"three": 3}), "x") == {"three": 3}
+    assert stored_formats.migrate_to_current(third, stored_formats.with_version_header(third, {"three": 3}), "x") == {
+        "three": 3
+    }
 
 
 def test_lines_use_format_of_preceding_header(tmp_path: pathlib.Path) -> None:
     second = stored_formats.Format("x", (lambda old: {"two": old["one"]},))
     path = tmp_path / "lines"
     path.write_text('{"one": 1}\n{"one": ')
-    mark = stored_formats.missing_mark(second, path)
+    mark = stored_formats.missing_header(second, path)
     path.write_text('{"one": 1}\n{"one": \n' + mark + '{"two": 2}\n')
 
     assert list(stored_formats.migrate_lines(second, path.read_text(), "x")) == [{"two": 1}, {"two": 2}]
-    assert stored_formats.missing_mark(second, path) == ""
+    assert stored_formats.missing_header(second, path) == ""
 
 
 def test_hosts_named_like_version_keys_are_preserved(home: ClusterHome) -> None:
@@ -163,7 +165,7 @@ def test_an_exported_bundle_of_a_newer_version_is_refused(
     tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "archive").write_bytes(b"")
-    monkeypatch.setattr("provisioner.bundle.files.marked", lambda format_, told: {**told, **NEWER})
+    monkeypatch.setattr("provisioner.bundle.files.with_version_header", lambda format_, told: {**told, **NEWER})
     export_bundle(Bundle("d" * 16, tmp_path / "archive", 0, ""), tmp_path / "file")
 
     with pytest.raises(NewerVersionError, match=r"Use Hanse 7\.8\.9"):

@@ -4,13 +4,13 @@ import asyncio
 
 import pytest
 
-from cluster.process.cancellation import remember_cancelling
+from cluster.process.cancellation import propagate_cancellation
 
 
 @pytest.mark.parametrize("fails", [False, True])
 async def test_cancellation_wins_over_simultaneous_result(fails: bool) -> None:
     coming: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-    task = asyncio.create_task(remember_cancelling(asyncio.wait_for(coming, 5)))
+    task = asyncio.create_task(propagate_cancellation(asyncio.wait_for(coming, 5)))
     await asyncio.sleep(0.01)
     if fails:
         coming.set_exception(OSError("refused"))
@@ -23,7 +23,7 @@ async def test_cancellation_wins_over_simultaneous_result(fails: bool) -> None:
 
 
 async def test_uncancelled_task_returns_result() -> None:
-    assert await remember_cancelling(asyncio.sleep(0, "here")) == "here"
+    assert await propagate_cancellation(asyncio.sleep(0, "here")) == "here"
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.01):
-            await remember_cancelling(asyncio.sleep(5))
+            await propagate_cancellation(asyncio.sleep(5))

@@ -11,7 +11,7 @@ from cluster.client.component import add_component_flags
 from cluster.dns.__main__ import parse_flags as dns_flags
 from cluster.kube_proxy.__main__ import parse_flags as proxy_flags
 from cluster.kubelet.configuration import SettingsError, from_configuration
-from cluster.shell_quoting import exported, pasted
+from cluster.shell_quoting import export_command, shell_command
 from federation.dns_server.__main__ import parse_flags as federation_dns_flags
 
 STORE = "--etcd-servers=embedded://:memory:"
@@ -68,5 +68,5 @@ def test_a_key_file_with_a_comma_in_its_name_is_one_file(tmp_path: pathlib.Path)
 
 @pytest.mark.parametrize("path", ["/srv/my data/it's 100% ${HOME}", "/srv/plain", "/srv/a\nb", "/srv/Grüße"])
 def test_printed_commands_are_shell_quoted(path: str) -> None:
-    assert shlex.split(exported("KUBECONFIG", path)) == ["export", f"KUBECONFIG={path}"]
-    assert shlex.split(pasted("chmod", 600, path)) == ["chmod", "600", path]
+    assert shlex.split(export_command("KUBECONFIG", path)) == ["export", f"KUBECONFIG={path}"]
+    assert shlex.split(shell_command("chmod", 600, path)) == ["chmod", "600", path]

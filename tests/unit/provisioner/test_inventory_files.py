@@ -79,7 +79,7 @@ def test_a_file_that_is_no_text_is_told_with_its_line(tmp_path: pathlib.Path) ->
     file = tmp_path / "hosts.yaml"
     file.write_bytes(b"hosts:\n  # Gr\xfc\xdfe\n")
 
-    with pytest.raises(DescriptionError, match=f"^{file}:2:1: byte 0xfc is no UTF-8"):
+    with pytest.raises(DescriptionError, match=f"^{file}:2:1: byte 0xfc is not valid UTF-8"):
         read_inventory(file)
     with pytest.raises(DescriptionError, match="cannot be read: No such file"):
         read_inventory(tmp_path / "none.yaml")

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from cluster.store import encryption_config
-from cluster.store.encryption import Sealing, UnreadableError
+from cluster.store.encryption import Encryption, UnreadableError
 
 KEY = b"/registry/secrets/shop/login"
 PLAIN = b'{"kind":"Secret","apiVersion":"v1","metadata":{"name":"login"}}'
@@ -27,14 +27,14 @@ def provider(kind: str, *keys: tuple[str, str]) -> str:
     return f"{kind}: {{keys: [{listed}]}}"
 
 
-def sealing(*providers: str, resources: str = "[secrets]") -> Sealing:
-    return Sealing(encryption_config.load(config(*providers, resources=resources), "config.yaml"))
+def encryption(*providers: str, resources: str = "[secrets]") -> Encryption:
+    return Encryption(encryption_config.load(config(*providers, resources=resources), "config.yaml"))
 
 
 @pytest.mark.parametrize("kind", ["secretbox", "aescbc", "aesgcm"])
 @pytest.mark.parametrize("size", [0, 1, 15, 16, 17, 5000])
 def test_encrypted_value_round_trips_and_has_key_prefix(kind: str, size: int) -> None:
-    box = sealing(provider(kind, ("k1", secret(1))))
+    box = encryption(provider(kind, ("k1", secret(1))))
     sealed = box.encrypt("secrets", KEY, b"x" * size)
     assert sealed.startswith(f"k8s:enc:{kind}:v1:k1:".encode())
     assert b"xxxx" not in sealed
@@ -52,13 +52,13 @@ def test_a_secretbox_value_has_the_form_of_the_published_test_vector() -> None:
         "90224368517acfeabd6bb3732bc0e9da99832b61ca01b6de56244a9e88d5f9b37973f622a43d14a6599b1f654cb45a74"
         "e355a5"
     )
-    box = sealing(provider("secretbox", ("k", base64.b64encode(key).decode())))
+    box = encryption(provider("secretbox", ("k", base64.b64encode(key).decode())))
     plain = box.open("secrets", KEY, b"k8s:enc:secretbox:v1:k:" + nonce + sealed).plain
     assert plain.hex().startswith("be075fc53c81f2d5cf141316ebeb0c7b5228c52a4c62cbd44b66849b64244ffc")
 
 
 def test_aesgcm_value_does_not_decrypt_under_other_etcd_key() -> None:
-    box = sealing(provider("aesgcm", ("k", secret(1))))
+    box = encryption(provider("aesgcm", ("k", secret(1))))
     sealed = box.encrypt("secrets", KEY, PLAIN)
     with pytest.raises(UnreadableError, match="message authentication failed"):
         box.open("secrets", b"/registry/secrets/shop/other", sealed)
@@ -66,24 +66,24 @@ def test_aesgcm_value_does_not_decrypt_under_other_etcd_key() -> None:
 
 def test_value_not_written_by_first_key_is_stale() -> None:
     old, new = ("old", secret(1)), ("new", secret(2))
-    written = sealing(provider("secretbox", old)).encrypt("secrets", KEY, PLAIN)
-    second = sealing(provider("secretbox", old, new))
+    written = encryption(provider("secretbox", old)).encrypt("secrets", KEY, PLAIN)
+    second = encryption(provider("secretbox", old, new))
     assert not second.open("secrets", KEY, written).stale
-    first = sealing(provider("secretbox", new, old))
+    first = encryption(provider("secretbox", new, old))
     assert first.open("secrets", KEY, written).stale
     assert first.encrypt("secrets", KEY, PLAIN).startswith(b"k8s:enc:secretbox:v1:new:")
 
 
 def test_plain_values_are_read_and_stale_when_identity_comes_last() -> None:
-    box = sealing(provider("secretbox", ("k", secret(1))), "identity: {}")
+    box = encryption(provider("secretbox", ("k", secret(1))), "identity: {}")
     opened = box.open("secrets", KEY, PLAIN)
     assert (opened.plain, opened.stale) == (PLAIN, True)
 
 
 def test_identity_first_decrypts_and_writes_plain() -> None:
     key = provider("aescbc", ("k", secret(1)))
-    sealed = sealing(key).encrypt("secrets", KEY, PLAIN)
-    box = sealing("identity: {}", key)
+    sealed = encryption(key).encrypt("secrets", KEY, PLAIN)
+    box = encryption("identity: {}", key)
     assert box.open("secrets", KEY, sealed).stale
     assert box.encrypt("secrets", KEY, PLAIN) == PLAIN
 
@@ -119,14 +119,14 @@ def test_identity_first_decrypts_and_writes_plain() -> None:
 )
 def test_undecryptable_value_error_names_object_and_cause(providers: list[str], value: bytes, why: str) -> None:
     with pytest.raises(UnreadableError) as caught:
-        sealing(*providers).open("secrets", KEY, value)
+        encryption(*providers).open("secrets", KEY, value)
     assert caught.value.message.startswith(f'Internal error occurred: unable to transform key "{KEY.decode()}": ')
     assert why in caught.value.message
     assert caught.value.http_code == 500
 
 
 def test_unconfigured_kind_stays_plain_and_rejects_encrypted_values() -> None:
-    box = sealing(provider("secretbox", ("k", secret(1))))
+    box = encryption(provider("secretbox", ("k", secret(1))))
     assert box.encrypt("configmaps", KEY, PLAIN) == PLAIN
     with pytest.raises(UnreadableError, match="no matching prefix found"):
         box.open("configmaps", KEY, b"k8s:enc:secretbox:v1:k:xxx")
@@ -153,7 +153,7 @@ def test_unconfigured_kind_stays_plain_and_rejects_encrypted_values() -> None:
     ],
 )
 def test_resources_are_named_as_upstream_names_them(resources: str, place: str, *, covered: bool) -> None:
-    box = sealing(provider("secretbox", ("k", secret(1))), resources=resources)
+    box = encryption(provider("secretbox", ("k", secret(1))), resources=resources)
     assert box.encrypt(place, KEY, PLAIN).startswith(b"k8s:enc:") is covered
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.apiserver.admission.configuration import PluginConfiguration
-from cluster.machinery.config_files import Reading
+from cluster.machinery.config_files import ConfigReader
 from cluster.machinery.field_errors import duplicate, invalid, required
 from cluster.machinery.names import dns_label, dns_subdomain
 
@@ -44,9 +44,9 @@ def settings_of(given: PluginConfiguration | None) -> PodSecuritySettings:
         level = reader.text(defaults.get(mode), f"defaults.{mode}", "privileged")
         version = reader.text(defaults.get(f"{mode}-version"), f"defaults.{mode}-version", "latest")
         if level not in LEVELS:
-            reader.faults.append(invalid(f"defaults.{mode}", level, f"must be one of {', '.join(LEVELS)}"))
+            reader.errors.append(invalid(f"defaults.{mode}", level, f"must be one of {', '.join(LEVELS)}"))
         if not _VERSION.fullmatch(version):
-            reader.faults.append(invalid(f"defaults.{mode}-version", version, 'must be "latest" or "v1.x"'))
+            reader.errors.append(invalid(f"defaults.{mode}-version", version, 'must be "latest" or "v1.x"'))
         policies[mode] = level, version
     exemptions = reader.fields(given.fields.get("exemptions"), "exemptions")
     reader.known(exemptions, "exemptions", ("usernames", "runtimeClasses", "namespaces"))
@@ -60,13 +60,15 @@ def settings_of(given: PluginConfiguration | None) -> PodSecuritySettings:
     return settings
 
 
-def _names(reader: Reading, given: object, path: str, check: Callable[[str], Sequence[str]] | None) -> frozenset[str]:
-    names = reader.words(given, path)
+def _names(
+    reader: ConfigReader, given: object, path: str, check: Callable[[str], Sequence[str]] | None
+) -> frozenset[str]:
+    names = reader.strings(given, path)
     for at, name in enumerate(names):
         if check is None and not name:
-            reader.faults.append(required(f"{path}[{at}]"))
+            reader.errors.append(required(f"{path}[{at}]"))
         elif check is not None and (wrong := check(name)):
-            reader.faults.append(invalid(f"{path}[{at}]", name, ", ".join(wrong)))
+            reader.errors.append(invalid(f"{path}[{at}]", name, ", ".join(wrong)))
         elif name in names[:at]:
-            reader.faults.append(duplicate(f"{path}[{at}]", name))
+            reader.errors.append(duplicate(f"{path}[{at}]", name))
     return frozenset(names)

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 from cluster.apiserver.flags.access_options import OidcFlags
-from cluster.machinery.config_files import Fields, Reading, read
+from cluster.machinery.config_files import ConfigReader, Fields, read
 from cluster.machinery.field_errors import duplicate, invalid, required, too_many
 from cluster.machinery.names import dns_subdomain
 
@@ -96,7 +96,7 @@ def from_flags(flags: OidcFlags, authority_pem: str, disallowed: Sequence[str] =
         raise ValueError("oidc-issuer-url and oidc-client-id must be specified together when any oidc flag is set")
     if unknown := [name for name in flags.signing_algs if name not in ALGORITHMS]:
         raise ValueError(f"oidc: unsupported signing alg: {unknown[0]!r}; supported: {', '.join(ALGORITHMS)}")
-    reader = Reading("--oidc-issuer-url")
+    reader = ConfigReader("--oidc-issuer-url")
     _check_url(reader, flags.issuer_url, "issuerURL", disallowed)
     reader.finish("issuer")
     prefix = flags.username_prefix
@@ -138,7 +138,7 @@ def load(path: str, disallowed: Sequence[str] = ()) -> AuthenticationSettings:
     reader.known(found, "", ("kind", "apiVersion", "jwt", "anonymous"))
     listed = reader.objects(found.get("jwt"), "jwt")
     if len(listed) > _MAX_ISSUERS:
-        reader.faults.append(too_many("jwt", len(listed), _MAX_ISSUERS))
+        reader.errors.append(too_many("jwt", len(listed), _MAX_ISSUERS))
     issuers = tuple(_issuer(reader, one, at, disallowed) for at, one in listed)
     _check_unique(reader, [one.url for one in issuers], "url")
     _check_unique(reader, [one.discovery_url for one in issuers], "discoveryURL")
@@ -147,7 +147,7 @@ def load(path: str, disallowed: Sequence[str] = ()) -> AuthenticationSettings:
     return AuthenticationSettings(issuers, anonymous)
 
 
-def _anonymous(reader: Reading, given: object) -> AnonymousSettings:
+def _anonymous(reader: ConfigReader, given: object) -> AnonymousSettings:
     fields = reader.fields(given, "anonymous")
     reader.known(fields, "anonymous", ("enabled", "conditions"))
     paths = []
@@ -157,11 +157,11 @@ def _anonymous(reader: Reading, given: object) -> AnonymousSettings:
     enabled = reader.flag(fields.get("enabled"), "anonymous.enabled")
     if paths and not enabled:
         why = "enabled should be set to true when conditions are defined"
-        reader.faults.append(invalid("anonymous.conditions", paths, why))
+        reader.errors.append(invalid("anonymous.conditions", paths, why))
     return AnonymousSettings(enabled, tuple(paths))
 
 
-def _issuer(reader: Reading, given: Fields, path: str, disallowed: Sequence[str]) -> IssuerSettings:
+def _issuer(reader: ConfigReader, given: Fields, path: str, disallowed: Sequence[str]) -> IssuerSettings:
     reader.known(given, path, ("issuer", "claimValidationRules", "claimMappings", "userValidationRules"))
     issuer = reader.fields(given.get("issuer"), f"{path}.issuer")
     reader.known(
@@ -173,17 +173,17 @@ def _issuer(reader: Reading, given: Fields, path: str, disallowed: Sequence[str]
     if url:
         _check_url(reader, url, f"{path}.issuer.url", disallowed)
     else:
-        reader.faults.append(required(f"{path}.issuer.url"))
+        reader.errors.append(required(f"{path}.issuer.url"))
     discovery = reader.text(issuer.get("discoveryURL"), f"{path}.issuer.discoveryURL")
     if discovery:
         if discovery.rstrip("/") == url.rstrip("/"):
             why = "discoveryURL must be different from URL"
-            reader.faults.append(invalid(f"{path}.issuer.discoveryURL", discovery, why))
+            reader.errors.append(invalid(f"{path}.issuer.discoveryURL", discovery, why))
         _check_url(reader, discovery, f"{path}.issuer.discoveryURL", ())
     authority = reader.text(issuer.get("certificateAuthority"), f"{path}.issuer.certificateAuthority")
     if authority and not _contains_certificates(authority):
         why = "data does not contain any valid RSA or ECDSA certificates"
-        reader.faults.append(invalid(f"{path}.issuer.certificateAuthority", "<omitted>", why))
+        reader.errors.append(invalid(f"{path}.issuer.certificateAuthority", "<omitted>", why))
     mappings = reader.fields(given.get("claimMappings"), f"{path}.claimMappings")
     claim_rules = _claim_rules(reader, given.get("claimValidationRules"), f"{path}.claimValidationRules")
     settings = IssuerSettings(
@@ -203,15 +203,15 @@ def _issuer(reader: Reading, given: Fields, path: str, disallowed: Sequence[str]
     return settings
 
 
-def _check_url(reader: Reading, url: str, path: str, disallowed: Sequence[str]) -> None:
+def _check_url(reader: ConfigReader, url: str, path: str, disallowed: Sequence[str]) -> None:
     if url in disallowed:
         listed = " ".join(sorted(disallowed))
-        reader.faults.append(invalid(path, url, f"URL must not overlap with disallowed issuers: [{listed}]"))
+        reader.errors.append(invalid(path, url, f"URL must not overlap with disallowed issuers: [{listed}]"))
     try:
         parts = urlsplit(url)
         host = parts.hostname
     except ValueError as error:
-        reader.faults.append(invalid(path, url, str(error)))
+        reader.errors.append(invalid(path, url, str(error)))
         return
     for wrong, why in (
         (parts.scheme != "https" or not host, "URL scheme must be https"),
@@ -220,68 +220,68 @@ def _check_url(reader: Reading, url: str, path: str, disallowed: Sequence[str]) 
         (bool(parts.fragment), "URL must not contain a fragment"),
     ):
         if wrong:
-            reader.faults.append(invalid(path, url, why))
+            reader.errors.append(invalid(path, url, why))
 
 
-def _check_unique(reader: Reading, values: Sequence[str], field: str) -> None:
+def _check_unique(reader: ConfigReader, values: Sequence[str], field: str) -> None:
     for at, value in enumerate(values):
         if value and value in values[:at]:
-            reader.faults.append(duplicate(f"jwt[{at}].issuer.{field}", value))
+            reader.errors.append(duplicate(f"jwt[{at}].issuer.{field}", value))
 
 
-def _audiences(reader: Reading, issuer: Fields, path: str) -> tuple[str, ...]:
-    audiences = reader.words(issuer.get("audiences"), f"{path}.audiences")
+def _audiences(reader: ConfigReader, issuer: Fields, path: str) -> tuple[str, ...]:
+    audiences = reader.strings(issuer.get("audiences"), f"{path}.audiences")
     policy = reader.text(issuer.get("audienceMatchPolicy"), f"{path}.audienceMatchPolicy")
     if not audiences:
-        reader.faults.append(required(f"{path}.audiences", f"at least one {path}.audiences is required"))
+        reader.errors.append(required(f"{path}.audiences", f"at least one {path}.audiences is required"))
     for at, audience in enumerate(audiences):
         if not audience:
-            reader.faults.append(required(f"{path}.audiences[{at}]"))
+            reader.errors.append(required(f"{path}.audiences[{at}]"))
         elif audience in audiences[:at]:
-            reader.faults.append(duplicate(f"{path}.audiences[{at}]", audience))
+            reader.errors.append(duplicate(f"{path}.audiences[{at}]", audience))
     if len(audiences) > 1 and policy != "MatchAny":
         why = "audienceMatchPolicy must be MatchAny for multiple audiences"
-        reader.faults.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
+        reader.errors.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
     elif policy not in ("", "MatchAny"):
         why = "audienceMatchPolicy must be empty or MatchAny for single audience"
-        reader.faults.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
+        reader.errors.append(invalid(f"{path}.audienceMatchPolicy", policy, why))
     return audiences
 
 
-def _mapped(reader: Reading, given: object, path: str, *, needed: bool = False) -> ClaimMapping:
+def _mapped(reader: ConfigReader, given: object, path: str, *, needed: bool = False) -> ClaimMapping:
     fields = reader.fields(given, path)
     reader.known(fields, path, ("claim", "prefix", "expression"))
     claim = reader.text(fields.get("claim"), f"{path}.claim")
     expression = reader.text(fields.get("expression"), f"{path}.expression")
     prefix = fields.get("prefix")
     if claim and expression:
-        reader.faults.append(invalid(path, "", _BOTH))
+        reader.errors.append(invalid(path, "", _BOTH))
     elif expression:
         if prefix is not None:
-            reader.faults.append(invalid(f"{path}.prefix", prefix, "may not be specified when expression is set"))
+            reader.errors.append(invalid(f"{path}.prefix", prefix, "may not be specified when expression is set"))
         _check_expression(reader, expression, f"{path}.expression")
     elif claim:
         if prefix is None:
             why = "prefix is required when claim is set. It can be set to an empty string to disable prefixing"
-            reader.faults.append(required(f"{path}.prefix", why))
+            reader.errors.append(required(f"{path}.prefix", why))
     elif needed:
-        reader.faults.append(required(path, "claim or expression is required"))
+        reader.errors.append(required(path, "claim or expression is required"))
     return ClaimMapping(claim, reader.text(prefix, f"{path}.prefix"), expression)
 
 
-def _uid(reader: Reading, given: object, path: str) -> ClaimMapping:
+def _uid(reader: ConfigReader, given: object, path: str) -> ClaimMapping:
     fields = reader.fields(given, path)
     reader.known(fields, path, ("claim", "expression"))
     claim = reader.text(fields.get("claim"), f"{path}.claim")
     expression = reader.text(fields.get("expression"), f"{path}.expression")
     if claim and expression:
-        reader.faults.append(invalid(path, "", _BOTH))
+        reader.errors.append(invalid(path, "", _BOTH))
     elif expression:
         _check_expression(reader, expression, f"{path}.expression")
     return ClaimMapping(claim, "", expression)
 
 
-def _extra(reader: Reading, given: object, path: str) -> tuple[tuple[str, str], ...]:
+def _extra(reader: ConfigReader, given: object, path: str) -> tuple[tuple[str, str], ...]:
     extra: dict[str, str] = {}
     for at, fields in reader.objects(given, path):
         reader.known(fields, at, ("key", "valueExpression"))
@@ -289,23 +289,23 @@ def _extra(reader: Reading, given: object, path: str) -> tuple[tuple[str, str], 
         expression = reader.text(fields.get("valueExpression"), f"{at}.valueExpression")
         domain, _, rest = key.partition("/")
         if not rest or dns_subdomain(domain):
-            reader.faults.append(invalid(f"{at}.key", key, 'must be a domain-prefixed path (such as "acme.io/foo")'))
+            reader.errors.append(invalid(f"{at}.key", key, 'must be a domain-prefixed path (such as "acme.io/foo")'))
         if key != key.lower():
-            reader.faults.append(invalid(f"{at}.key", key, "must be lowercase"))
+            reader.errors.append(invalid(f"{at}.key", key, "must be lowercase"))
         if f".{domain}".endswith((".kubernetes.io", ".k8s.io")):
             why = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use"
-            reader.faults.append(invalid(f"{at}.key", key, why))
+            reader.errors.append(invalid(f"{at}.key", key, why))
         if key in extra:
-            reader.faults.append(duplicate(f"{at}.key", key))
+            reader.errors.append(duplicate(f"{at}.key", key))
         elif not expression:
-            reader.faults.append(required(f"{at}.valueExpression"))
+            reader.errors.append(required(f"{at}.valueExpression"))
         else:
             _check_expression(reader, expression, f"{at}.valueExpression")
             extra[key] = expression
     return tuple(extra.items())
 
 
-def _claim_rules(reader: Reading, given: object, path: str) -> tuple[ClaimRule, ...]:
+def _claim_rules(reader: ConfigReader, given: object, path: str) -> tuple[ClaimRule, ...]:
     rules: list[ClaimRule] = []
     for at, fields in reader.objects(given, path):
         reader.known(fields, at, ("claim", "requiredValue", "expression", "message"))
@@ -315,41 +315,41 @@ def _claim_rules(reader: Reading, given: object, path: str) -> tuple[ClaimRule, 
         }
         rule = ClaimRule(texts["claim"], texts["requiredValue"], texts["expression"], texts["message"])
         if rule.claim and rule.expression:
-            reader.faults.append(invalid(at, rule.claim, _BOTH))
+            reader.errors.append(invalid(at, rule.claim, _BOTH))
         elif not rule.claim and not rule.expression:
-            reader.faults.append(required(at, "claim or expression is required"))
+            reader.errors.append(required(at, "claim or expression is required"))
         elif rule.claim:
             if rule.message:
-                reader.faults.append(invalid(f"{at}.message", rule.message, "may not be specified when claim is set"))
+                reader.errors.append(invalid(f"{at}.message", rule.message, "may not be specified when claim is set"))
             if rule.claim in [one.claim for one in rules]:
-                reader.faults.append(duplicate(f"{at}.claim", rule.claim))
+                reader.errors.append(duplicate(f"{at}.claim", rule.claim))
         else:
             if rule.value:
                 why = "may not be specified when expression is set"
-                reader.faults.append(invalid(f"{at}.requiredValue", rule.value, why))
+                reader.errors.append(invalid(f"{at}.requiredValue", rule.value, why))
             if rule.expression in [one.expression for one in rules]:
-                reader.faults.append(duplicate(f"{at}.expression", rule.expression))
+                reader.errors.append(duplicate(f"{at}.expression", rule.expression))
             _check_expression(reader, rule.expression, f"{at}.expression")
         rules.append(rule)
     return tuple(rules)
 
 
-def _user_rules(reader: Reading, given: object, path: str) -> tuple[UserRule, ...]:
+def _user_rules(reader: ConfigReader, given: object, path: str) -> tuple[UserRule, ...]:
     rules: list[UserRule] = []
     for at, fields in reader.objects(given, path):
         reader.known(fields, at, ("expression", "message"))
         expression = reader.text(fields.get("expression"), f"{at}.expression")
         if not expression:
-            reader.faults.append(required(f"{at}.expression"))
+            reader.errors.append(required(f"{at}.expression"))
             continue
         if expression in [one.expression for one in rules]:
-            reader.faults.append(duplicate(f"{at}.expression", expression))
+            reader.errors.append(duplicate(f"{at}.expression", expression))
         _check_expression(reader, expression, f"{at}.expression", "user")
         rules.append(UserRule(expression, reader.text(fields.get("message"), f"{at}.message")))
     return tuple(rules)
 
 
-def _check_email(reader: Reading, settings: IssuerSettings, path: str) -> None:
+def _check_email(reader: ConfigReader, settings: IssuerSettings, path: str) -> None:
     """Require a check of `email_verified` if the user name expression uses `email`."""
     name = settings.username.expression
     if not name or not _EMAIL.search(_STRINGS.sub("", name)):
@@ -361,16 +361,16 @@ def _check_email(reader: Reading, settings: IssuerSettings, path: str) -> None:
             " claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when claims.email is used in"
             " claimMappings.username.expression"
         )
-        reader.faults.append(invalid(f"{path}.username.expression", name, why))
+        reader.errors.append(invalid(f"{path}.username.expression", name, why))
 
 
-def _check_expression(reader: Reading, expression: str, path: str, variable: str = "claims") -> None:
+def _check_expression(reader: ConfigReader, expression: str, path: str, variable: str = "claims") -> None:
     from cluster.apiserver.authentication.oidc import expressions  # imports the CEL engine only if needed
 
     try:
         expressions.check(expression, variable)
     except ValueError as error:
-        reader.faults.append(invalid(path, expression, f"compilation failed: {error}"))
+        reader.errors.append(invalid(path, expression, f"compilation failed: {error}"))
 
 
 def _contains_certificates(pem: str) -> bool:

@@ -4,7 +4,12 @@ from typing import Any
 
 import pytest
 
-from cluster.apiserver.authorization.authorizer import UnionAuthorizer, build_authorizer, load_abac_policies, refusal
+from cluster.apiserver.authorization.authorizer import (
+    UnionAuthorizer,
+    build_authorizer,
+    forbidden_error,
+    load_abac_policies,
+)
 from cluster.apiserver.authorization.rbac import PolicyRule, RbacAuthorizer
 from cluster.apiserver.authorization.rbac_escalation import describe, missing_rules
 from cluster.apiserver.requests import Attributes, UserInfo
@@ -171,9 +176,9 @@ def test_invalid_modes_are_rejected(modes: list[str]) -> None:
     ],
 )
 def test_forbidden_message_matches_upstream(asked: Attributes, message: str) -> None:
-    assert refusal(asked).message == message
-    assert refusal(asked, "why").message == f"{message}: why"
-    assert "details" in refusal(asked).status
+    assert forbidden_error(asked).message == message
+    assert forbidden_error(asked, "why").message == f"{message}: why"
+    assert "details" in forbidden_error(asked).status
 
 
 async def test_abac_policies_are_read_line_by_line(tmp_path: Any) -> None:

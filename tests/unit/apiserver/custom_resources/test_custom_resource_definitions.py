@@ -103,4 +103,6 @@ def test_embedded_resource_requires_api_version_and_kind() -> None:
     one = definition()
     one["spec"]["versions"][0]["schema"]["openAPIV3Schema"] = {"type": "object", "properties": {"spec": inner}}
     (resource,) = definitions.served(with_status(one))
-    assert [str(fault) for fault in resource.faults({"spec": {"kind": "Pod"}})] == ["spec.apiVersion: Required value"]
+    assert [str(fault) for fault in resource.validation_errors({"spec": {"kind": "Pod"}})] == [
+        "spec.apiVersion: Required value"
+    ]

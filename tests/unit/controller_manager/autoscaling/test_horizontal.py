@@ -85,7 +85,7 @@ class Client(MemoryClient):
         if path in ("/api", "/apis"):
             return await super().request(method, path, **more)
         if path not in self.pages:
-            raise NotFound(f"the server answered 404: {path}")
+            raise NotFound(f"the server responded with 404: {path}")
         return orjson.dumps(self.pages[path])
 
 

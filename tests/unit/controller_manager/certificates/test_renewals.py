@@ -59,7 +59,7 @@ def test_node_can_renew_each_of_its_four_certificates() -> None:
         ),
         (PROXY, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n2",), (), "its groups are hanse:host:n2"),
         (PROXY, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1", "system:masters"), (), "its groups are"),
-        (PROXY, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1",), ("n1",), "its names are n1, wanted are none"),
+        (PROXY, CLIENT_SIGNER, "system:kube-proxy", ("hanse:host:n1",), ("n1",), "its names are n1, expected none"),
         (PROXY, KUBELET_SERVING, "system:kube-proxy", ("hanse:host:n1",), (), "hosts cannot renew"),
         (("kubernetes-admin", "hanse:host:n1"), CLIENT_SIGNER, "kubernetes-admin", (), (), "hosts cannot renew"),
     ],

@@ -75,7 +75,7 @@ class Cluster:
             resource = custom_resources().get(obj["kind"])
             if resource is not None:
                 resource.complete(obj)
-                assert [str(fault) for fault in resource.faults(obj)] == []
+                assert [str(fault) for fault in resource.validation_errors(obj)] == []
             self.objects[(obj["kind"], key_of(obj))] = obj
 
     def service(self, name: str, namespace: str = SHOP, **port: Any) -> None:
