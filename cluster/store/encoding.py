@@ -117,7 +117,7 @@ class Entry:
         return entry
 
     @property
-    def whole(self) -> bytes:
+    def object_bytes(self) -> bytes:
         """The complete object, as a GET returns it."""
         return b'{"kind":"%s","apiVersion":"%s",' % (self.kind.encode(), self.api_version.encode()) + self.item[1:]
 

@@ -17,7 +17,7 @@ def test_the_stored_bytes_have_no_resource_version() -> None:
 def test_entry_has_revision_as_resource_version() -> None:
     entry = Entry(encode_stored(OBJECT), 42)
     expected = {**OBJECT, "metadata": {**OBJECT["metadata"], "resourceVersion": "42"}}  # type: ignore[dict-item]
-    assert orjson.loads(entry.whole) == expected == entry.decode()
+    assert orjson.loads(entry.object_bytes) == expected == entry.decode()
     assert (entry.namespace, entry.name, entry.labels) == ("n", "a", {"x": "1"})
 
 

@@ -32,7 +32,7 @@ def test_entry_built_from_object_equals_entry_parsed_from_bytes(metadata: dict[s
     value = encode_stored(obj)
     made, read = Entry.of(obj, value, 7), Entry(value, 7)
 
-    for name in ("kind", "api_version", "name", "namespace", "uid", "labels", "revision", "item", "whole"):
+    for name in ("kind", "api_version", "name", "namespace", "uid", "labels", "revision", "item", "object_bytes"):
         assert getattr(made, name) == getattr(read, name), name
     assert made.decode() == read.decode()
     assert read.value == value
