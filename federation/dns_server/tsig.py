@@ -57,7 +57,7 @@ def key_of(secret: TsigSecret) -> Key:
 
 class _SignedMessage(NamedTuple):
     message: bytes
-    """Return the message as it was before signing."""
+    """The message as it was before signing."""
     key_name: dns.name.Name
     tsig: TSIG
 

@@ -1,4 +1,4 @@
-# As many replicas in each cluster as it has room for; clusters for tests have none for them.
+# Divides replicas by each cluster's free capacity and excludes test clusters.
 apiVersion: federation.hanse.io/v1beta1
 kind: ClusterPropagationPolicy
 metadata: {name: by-room}

@@ -1,5 +1,5 @@
-# What the names of Services answer: of web by weights; of api east first, and west when east has nothing ready; of all
-# others in the namespace the cluster that is nearest to who asks.
+# DNS policies: web uses weights, api fails over from east to west when east has no ready endpoints, and all other
+# Services in the namespace resolve to the cluster nearest to the client.
 apiVersion: federation.hanse.io/v1beta1
 kind: DNSPolicy
 metadata: {name: a-weighted, namespace: shop}

@@ -1,5 +1,5 @@
 # Without a policy: every ready cluster gets the objects, and a Deployment's replicas are divided among them.
-# Four clusters get one replica each; of seven replicas they get two, two, two and one.
+# With four clusters, each gets one replica. With seven replicas, they would get two, two, two and one.
 apiVersion: v1
 kind: Namespace
 metadata: {name: shop}

@@ -1,4 +1,4 @@
-# East takes what it has room for, west the rest, and gives it back when east has room again.
+# Fills east first and overflows to west. Replicas move back when east has capacity again.
 apiVersion: federation.hanse.io/v1beta1
 kind: PropagationPolicy
 metadata: {name: east-then-west, namespace: shop}
@@ -11,5 +11,5 @@ spec:
     - {affinityName: home, clusterNames: [east]}
     - {affinityName: spare, clusterNames: [west]}
     replicaScheduling: {preference: Capacity}
-  # Pods that are not ready for two minutes in a cluster that is well go to the other.
+  # Pods that are unready for two minutes in a healthy cluster move to the other cluster.
   failover: {unreadySeconds: 120}

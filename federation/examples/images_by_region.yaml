@@ -1,4 +1,4 @@
-# Clusters in Europe pull from a registry near them, and log more.
+# Clusters in Europe pull images from a nearby registry and log more.
 apiVersion: federation.hanse.io/v1beta1
 kind: OverridePolicy
 metadata: {name: registry, namespace: shop}

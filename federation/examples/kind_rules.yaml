@@ -1,17 +1,17 @@
-# Kinds that the federation does not know by itself: a fleet of game servers, whose size is divided among clusters.
+# A KindRule for a custom kind: a fleet of game servers, whose size is divided among clusters.
 apiVersion: federation.hanse.io/v1beta1
 kind: KindRule
 metadata: {name: fleets.games.example.com}
 spec:
   target: {group: games.example.com, kind: Fleet}
-  # This number is divided, as the replicas of a Deployment are; its Pods tell what one of them takes.
+  # This count is divided like a Deployment's replicas. The Pod template gives the requests of each replica.
   replicas: .spec.size
   podTemplate: .spec.template
-  # Set by each member's controller, so it is not brought to members.
+  # Set by each member's controller, so it is not propagated.
   memberOwned: [".spec.ports[*].nodePort"]
-  # Goes wherever the Fleet goes.
+  # Propagated together with the Fleet.
   dependencies: "[{'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': object.spec.map}]"
-  # Replacements of a lost cluster's servers count once this is so.
+  # Replacements for a lost cluster's servers count as ready when this is true.
   health: "has(status.running) && status.running >= replicas"
   status:
     expression: |

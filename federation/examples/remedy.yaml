@@ -1,4 +1,4 @@
-# A cluster in which names are not resolved for a minute gets nothing new and no traffic until they are again.
+# A cluster whose DNS fails for a minute gets no new objects and no traffic until it recovers.
 apiVersion: federation.hanse.io/v1beta1
 kind: ClusterRemedy
 metadata: {name: names-do-not-resolve}

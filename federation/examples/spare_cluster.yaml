@@ -1,4 +1,4 @@
-# East alone, as long as it can; west when it cannot.
+# Runs only in east, and fails over to west when east is unavailable.
 apiVersion: federation.hanse.io/v1beta1
 kind: PropagationPolicy
 metadata: {name: east-else-west, namespace: shop}

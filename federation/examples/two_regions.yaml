@@ -1,5 +1,5 @@
-# One cluster in each of two regions, wherever there is room; what a lost one had starts elsewhere after eight seconds, and
-# returns when it is back.
+# One cluster in each of two regions, chosen by capacity. Replicas of a lost cluster fail over after eight seconds and
+# return when it recovers.
 apiVersion: federation.hanse.io/v1beta1
 kind: PropagationPolicy
 metadata: {name: two-regions, namespace: shop}

@@ -20,7 +20,7 @@ spec:
       schema:
         openAPIV3Schema:
           type: object
-          description: The Service of the same name is offered to all clusters of the set.
+          description: Exports the Service with the same name to all clusters in the cluster set.
           properties:
             apiVersion: {type: string}
             kind: {type: string}

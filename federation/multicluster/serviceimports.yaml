@@ -20,7 +20,7 @@ spec:
       schema:
         openAPIV3Schema:
           type: object
-          description: A Service that other clusters of the set export; made by the federation.
+          description: A Service exported by clusters in the cluster set. Created by the federation.
           required: [spec]
           properties:
             apiVersion: {type: string}

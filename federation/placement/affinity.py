@@ -73,6 +73,6 @@ def _fields(given: Iterable[Object]) -> Iterable[FieldRequirement]:
     for one in given:
         if one["key"] not in ("provider", "region", "zone") or one["operator"] not in ("In", "NotIn"):
             raise ValueError(
-                f"{one['key']} {one['operator']} is an invalid field selector: use provider, region or zone with In or NotIn"
+                f"{one['key']} {one['operator']} is not a field selector: use provider, region or zone with In or NotIn"
             )
         yield FieldRequirement(one["key"], one["operator"], frozenset(one.get("values") or ()))

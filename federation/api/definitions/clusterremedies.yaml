@@ -1,4 +1,4 @@
-# What is done to members whose conditions say that they should be spared.
+# Automatic actions for member clusters, triggered by their conditions.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: clusterremedies.federation.hanse.io}
@@ -22,7 +22,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: Taints clusters, or takes them out of the names of Services, while their conditions ask for it.
+        description: Taints clusters, or removes them from the DNS records of Services, while their conditions match.
         required: [spec]
         properties:
           spec:
@@ -30,21 +30,21 @@ spec:
             properties:
               clusterAffinity:
                 type: object
-                description: Which clusters are considered.
+                description: The clusters that this applies to.
                 properties:
                   clusterNames:
                     type: array
                     maxItems: 256
                     items: {type: string, maxLength: 253}
-                    description: These, in no order; all when neither names nor selectors are given.
+                    description: Cluster names, in any order. Without names or selectors, all clusters match.
                   exclude:
                     type: array
                     maxItems: 256
                     items: {type: string, maxLength: 253}
-                    description: Never these.
+                    description: Clusters to exclude.
                   labelSelector:
                     type: object
-                    description: By labels of the Cluster objects.
+                    description: Selects clusters by label.
                     properties:
                       matchLabels:
                         type: object
@@ -85,7 +85,7 @@ spec:
                           type: array
                           maxItems: 256
                           items: {type: string, maxLength: 253}
-                    description: By provider, region and zone.
+                    description: Selects clusters by provider, region and zone.
               when:
                 type: array
                 maxItems: 16
@@ -95,8 +95,8 @@ spec:
                   properties:
                     condition: {type: string, maxLength: 253, description: Type of a condition of the Cluster.}
                     operator: {type: string, enum: [Equal, NotEqual], default: Equal}
-                    status: {type: string, enum: ["True", "False", Unknown], description: One that is not there is Unknown.}
-                description: All of these have to be so; none means always.
+                    status: {type: string, enum: ["True", "False", Unknown], description: A missing condition is Unknown.}
+                description: Conditions that must all match. An empty list always matches.
               until:
                 type: array
                 maxItems: 16
@@ -106,18 +106,18 @@ spec:
                   properties:
                     condition: {type: string, maxLength: 253, description: Type of a condition of the Cluster.}
                     operator: {type: string, enum: [Equal, NotEqual], default: Equal}
-                    status: {type: string, enum: ["True", "False", Unknown], description: One that is not there is Unknown.}
-                description: What has begun ends when all of these are so; none means as soon as `when` is so no more.
+                    status: {type: string, enum: ["True", "False", Unknown], description: A missing condition is Unknown.}
+                description: Conditions that must all match to end it. If empty, it ends when `when` no longer matches.
               forSeconds:
                 type: integer
                 minimum: 0
                 maximum: 86400
                 default: 0
-                description: How long `when` has to be so before anything is done.
+                description: Seconds for which `when` must match before any action is taken.
               taints:
                 type: array
                 maxItems: 16
-                description: As if they were among the Cluster's own.
+                description: Taints that apply in addition to those in the Cluster's spec.
                 items:
                   type: object
                   required: [key, effect]
@@ -129,4 +129,4 @@ spec:
                 type: string
                 enum: [Keep, Stop]
                 default: Keep
-                description: With Stop, names of federated Services do not lead to the cluster.
+                description: Stop removes the cluster from the DNS records of federated Services.

@@ -1,4 +1,4 @@
-# A member cluster. Group and fields of v1 federation, so that its clients find what they know.
+# A member cluster. Uses the API group and fields of Federation v1 for compatibility with its clients.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: clusters.federation}
@@ -33,7 +33,7 @@ spec:
               serverAddressByClientCIDRs:
                 type: array
                 maxItems: 16
-                description: Where the cluster's API is, by the network of who asks.
+                description: Addresses of the cluster's API server, by client network.
                 items:
                   type: object
                   required: [clientCIDR, serverAddress]
@@ -50,12 +50,12 @@ spec:
                 type: string
                 enum: [Push, Pull]
                 default: Push
-                description: Push, the federation connects to the member; Pull, an agent in the member connects to the federation.
-              uid: {type: string, maxLength: 64, description: uid of the member's namespace kube-system, its identity.}
+                description: With Push, the federation connects to the member. With Pull, an agent in the member connects to the federation.
+              uid: {type: string, maxLength: 64, description: UID of the member's kube-system namespace. It identifies the cluster.}
               provider: {type: string, maxLength: 63}
-              region: {type: string, maxLength: 63, description: "Overrides what the nodes' labels say."}
+              region: {type: string, maxLength: 63, description: "Overrides the region from the node labels."}
               zones: {type: array, maxItems: 64, items: {type: string, maxLength: 63}}
-              unschedulable: {type: boolean, description: Cordoned, nothing new is placed here.}
+              unschedulable: {type: boolean, description: Cordons the cluster so that no new objects are placed in it.}
               taints:
                 type: array
                 maxItems: 64
@@ -70,7 +70,7 @@ spec:
             x-kubernetes-validations:
             - rule: "self.syncMode == 'Pull' || (has(self.serverAddressByClientCIDRs) && size(self.serverAddressByClientCIDRs) > 0)"
               fieldPath: .serverAddressByClientCIDRs
-              message: a member that the federation connects to needs serverAddressByClientCIDRs
+              message: a push-mode member requires serverAddressByClientCIDRs
             - rule: "!has(oldSelf.uid) || (has(self.uid) && self.uid == oldSelf.uid)"
               message: the identity of a member cannot change; leave and join again
           status:
@@ -102,15 +102,15 @@ spec:
                   ready: {type: integer}
               resources:
                 type: object
-                description: What the ready nodes can hold and what is asked of them.
+                description: Allocatable and requested resources of the ready nodes.
                 properties:
                   allocatable: {type: object, additionalProperties: {x-kubernetes-int-or-string: true}}
                   requested: {type: object, additionalProperties: {x-kubernetes-int-or-string: true}}
-                  pods: {type: integer, description: Pods that can still be placed.}
+                  pods: {type: integer, description: Number of additional Pods that fit.}
               shortages:
                 type: array
                 maxItems: 500
-                description: Workloads of which Pods cannot be scheduled, and how many of their Pods run.
+                description: Workloads with unschedulable Pods, and the number of their Pods that are scheduled.
                 items:
                   type: object
                   required: [kind, namespace, name]
@@ -123,7 +123,7 @@ spec:
               remedies:
                 type: array
                 maxItems: 64
-                description: ClusterRemedies that are in force.
+                description: The active ClusterRemedies.
                 items:
                   type: object
                   required: [name, since]
@@ -145,7 +145,7 @@ spec:
               agentConditions:
                 type: array
                 maxItems: 8
-                description: What the agent of this member has found that concerns the whole member.
+                description: Cluster-wide conditions reported by this member's agent.
                 items:
                   type: object
                   required: [type, reason, message]
@@ -156,7 +156,7 @@ spec:
               sightings:
                 type: array
                 maxItems: 1000
-                description: What the agent of this member sees of members that the federation cannot reach.
+                description: Results of this agent's probes of members that the federation cannot reach.
                 items:
                   type: object
                   required: [cluster, answers, time]
@@ -166,7 +166,7 @@ spec:
                     time: {type: string, format: date-time}
               apis:
                 type: array
-                description: What the member serves.
+                description: The API versions and kinds that the member serves.
                 items:
                   type: object
                   required: [groupVersion]

@@ -21,7 +21,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: How names of Services are answered.
+        description: Configures the DNS records of federated Services.
         required: [spec]
         properties:
           spec:
@@ -30,11 +30,11 @@ spec:
               hosts:
                 type: array
                 maxItems: 16
-                items: {type: string, maxLength: 253, description: 'Names in the federation''s zone, relative or whole.'}
-                description: More names than the ones every federated Service has.
+                items: {type: string, maxLength: 253, description: 'A relative or fully qualified name in the federation''s zone.'}
+                description: Additional DNS names for the selected Services.
               services:
                 type: object
-                description: Which Services of the namespace (or of all namespaces); all when empty.
+                description: Selects Services by label in the namespace (or in all namespaces). Empty selects all.
                 properties:
                   matchLabels:
                     type: object
@@ -60,12 +60,12 @@ spec:
                 type: array
                 maxItems: 256
                 items: {type: string, maxLength: 63}
-                description: Which Services by name.
+                description: Selects Services by name.
               strategy:
                 type: string
                 enum: [RoundRobin, Weighted, Failover, Geo, Locality]
                 default: Locality
-              ttl: {type: integer, description: Seconds., minimum: 0, maximum: 86400}
+              ttl: {type: integer, description: Record TTL in seconds., minimum: 0, maximum: 86400}
               weights:
                 type: array
                 maxItems: 256
@@ -79,12 +79,12 @@ spec:
                 type: array
                 maxItems: 256
                 items: {type: string, maxLength: 253}
-                description: 'Of failover: clusters, the first that can serve is answered.'
+                description: 'For Failover: clusters in order of preference. The first that can serve is published.'
               failbackSeconds:
                 type: integer
                 description: >-
-                  How long a cluster that was lost has to be well before it is answered again, while others serve. Failover waits
-                  all of it; else it is what repeated losses come to, and the first takes fifteen seconds at most.
+                  How long a recovered cluster must stay healthy before it is published again, while others serve. Failover
+                  always waits this long. Otherwise the wait starts at fifteen seconds and grows to this limit with each outage.
                 minimum: 0
                 default: 60
               addresses:
@@ -92,7 +92,7 @@ spec:
                 enum: [Auto, LoadBalancer, ExternalIPs, Nodes]
                 default: Auto
                 description: >-
-                  Where a cluster's addresses come from. Auto: what its load balancer says, else spec.externalIPs, else its nodes
+                  The source of a cluster's addresses. Auto uses the load balancer status, else spec.externalIPs, else its nodes
                   for a Service of type NodePort, or of type LoadBalancer where no node belongs to a cloud.
               geo:
                 type: array
@@ -106,7 +106,7 @@ spec:
                       type: array
                       maxItems: 1024
                       items: {type: string, maxLength: 64}
-                      description: CIDRs of clients.
+                      description: Client networks in CIDR notation.
                     regions:
                       type: array
                       maxItems: 64
@@ -115,23 +115,23 @@ spec:
                       type: array
                       maxItems: 256
                       items: {type: string, pattern: '^[A-Z]{2}$'}
-                      description: 'Of clients, as ISO 3166 has them; with the provider route53.'
+                      description: 'Client countries as ISO 3166 codes. Requires the route53 provider.'
                     continents:
                       type: array
                       maxItems: 7
                       items: {type: string, enum: [AF, AN, AS, EU, NA, OC, SA]}
-                      description: 'Of clients; with the provider route53.'
+                      description: 'Client continents. Requires the route53 provider.'
               healthCheck:
                 type: object
                 required: [port]
                 description: >-
-                  A look that the provider route53 takes at each cluster by itself, besides ours; it fails over at once.
-                  Addresses of private networks are not looked at, and count as healthy.
+                  A Route 53 health check for each cluster, in addition to the federation's probes, for immediate failover.
+                  Private addresses are not checked and count as healthy.
                 properties:
                   protocol: {type: string, enum: [HTTP, HTTPS, TCP], default: TCP}
                   port: {type: integer, minimum: 1, maximum: 65535}
                   path: {type: string, maxLength: 255}
                   intervalSeconds: {type: integer, enum: [10, 30], default: 30}
                   failures: {type: integer, minimum: 1, maximum: 10, default: 3}
-              staleSeconds: {type: integer, description: How long the last answer is kept when every cluster looks unwell.,
+              staleSeconds: {type: integer, description: How long the last records are kept when every cluster appears unhealthy.,
                 minimum: 0, default: 300}

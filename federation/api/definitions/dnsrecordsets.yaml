@@ -22,12 +22,12 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: Names in the federation's zone.
+        description: The DNS records of one Service, Ingress or HTTPRoute.
         required: [spec]
         properties:
           spec:
             type: object
-            description: What a Service's names answer. Written by the federation alone.
+            description: The desired records. Written only by the federation.
             properties:
               records:
                 type: array
@@ -64,7 +64,7 @@ spec:
                     standby:
                       type: array
                       maxItems: 1024
-                      description: Of failover, who is next; for providers that fail over by themselves.
+                      description: The next failover targets, for providers that fail over by themselves.
                       items:
                         type: object
                         required: [value]
@@ -73,7 +73,7 @@ spec:
                           cluster: {type: string, maxLength: 253}
                     check:
                       type: object
-                      description: How a provider that can look itself finds out whether a cluster serves.
+                      description: The health check for providers that probe clusters themselves.
                       properties:
                         protocol: {type: string, enum: [HTTP, HTTPS, TCP]}
                         port: {type: integer}

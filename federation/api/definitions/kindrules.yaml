@@ -1,4 +1,4 @@
-# What the federation has to know of a kind that it does not know by itself.
+# Teaches the federation how to interpret a custom kind.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: kindrules.federation.hanse.io}
@@ -26,9 +26,8 @@ spec:
       openAPIV3Schema:
         type: object
         description: >-
-          How objects of one kind are understood: where their replicas and Pods are, which fields members decide, what
-          they need, when they are healthy, and how the statuses of members become one. Of two rules for a kind the
-          older one counts.
+          Defines how objects of one kind are interpreted: their replicas and Pod template, member-owned fields,
+          dependencies, health, and status aggregation. If two rules target the same kind, the older one applies.
         required: [spec]
         properties:
           spec:
@@ -39,18 +38,18 @@ spec:
                 type: object
                 required: [kind]
                 properties:
-                  group: {type: string, maxLength: 253, default: "", description: Without version; empty for core kinds.}
+                  group: {type: string, maxLength: 253, default: "", description: API group without a version. Empty for core kinds.}
                   kind: {type: string, maxLength: 63, minLength: 1}
               replicas:
                 type: string
                 maxLength: 512
                 pattern: '^(\.[A-Za-z_][A-Za-z0-9_-]*)+$'
-                description: Path of the number that members share, such as .spec.replicas; objects without it are copied.
+                description: Path of the count to divide across members, such as .spec.replicas. Objects without it are duplicated.
               podTemplate:
                 type: string
                 maxLength: 512
                 pattern: '^(\.[A-Za-z_][A-Za-z0-9_-]*)+$'
-                description: Path of a PodTemplateSpec. It tells what a replica takes, and what goes along.
+                description: Path of a PodTemplateSpec. It determines each replica's resource requests and dependencies.
               memberOwned:
                 type: array
                 maxItems: 64
@@ -58,40 +57,40 @@ spec:
                   type: string
                   maxLength: 512
                   pattern: '^(\.[A-Za-z_][A-Za-z0-9_-]*(\[\*\])?)+$'
-                description: Paths that are not brought to members, who set them themselves; [*] is every item of a list.
+                description: Paths that members set themselves and that are not propagated. [*] matches every item of a list.
               dependencies:
                 type: string
                 maxLength: 4096
                 description: >-
-                  CEL of `object`: a list of maps with apiVersion, kind and name. They are of the same namespace, and go
-                  wherever the object goes.
+                  CEL expression over `object` that returns a list of maps with apiVersion, kind and name. These
+                  objects are in the same namespace and are propagated with the object.
               health:
                 type: string
                 maxLength: 4096
                 description: >-
-                  CEL of `status`, a member's, and `replicas`, what it was given: whether it runs. What replaces a lost
-                  copy has to, before that copy goes.
+                  CEL expression over a member's `status` and its assigned `replicas` that returns whether the copy
+                  is healthy. An evicted copy is deleted only after its replacement is healthy.
               status:
                 type: object
-                description: How the statuses of members become the one at the federation.
+                description: How member statuses are aggregated into the template's status.
                 properties:
                   sum:
                     type: array
                     maxItems: 64
                     items: {type: string, maxLength: 253, minLength: 1}
-                    description: These numbers are added up, and conditions are the worst of all.
+                    description: Status fields to sum. Each condition takes the worst value across members.
                   expression:
                     type: string
                     maxLength: 4096
                     description: >-
-                      CEL of `object` and `clusters`, a list of maps with name, status and current (written from the
-                      object as it is now): a map, the whole status.
+                      CEL expression that returns the complete status as a map. It can use `object` and `clusters`, a
+                      list of maps with name, status and current (whether the copy is up to date).
                 x-kubernetes-validations:
                 - rule: "has(self.sum) != has(self.expression)"
-                  message: a status is either sum or expression
+                  message: status must set either sum or expression
             x-kubernetes-validations:
             - rule: "self.target.group != 'federation.hanse.io' && self.target.group != 'federation'"
-              message: the federation's own kinds have no rules
+              message: a rule cannot target the federation's own kinds
           status:
             type: object
             properties:

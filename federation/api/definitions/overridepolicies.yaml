@@ -20,7 +20,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: What is different in some clusters.
+        description: Defines per-cluster overrides for resource templates.
         required: [spec]
         properties:
           spec:
@@ -36,11 +36,11 @@ spec:
                   properties:
                     apiVersion: {type: string, maxLength: 253, description: 'apps/v1, v1'}
                     kind: {type: string, maxLength: 253}
-                    namespace: {type: string, maxLength: 253, description: Of cluster-wide policies alone.}
-                    name: {type: string, maxLength: 253, description: All of the kind when empty.}
+                    namespace: {type: string, maxLength: 253, description: Used only by cluster-scoped policies.}
+                    name: {type: string, maxLength: 253, description: Object name. Empty selects all objects of the kind.}
                     labelSelector:
                       type: object
-                      description: Among those, which; with a name this is not looked at.
+                      description: Selects objects by label. Ignored if a name is set.
                       properties:
                         matchLabels:
                           type: object
@@ -62,7 +62,7 @@ spec:
                                 type: array
                                 maxItems: 256
                                 items: {type: string, maxLength: 253}
-                description: Which objects; all of the namespace when empty.
+                description: The objects to override. Empty selects all objects in the namespace.
               overrideRules:
                 type: array
                 maxItems: 64
@@ -72,21 +72,21 @@ spec:
                   properties:
                     targetCluster:
                       type: object
-                      description: In which clusters; all when empty.
+                      description: The clusters that the rule applies to. Empty selects all.
                       properties:
                         clusterNames:
                           type: array
                           maxItems: 256
                           items: {type: string, maxLength: 253}
-                          description: These, in no order; all when neither names nor selectors are given.
+                          description: Cluster names, in any order. Without names or selectors, all clusters match.
                         exclude:
                           type: array
                           maxItems: 256
                           items: {type: string, maxLength: 253}
-                          description: Never these.
+                          description: Clusters to exclude.
                         labelSelector:
                           type: object
-                          description: By labels of the Cluster objects.
+                          description: Selects clusters by label.
                           properties:
                             matchLabels:
                               type: object
@@ -127,7 +127,7 @@ spec:
                                 type: array
                                 maxItems: 256
                                 items: {type: string, maxLength: 253}
-                          description: By provider, region and zone.
+                          description: Selects clusters by provider, region and zone.
                     overriders:
                       type: object
                       properties:
@@ -147,7 +147,7 @@ spec:
                                 maxLength: 253
                                 enum: [add, replace, remove]
                               value: {type: string, maxLength: 1024}
-                              container: {type: string, maxLength: 253, description: Of this container alone.}
+                              container: {type: string, maxLength: 253, description: Limits the override to this container.}
                         command:
                           type: array
                           maxItems: 64
@@ -213,7 +213,7 @@ spec:
                         field:
                           type: array
                           maxItems: 64
-                          description: Documents inside of strings, as ConfigMaps hold them.
+                          description: Patches for JSON or YAML documents embedded in string fields, as in ConfigMaps.
                           items:
                             type: object
                             required: [path]
@@ -255,5 +255,5 @@ spec:
                               path: {type: string, maxLength: 1024, description: JSON pointer.}
                               value: {x-kubernetes-preserve-unknown-fields: true}
                           description: JSON patch.
-                description: In order.
+                description: Override rules, applied in order.
                 minItems: 1

@@ -26,12 +26,12 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: Where an object is.
+        description: The placement of one resource template across member clusters.
         required: [spec]
         properties:
           spec:
             type: object
-            description: What is to be where. Written by the federation alone.
+            description: The desired placement. Written only by the federation.
             required: [template]
             properties:
               template:
@@ -44,38 +44,38 @@ spec:
                   name: {type: string, maxLength: 253}
                   uid: {type: string, maxLength: 253}
                   generation: {type: integer}
-              policy: {type: string, maxLength: 253, description: namespace/name of the policy that decided; empty for the
+              policy: {type: string, maxLength: 253, description: namespace/name of the applied policy; empty for the
                   default.}
-              labelsHash: {type: string, maxLength: 64, description: Of the labels by which the policy chose the object.}
+              labelsHash: {type: string, maxLength: 64, description: Hash of the object's labels when the policy selected it.}
               suspended: {type: boolean}
               suspendedIn: {type: array, maxItems: 256, items: {type: string, maxLength: 253}}
-              where: {type: string, maxLength: 4096, description: 'The clusters in one line, for people.'}
+              where: {type: string, maxLength: 4096, description: 'A one-line summary of the clusters, for display.'}
               conflictResolution: {type: string, maxLength: 253}
               deletionPolicy:
                 type: string
                 enum: [Keep, Delete]
-                description: What becomes of copies that the policy placed and its successor does not, once the policy is gone.
+                description: What happens to copies that the next policy does not select, after this policy is deleted.
               lazyPolicy:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
-                description: Of a lazy policy, the spec by which the object was placed.
+                description: The spec of the lazy policy at the time of placement.
               rule:
                 type: object
-                description: What the rule of its kind says of its fields.
+                description: Field paths from the KindRule for the template's kind.
                 properties:
                   replicas: {type: string, maxLength: 512}
                   memberOwned:
                     type: array
                     maxItems: 64
                     items: {type: string, maxLength: 512}
-              rebalanced: {type: string, maxLength: 1024, description: The wish to be placed anew that was fulfilled last.}
+              rebalanced: {type: string, maxLength: 1024, description: The last fulfilled rebalance request.}
               keptReplicas:
                 type: object
-                description: What the federation wrote into the template when its autoscaler was gone.
+                description: The replica count written to the template after its autoscaler was deleted.
                 required: [replicas, before, since]
                 properties:
                   replicas: {type: integer, minimum: 0}
-                  before: {type: integer, minimum: 0, description: What the template had said.}
+                  before: {type: integer, minimum: 0, description: The template's previous replica count.}
                   since: {type: string, maxLength: 253, format: date-time}
               leftVolumes:
                 type: array
@@ -88,9 +88,9 @@ spec:
                     ordinalStart: {type: integer, minimum: 0}
                     replicas: {type: integer, minimum: 0}
                     since: {type: string, maxLength: 253, format: date-time}
-                    deleted: {type: boolean, description: As its persistentVolumeClaimRetentionPolicy asks.}
-                description: Of a StatefulSet, where volumes are of Pods that run in other clusters by now.
-              fault: {type: string, maxLength: 4096, description: Why nothing was changed.}
+                    deleted: {type: boolean, description: Whether the persistentVolumeClaimRetentionPolicy deletes them.}
+                description: For a StatefulSet, the volumes left behind by Pods that moved to other clusters.
+              fault: {type: string, maxLength: 4096, description: The error that prevents the placement from being updated.}
               clusters:
                 type: array
                 maxItems: 5000
@@ -102,28 +102,28 @@ spec:
                     replicas: {type: integer, minimum: 0}
                     completions: {type: integer, minimum: 0}
                     ordinalStart: {type: integer, minimum: 0}
-                    minReplicas: {type: integer, minimum: 0, description: Of an autoscaler; replicas are then the most.}
+                    minReplicas: {type: integer, minimum: 0, description: Minimum for an autoscaler. Its maximum is in replicas.}
                     hard:
                       type: object
-                      description: Of a ResourceQuota, the cluster's part.
+                      description: For a ResourceQuota, the cluster's share.
                       maxProperties: 1024
                       additionalProperties: {type: string, maxLength: 64}
                     surge:
                       type: integer
                       minimum: 0
-                      description: Replicas beyond those, which stay until what replaces them elsewhere is ready.
+                      description: Extra replicas that are kept until their replacements in other clusters are ready.
                     initialReplicas:
                       type: integer
                       minimum: 0
-                      description: Of an autoscaled workload, the replicas that it starts with in the cluster.
+                      description: For an autoscaled workload, the initial replicas in the cluster.
                     scaledReplicas:
                       type: integer
                       minimum: 0
-                      description: Of an autoscaled workload, what the cluster's autoscaler decided last.
+                      description: For an autoscaled workload, the latest decision of the cluster's autoscaler.
                     leastReplicas:
                       type: integer
                       minimum: 0
-                      description: Of an autoscaled workload, what it is brought to before copies in other clusters go.
+                      description: For an autoscaled workload, the count to scale up to before copies in other clusters are deleted.
                     why: {type: string, maxLength: 1024}
               evicting:
                 type: array
@@ -134,11 +134,11 @@ spec:
                   properties:
                     name: {type: string, maxLength: 253}
                     replicas: {type: integer}
-                    completions: {type: integer, minimum: 0, description: 'Of a Job, those that the copy is for.'}
+                    completions: {type: integer, minimum: 0, description: 'For a Job, the completions of this copy.'}
                     ordinalStart: {type: integer, minimum: 0}
                     since: {type: string, maxLength: 253, format: date-time}
                     reason: {type: string, maxLength: 253}
-                description: Copies that stay until their replacement is there.
+                description: Copies that are kept until their replacement is ready.
               tombstones:
                 type: array
                 maxItems: 5000
@@ -152,10 +152,10 @@ spec:
                       type: string
                       maxLength: 253
                       enum: [Background, Foreground, Orphan]
-                      description: Of Orphan the copy stays in the cluster and is the federation's no longer.
+                      description: With Orphan, the copy stays in the cluster as an unmanaged object.
                     why: {type: string, maxLength: 253, enum: [Deleted, Missing, NotSelected, Evicted, Left]}
                     since: {type: string, maxLength: 253, format: date-time}
-                description: Copies that are to be deleted and are not yet known to be gone.
+                description: Copies whose deletion has not been confirmed yet.
               overridesHash: {type: string, maxLength: 253}
               displaced:
                 type: array
@@ -167,7 +167,7 @@ spec:
                     cluster: {type: string, maxLength: 253}
                     replicas: {type: integer, minimum: 0}
                     ordinalStart: {type: integer, minimum: 0}
-                description: What lost members had, so that it can return to them.
+                description: The assignments of lost members, kept for failback.
               passedOver:
                 type: array
                 maxItems: 5000
@@ -177,11 +177,11 @@ spec:
                   properties:
                     cluster: {type: string, maxLength: 253}
                     why: {type: string, maxLength: 1024}
-                description: Members that get nothing, and why.
-              unplaced: {type: integer, minimum: 0, description: Replicas that no cluster may have or can hold.}
+                description: Members that were not selected, with the reasons.
+              unplaced: {type: integer, minimum: 0, description: Replicas for which no eligible cluster has capacity.}
           status:
             type: object
-            description: What members have.
+            description: The observed state in each member cluster.
             properties:
               observedGeneration: {type: integer}
               conditions:

@@ -21,7 +21,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: Where objects go.
+        description: Defines the member clusters that resource templates are propagated to.
         required: [spec]
         properties:
           spec:
@@ -37,11 +37,11 @@ spec:
                   properties:
                     apiVersion: {type: string, maxLength: 253, description: 'apps/v1, v1'}
                     kind: {type: string, maxLength: 253}
-                    namespace: {type: string, maxLength: 253, description: Of cluster-wide policies alone.}
-                    name: {type: string, maxLength: 253, description: All of the kind when empty.}
+                    namespace: {type: string, maxLength: 253, description: Used only by cluster-scoped policies.}
+                    name: {type: string, maxLength: 253, description: Object name. Empty selects all objects of the kind.}
                     labelSelector:
                       type: object
-                      description: Among those, which; with a name this is not looked at.
+                      description: Selects objects by label. Ignored if a name is set.
                       properties:
                         matchLabels:
                           type: object
@@ -63,29 +63,29 @@ spec:
                                 type: array
                                 maxItems: 256
                                 items: {type: string, maxLength: 253}
-                description: Which objects this is about.
+                description: The objects that the policy applies to.
                 minItems: 1
               placement:
                 type: object
-                description: Which clusters; without one, every ready cluster.
+                description: Selects the target clusters. The default is every ready cluster.
                 properties:
                   clusterAffinity:
                     type: object
-                    description: Which clusters are considered.
+                    description: The eligible clusters.
                     properties:
                       clusterNames:
                         type: array
                         maxItems: 256
                         items: {type: string, maxLength: 253}
-                        description: These, in no order; all when neither names nor selectors are given.
+                        description: Cluster names, in any order. Without names or selectors, all clusters match.
                       exclude:
                         type: array
                         maxItems: 256
                         items: {type: string, maxLength: 253}
-                        description: Never these.
+                        description: Clusters to exclude.
                       labelSelector:
                         type: object
-                        description: By labels of the Cluster objects.
+                        description: Selects clusters by label.
                         properties:
                           matchLabels:
                             type: object
@@ -126,7 +126,7 @@ spec:
                               type: array
                               maxItems: 256
                               items: {type: string, maxLength: 253}
-                        description: By provider, region and zone.
+                        description: Selects clusters by provider, region and zone.
                   clusterAffinities:
                     type: array
                     maxItems: 16
@@ -139,15 +139,15 @@ spec:
                           type: array
                           maxItems: 256
                           items: {type: string, maxLength: 253}
-                          description: These, in no order; all when neither names nor selectors are given.
+                          description: Cluster names, in any order. Without names or selectors, all clusters match.
                         exclude:
                           type: array
                           maxItems: 256
                           items: {type: string, maxLength: 253}
-                          description: Never these.
+                          description: Clusters to exclude.
                         labelSelector:
                           type: object
-                          description: By labels of the Cluster objects.
+                          description: Selects clusters by label.
                           properties:
                             matchLabels:
                               type: object
@@ -188,12 +188,12 @@ spec:
                                 type: array
                                 maxItems: 256
                                 items: {type: string, maxLength: 253}
-                          description: By provider, region and zone.
-                    description: 'Groups in order: the next is used when the ones before have no cluster that fits.'
+                          description: Selects clusters by provider, region and zone.
+                    description: 'Ordered cluster groups. A group is used when no cluster in an earlier group fits.'
                   overflow:
                     type: boolean
                     default: false
-                    description: Groups are used together, the next for replicas that the ones before have no room for.
+                    description: Combines the groups, so that replicas overflow to the next group when capacity runs out.
                   clusterTolerations:
                     type: array
                     maxItems: 64
@@ -214,7 +214,7 @@ spec:
                         tolerationSeconds: {type: integer, minimum: 0}
                   workloadAffinity:
                     type: object
-                    description: With which other workloads of the namespace, or without which, clusters are shared.
+                    description: Affinity and anti-affinity to other workloads in the namespace.
                     properties:
                       affinity:
                         type: object
@@ -262,21 +262,21 @@ spec:
                           properties:
                             clusters:
                               type: object
-                              description: Whose weight this is.
+                              description: The clusters that get this weight.
                               properties:
                                 clusterNames:
                                   type: array
                                   maxItems: 256
                                   items: {type: string, maxLength: 253}
-                                  description: These, in no order; all when neither names nor selectors are given.
+                                  description: Cluster names, in any order. Without names or selectors, all clusters match.
                                 exclude:
                                   type: array
                                   maxItems: 256
                                   items: {type: string, maxLength: 253}
-                                  description: Never these.
+                                  description: Clusters to exclude.
                                 labelSelector:
                                   type: object
-                                  description: By labels of the Cluster objects.
+                                  description: Selects clusters by label.
                                   properties:
                                     matchLabels:
                                       type: object
@@ -317,55 +317,55 @@ spec:
                                         type: array
                                         maxItems: 256
                                         items: {type: string, maxLength: 253}
-                                  description: By provider, region and zone.
+                                  description: Selects clusters by provider, region and zone.
                             weight: {type: integer, minimum: 0, maximum: 1000000}
                             minReplicas: {type: integer, minimum: 0}
                             maxReplicas: {type: integer, minimum: 0}
-                        description: Weights of clusters; those not named get none. Without any, all have the same.
-                      rebalance: {type: boolean, description: Move replicas that run when the division changes., default: false}
-              priority: {type: integer, description: The higher wins where several policies select an object., default: 0}
+                        description: Cluster weights. Unlisted clusters get no replicas. Without weights, all clusters are equal.
+                      rebalance: {type: boolean, description: Allows running replicas to move when the division changes., default: false}
+              priority: {type: integer, description: If several policies select an object the highest priority wins., default: 0}
               preemption:
                 type: string
                 enum: [Always, Never]
                 default: Always
-                description: With Never, an object whose policy still selects it stays with that one, whatever the priorities.
+                description: With Never, this policy does not take over an object that its current policy still selects, regardless of priority.
               activation:
                 type: string
                 enum: [Immediate, Lazy]
                 default: Immediate
-                description: With Lazy, an object that is placed already moves by this policy, or a change of it, when it
-                  changes itself.
+                description: With Lazy, this policy or a change to it applies to an already placed object only when that object
+                  changes.
               propagateDependencies: {type: boolean, description: 'ConfigMaps, Secrets, PersistentVolumeClaims and ServiceAccounts
-                  that a workload names follow it.', default: true}
+                  that a workload references are propagated with it.', default: true}
               conflictResolution:
                 type: string
                 enum: [Abort, Overwrite]
                 default: Abort
-                description: What to do about an object that a member has already and that differs.
+                description: How to handle a differing object with the same name that already exists in a member.
               deletionPolicy:
                 type: string
                 enum: [Keep, Delete]
                 default: Keep
-                description: What becomes of members' objects when this policy goes.
-              suspend: {type: boolean, description: Nothing is written to members., default: false}
+                description: What happens to the objects in members when this policy is deleted.
+              suspend: {type: boolean, description: Suspends propagation to all members., default: false}
               suspendIn:
                 type: array
                 maxItems: 256
                 items: {type: string, maxLength: 253}
-                description: Nothing is written to these members.
+                description: Suspends propagation to these members.
               failover:
                 type: object
-                description: When a member is lost.
+                description: Failover behavior when a member is lost.
                 properties:
                   tolerationSeconds: {type: integer, description: Seconds from Unreachable to eviction., minimum: 0, default: 30}
                   gracePeriodSeconds: {type: integer, minimum: 0, description: Seconds that an evicted copy may wait for its
-                    replacement. Without it the copy stays until that is ready.}
-                  unreadySeconds: {type: integer, minimum: 0, description: Pods that are not ready for so long in a member
-                    that is well go elsewhere. Without it they stay.}
+                    replacement. If unset the copy stays until the replacement is ready.}
+                  unreadySeconds: {type: integer, minimum: 0, description: Seconds that Pods may be unready in a healthy member
+                    before they move to another. If unset they stay.}
                   purge:
                     type: string
                     enum: [Gracefully, Directly, Never]
                     default: Gracefully
-                    description: 'What becomes of a copy that is evicted: it waits for its replacement, it goes at once, or
-                      it stays.'
-                  failback: {type: boolean, description: Replicas return to a member that is back., default: true}
+                    description: 'When an evicted copy is deleted: after its replacement is ready, immediately, or
+                      never.'
+                  failback: {type: boolean, description: Returns replicas to a member after it recovers., default: true}

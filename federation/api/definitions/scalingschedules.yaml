@@ -1,4 +1,4 @@
-# A workload or an autoscaler of the federation gets other numbers at set times.
+# Scales a federated workload or autoscaler at scheduled times.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: scalingschedules.federation.hanse.io}
@@ -26,7 +26,7 @@ spec:
     schema:
       openAPIV3Schema:
         type: object
-        description: Replicas, or the bounds of a HorizontalPodAutoscaler, by the clock.
+        description: Sets a workload's replicas, or the bounds of a HorizontalPodAutoscaler, on a schedule.
         required: [spec]
         properties:
           spec:
@@ -51,12 +51,12 @@ spec:
                   required: [name, schedule]
                   properties:
                     name: {type: string, maxLength: 63, minLength: 1}
-                    schedule: {type: string, maxLength: 256, minLength: 1, description: As a CronJob's.}
-                    timeZone: {type: string, maxLength: 64, description: UTC when there is none.}
+                    schedule: {type: string, maxLength: 256, minLength: 1, description: A schedule in CronJob format.}
+                    timeZone: {type: string, maxLength: 64, description: Time zone of the schedule. Defaults to UTC.}
                     suspend: {type: boolean, default: false}
-                    replicas: {type: integer, minimum: 0, description: Of a workload.}
-                    minReplicas: {type: integer, minimum: 0, description: Of an autoscaler.}
-                    maxReplicas: {type: integer, minimum: 1, description: Of an autoscaler.}
+                    replicas: {type: integer, minimum: 0, description: Replicas to set on a workload.}
+                    minReplicas: {type: integer, minimum: 0, description: Minimum to set on an autoscaler.}
+                    maxReplicas: {type: integer, minimum: 1, description: Maximum to set on an autoscaler.}
                   x-kubernetes-validations:
                   - rule: "has(self.replicas) != (has(self.minReplicas) || has(self.maxReplicas))"
                     message: a rule sets either replicas, or minReplicas and maxReplicas
@@ -65,7 +65,7 @@ spec:
           status:
             type: object
             properties:
-              lastRule: {type: string, description: The rule that was carried out last.}
-              lastTime: {type: string, format: date-time, description: When it was due.}
+              lastRule: {type: string, description: The last rule that was applied.}
+              lastTime: {type: string, format: date-time, description: When that rule was due.}
               nextTime: {type: string, format: date-time}
-              failure: {type: string, maxLength: 4096, description: Why the last rule that was due was not carried out.}
+              failure: {type: string, maxLength: 4096, description: Why the last due rule could not be applied.}

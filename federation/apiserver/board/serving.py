@@ -5,7 +5,7 @@ from pathlib import Path
 
 from cluster.apiserver.web_pages.static_pages import StaticPages
 
-_TITLE = b"Federation board"
+_TITLE = b"Federation dashboard"
 
 
 def board_pages(federation: str = "") -> StaticPages:

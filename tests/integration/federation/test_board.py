@@ -170,13 +170,13 @@ async def test_the_board_shows_where_things_are_and_how_they_are(
     parts = await page.run("[...document.querySelectorAll('.part h2')].map((one) => one.textContent)")
     assert parts == ["Americas", "Europe, Middle East and Africa"]
     tiles = await names_read_aloud(page, "button")
-    assert "east, Ready, region us-east-1, v1.36.2 · 2/3 nodes · 1 zone, CPU 85 percent asked of 8, " in "\n".join(
+    assert "east, Ready, region us-east-1, v1.36.2 · 2/3 nodes · 1 zone, CPU 85 percent requested of 8, " in "\n".join(
         tiles
     )
     assert any(one.startswith("fra, Unreachable, region eu-central-1") for one in tiles)
     totals = await text(page, "#totals")
     assert "✕ 1 Unreachable" in totals
-    assert "1 in trouble" in totals
+    assert "1 failing" in totals
     assert "1 stale" in totals
 
     await page.run("document.querySelector('.row').click()")
@@ -198,7 +198,7 @@ async def test_the_board_shows_where_things_are_and_how_they_are(
     await page.until("document.getElementById('details').innerText.includes('by-weight')")
     shown = await text(page, "#details")
     assert "Weighted: east 3, west 1" in shown
-    for words in ("web.shop.prod.svc.fed.example.com", "192.0.2.7", "east", "serves its last answer"):
+    for words in ("web.shop.prod.svc.fed.example.com", "192.0.2.7", "east", "serving stale records"):
         assert words in shown
 
     # A tab that is loaded again is signed in still; one that signs out keeps nothing.
@@ -231,21 +231,21 @@ async def test_what_is_wrong_comes_first_with_what_was_done_and_what_is_left_to_
     await page.until("document.querySelectorAll('.trouble').length === 3")
     shown = await text(page, "#troubles")
     for words in (
-        "Cluster west does not answer",
+        "Cluster west is unreachable",
         "1 application that ran there runs in east.",
         "federate leave west --force",
         "Deployment shop/cart: 1 of 4 replicas are ready",
         "Job shop/import: its Pods do not start",
     ):
         assert words in shown
-    assert len(re.findall(r"since \d+ min", shown)) == 3
+    assert len(re.findall(r"for \d+ min", shown)) == 3
     assert "had 3 nodes" in await text(page, ".tile[data-health=Unreachable]")
     assert "1/4 done" in await text(page, "#lists")
     assert "Moved from west" in await text(page, "#lists")
     assert "4/4 ready" in await text(page, "#lists")
     assert "Deployment shop/web moved from cluster west" in await text(page, "#story")
     await page.run("[...document.querySelectorAll('.trouble')].at(-1).click()")
-    await page.until("document.getElementById('details').innerText.includes('No Pod of it')")
+    await page.until("document.getElementById('details').innerText.includes('No Pods found')")
     for width in (375, 1440):
         await page.size(width, 800)
         assert await page.run("document.documentElement.scrollWidth") == width
@@ -272,7 +272,7 @@ async def test_pods_are_told_with_their_last_error(page: Page, federation: Endpo
         "ready": False,
         "state": "CrashLoopBackOff",
         "restarts": 7,
-        "error": "back-off; main ended with 1 (Error): no database",
+        "error": "back-off; main exited with 1 (Error): no database",
     }
 
 
@@ -294,7 +294,7 @@ async def test_it_follows_changes_and_finds_back_to_a_server_that_was_gone(page:
             waits = {"type": "DeletionsWait", "status": "True", "reason": "TooMany", "message": "40 of 100 are to go"}
             await set_status(api, "east", {"conditions": [waits]})
             await page.until("document.getElementById('notices').innerText.includes('40 of 100 are to go')")
-            assert "deletions wait" in await text(page, ".tile[data-health=Unreachable] .word")
+            assert "deletions blocked" in await text(page, ".tile[data-health=Unreachable] .word")
             page.expected = ("ERR_CONNECTION", "ERR_EMPTY")  # soon
             await api.delete(CLUSTERS, "west")
             await page.until("document.querySelectorAll('.tile').length === 1")

@@ -1,8 +1,8 @@
-// Times as people say them. Pure: the clock is an argument.
+// Formats ages and times for display. Pure: the current time is an argument.
 
 const STEPS = [["d", 86_400], ["h", 3600], ["min", 60]];
 
-/** `4 min`; `now` for less than a minute and for clocks that go ahead of this one; empty for what is no time. */
+/** Return an age such as `4 min`: `now` if under a minute or in the future, and empty for an invalid time. */
 export function age(time, now) {
   const seconds = (now - Date.parse(time)) / 1000;
   if (Number.isNaN(seconds)) return "";
@@ -12,7 +12,7 @@ export function age(time, now) {
 
 export function since(time, now) {
   const found = age(time, now);
-  return found === "now" ? "since a moment ago" : found && `since ${found}`;
+  return found === "now" ? "for under a minute" : found && `for ${found}`;
 }
 
 export function ago(time, now) {
@@ -20,7 +20,7 @@ export function ago(time, now) {
   return found === "now" ? "just now" : found && `${found} ago`;
 }
 
-/** Of the day, where the reader is. */
+/** Return the time of day in the browser's time zone. */
 export function clock(time) {
   return new Date(time).toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" });
 }

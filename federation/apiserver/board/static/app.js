@@ -1,4 +1,4 @@
-// The page as a whole: sign in, follow the API, and show what is selected.
+// The dashboard application: signs in, watches the API and renders the current selection.
 
 import { Api, ApiError } from "./api.js";
 import { Board } from "./board.js";
@@ -21,7 +21,7 @@ const THEMES = { auto: "◐ Auto", light: "☀ Light", dark: "☾ Dark" };
 const CLUSTERS = "/apis/federation/v1beta1/clusters";
 const GROUP = "/apis/federation.hanse.io/v1beta1";
 const SHOWN_TROUBLES = 6;
-const TICK = 15_000; // ms between looks at the clock: ages are told in minutes
+const TICK = 15_000; // ms between redraws; ages are shown in minutes
 const POD_PAGES = 4;
 const NAMESPACE = /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/;
 
@@ -37,7 +37,7 @@ class App {
     this.lists = { objects: new ObjectList(this), names: new NameList(this) };
     this.tab = "objects";
     this.following = [];
-    this.seen = []; // what happened while this page was open and no object tells any more
+    this.seen = []; // events observed by this page that no object records any longer
     const placed = (before, after) => {
       this.tally.changed(before, after);
       this.lists.objects.changed(before, after);
@@ -65,7 +65,7 @@ class App {
     }, TICK);
   }
 
-  /** Follow what is in namespaces: all of them, or the one that is asked for. */
+  /** Watch the namespaced resources in all namespaces, or in the selected one. */
   restart() {
     this.scoped?.close();
     for (const store of [this.placements, this.clusterPlacements, this.names]) store.clear();
@@ -97,11 +97,11 @@ class App {
     const name = (after ?? before).name;
     const note = (text, tone) => this.seen.unshift({ time: new Date().toISOString(), tone, text: `Cluster ${name} ${text}`, type: "cluster", key: name });
     if (before && after && before.health !== after.health) {
-      say(`Cluster ${name} is ${after.health}.`);
+      announce(`Cluster ${name} is ${after.health}.`);
       this.seen.unshift(healthOf(before));
     }
-    if (before && !after) say(`Cluster ${name} has left.`), note("has left", "quiet");
-    if (!before && this.clusters.whole) say(`Cluster ${name} has joined.`), note("has joined", "good");
+    if (before && !after) announce(`Cluster ${name} has left.`), note("has left", "quiet");
+    if (!before && this.clusters.whole) announce(`Cluster ${name} has joined.`), note("has joined", "good");
     this.seen.length = Math.min(this.seen.length, 200);
     this.dirty();
   }
@@ -140,7 +140,7 @@ class App {
     this.drawDetails();
   }
 
-  /** What the board marks while an object or a name is selected. */
+  /** Return the cluster highlights for the selected object or DNS name. */
   paint() {
     const { type, key } = this.selected;
     if (type === "object" && this.object(key)) return this.lists.objects.paint(this.object(key));
@@ -159,9 +159,9 @@ class App {
     this.troubled = text;
     const more = found.length - shown.length;
     fill(byId("troubles"),
-      el("h2", {}, found.length ? "What is wrong" : isKnown && clusters.length ? "All is well" : ""),
+      el("h2", {}, found.length ? "Problems" : isKnown && clusters.length ? "No problems" : ""),
       found.length ? el("ol", {}, shown.map((one) => this.trouble_(one))) : isKnown && clusters.length
-        ? el("p", { class: "hint" }, `${many(clusters.length, "cluster")} ${clusters.length === 1 ? "answers" : "answer"}, and every object is where it should be.`) : null,
+        ? el("p", { class: "hint" }, `${many(clusters.length, "cluster")} ${clusters.length === 1 ? "is" : "are"} reachable, and all objects are placed as intended.`) : null,
       more > 0 ? el("button", { type: "button", onclick: () => { this.allTroubles = true; this.draw(); } }, `Show ${more.toLocaleString("en")} more`) : null);
   }
 
@@ -171,7 +171,7 @@ class App {
       el("button", { type: "button", class: "trouble", "aria-pressed": String(isSelected), onclick: () => this.select(one.type, one.key) },
         el("span", { class: "title" }, foreign(one.title, 400), one.time ? el("time", { datetime: one.time, title: one.time }, since(one.time, Date.now())) : null),
         one.did ? el("span", { class: "did" }, foreign(one.did)) : null,
-        one.todo ? el("span", { class: "todo" }, el("strong", {}, "To do: "), foreign(one.todo)) : null));
+        one.todo ? el("span", { class: "todo" }, el("strong", {}, "Next step: "), foreign(one.todo)) : null));
   }
 
   drawStory(clusters) {
@@ -198,9 +198,9 @@ class App {
     fill(byId("totals"),
       el("li", {}, el("strong", {}, clusters.length.toLocaleString("en")), clusters.length === 1 ? " cluster" : " clusters",
         Object.keys(HEALTH).filter((one) => health.has(one)).map((one) =>
-          el("span", { class: "pill", "data-tone": HEALTH[one].tone }, `${HEALTH[one].sign} ${health.get(one)} ${HEALTH[one].says}`))),
+          el("span", { class: "pill", "data-tone": HEALTH[one].tone }, `${HEALTH[one].sign} ${health.get(one)} ${HEALTH[one].label}`))),
       el("li", {}, el("strong", {}, objects.toLocaleString("en")), objects === 1 ? " object" : " objects",
-        trouble ? el("span", { class: "pill", "data-tone": "bad" }, `${trouble} in trouble`) : null,
+        trouble ? el("span", { class: "pill", "data-tone": "bad" }, `${trouble} failing`) : null,
         moving ? el("span", { class: "pill", "data-tone": "warn" }, `${moving} changing`) : null),
       el("li", {}, el("strong", {}, this.lists.names.count.toLocaleString("en")), this.lists.names.count === 1 ? " DNS name" : " DNS names",
         stale ? el("span", { class: "pill", "data-tone": "warn" }, `${stale} stale`) : null));
@@ -219,14 +219,14 @@ class App {
     const deletions = [...this.clusters.all.values()].flatMap((one) => one.findings.filter((found) => found.type === "DeletionsWait"));
     const forbidden = stores.filter((one) => one.state === "forbidden");
     const notices = [
-      isolated ? ["cut", "The federation takes itself to be cut off from its members. Nothing is evicted and no address leaves DNS until they answer again."] : null,
+      isolated ? ["cut", "The federation appears to be cut off from its members. Eviction and DNS failover are suspended until they respond again."] : null,
       ...deletions.slice(0, 3).map((one) => ["warn", one.message]),
-      ...forbidden.map((one) => ["quiet", `You may not read ${one.what}${this.scope ? ` in ${this.scope}` : ""}. ${one === this.clusters || this.scope ? "" : "Name a namespace that you may read."}`]),
+      ...forbidden.map((one) => ["quiet", `You may not read ${one.what}${this.scope ? ` in ${this.scope}` : ""}. ${one === this.clusters || this.scope ? "" : "Enter a namespace that you may read."}`]),
     ].filter(Boolean);
     const text = JSON.stringify(notices);
     if (this.noticed === text) return;
     this.noticed = text;
-    fill(byId("notices"), notices.map(([tone, words]) => el("p", { "data-tone": tone }, foreign(words))));
+    fill(byId("notices"), notices.map(([tone, message]) => el("p", { "data-tone": tone }, foreign(message))));
   }
 
   drawDetails() {
@@ -246,24 +246,24 @@ class App {
     const focused = root.contains(document.activeElement) ? document.activeElement.textContent : null;
     const close = el("button", { type: "button", class: "close", "aria-label": "Close details", onclick: () => this.select("", "") }, "×");
     const content = !found
-      ? el("p", { class: "hint" }, foreign(key), " is gone.")
+      ? el("p", { class: "hint" }, foreign(key), " no longer exists.")
       : type === "cluster" ? clusterDetails(found, this.tally.of(key), actions)
         : type === "object" ? objectDetails(found, health, this.pods(found), actions)
-          : namesDetails(found, this.inForce(found), health, actions);
+          : namesDetails(found, this.effectivePolicy(found), health, actions);
     const scrolled = root.scrollTop;
     fill(root, close, content);
     root.scrollTop = scrolled;
     if (focused !== null) ([...root.querySelectorAll("button")].find((one) => one.textContent === focused) ?? root).focus();
   }
 
-  /** Of an application, asked for when it is looked at and every few seconds after; null until there is an answer. */
+  /** Return an application's Pods, fetched on selection and then periodically. Null until the first response. */
   pods(placement) {
     if (!placement.workload || !placement.namespace) return [];
     const again = this.podsOf !== placement.key;
     if (this.podsKey !== placement.key) this.podsFound = null;
     this.podsOf = this.podsKey = placement.key;
     if (again) {
-      this.askPods(placement).then((found) => {
+      this.fetchPods(placement).then((found) => {
         if (this.podsKey !== placement.key) return;
         this.podsFound = found;
         this.detailed = null;
@@ -273,7 +273,7 @@ class App {
     return this.podsFound;
   }
 
-  async askPods(placement) {
+  async fetchPods(placement) {
     const path = `/api/v1/namespaces/${encodeURIComponent(placement.namespace)}/pods?limit=500`;
     const found = [];
     try {
@@ -284,19 +284,19 @@ class App {
         next = answer.metadata?.continue ?? "";
       }
       return podRecords(found);
-    } catch (fault) {
-      if (!(fault instanceof ApiError)) throw fault;
-      return fault.code === 403 ? "you may not read them" : fault.message;
+    } catch (failure) {
+      if (!(failure instanceof ApiError)) throw failure;
+      return failure.code === 403 ? "you may not read them" : failure.message;
     }
   }
 
-  /** The DNS policy of a Service, in words; asked for when its names are looked at, and again when they change. */
-  inForce(names) {
+  /** Describe a Service's DNS policy, fetched on selection and again when its records change. */
+  effectivePolicy(names) {
     const asked = `${names.key} ${names.version}`;
     if (this.asked !== asked) {
       this.asked = asked;
       this.answer = null;
-      this.askPolicy(names).then((answer) => {
+      this.fetchPolicy(names).then((answer) => {
         if (this.asked !== asked) return;
         this.answer = answer;
         this.detailed = null;
@@ -306,7 +306,7 @@ class App {
     return this.answer;
   }
 
-  async askPolicy({ namespace, name }) {
+  async fetchPolicy({ namespace, name }) {
     const within = `namespaces/${encodeURIComponent(namespace)}`;
     try {
       const [service, own, all] = await Promise.all([
@@ -315,9 +315,9 @@ class App {
         this.api.request(`${GROUP}/clusterdnspolicies`),
       ]);
       return described(policyFor(service, own.items ?? [], all.items ?? []));
-    } catch (fault) {
-      if (!(fault instanceof ApiError)) throw fault;
-      return { strategy: "", policy: fault.code === 403 ? "not known: you may not read it" : `not known: ${fault.message}` };
+    } catch (failure) {
+      if (!(failure instanceof ApiError)) throw failure;
+      return { strategy: "", policy: failure.code === 403 ? "unknown: you may not read it" : `unknown: ${failure.message}` };
     }
   }
 
@@ -326,8 +326,8 @@ class App {
   }
 }
 
-function say(words) {
-  byId("spoken").textContent = words;
+function announce(message) {
+  byId("spoken").textContent = message;
 }
 
 let app = null;
@@ -370,9 +370,9 @@ function listen() {
       await signIn(byId("token").value.trim(), byId("keep").checked);
       byId("token").value = "";
       byId("board").focus();
-    } catch (fault) {
-      if (!(fault instanceof ApiError)) throw fault;
-      error.textContent = fault.code === 401 ? "This token is not accepted." : `Cannot sign in: ${fault.message}`;
+    } catch (failure) {
+      if (!(failure instanceof ApiError)) throw failure;
+      error.textContent = failure.code === 401 ? "This token is not accepted." : `Cannot sign in: ${failure.message}`;
     }
   });
   byId("sign-out").addEventListener("click", () => signOut());
@@ -382,7 +382,7 @@ function listen() {
   });
   byId("scope").addEventListener("change", (event) => {
     const wanted = event.target.value.trim();
-    event.target.setCustomValidity(wanted && !NAMESPACE.test(wanted) ? "No name of a namespace" : "");
+    event.target.setCustomValidity(wanted && !NAMESPACE.test(wanted) ? "Not a valid namespace name" : "");
     if (!event.target.reportValidity() || !app || wanted === app.scope) return;
     app.scope = wanted;
     app.restart();
@@ -412,9 +412,9 @@ async function begin() {
   if (!token) return signOut();
   try {
     await signIn(token, true);
-  } catch (fault) {
-    if (!(fault instanceof ApiError)) throw fault;
-    signOut(fault.code === 401 ? "The token is no longer accepted. Sign in again." : fault.message);
+  } catch (failure) {
+    if (!(failure instanceof ApiError)) throw failure;
+    signOut(failure.code === 401 ? "The token is no longer accepted. Sign in again." : failure.message);
   }
 }
 

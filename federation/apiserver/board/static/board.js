@@ -1,4 +1,4 @@
-// The map: parts of the world, regions in them, and a tile for each cluster.
+// The cluster map: a tile for each cluster, grouped by region and part of the world.
 
 import { since } from "./ages.js";
 import { el, fill, foreign } from "./dom.js";
@@ -6,7 +6,7 @@ import { bytes, round } from "./records.js";
 import { mapOf } from "./regions.js";
 import { HEALTH, many } from "./words.js";
 
-const DENSE = 36; // from so many clusters on, tiles are small
+const DENSE = 36; // number of clusters at which tiles become compact
 
 export class Board {
   #tiles = new Map();
@@ -18,12 +18,12 @@ export class Board {
     root.addEventListener("keydown", (event) => this.#move(event));
   }
 
-  /** `paint(name)` is what the selected object has there: {label, spoken, tone}, or null; no function: nothing is selected. */
+  /** `paint(name)` returns the selection's highlight for a cluster ({label, spoken, tone} or null). Unset without a selection. */
   show(clusters, tally, selected, paint, scoped) {
     if (!clusters.length) {
       this.#shape = "";
       this.#tiles.clear();
-      return fill(this.root, el("p", { class: "empty" }, "No clusters yet. ", el("code", {}, "federate join"), " makes one a member."));
+      return fill(this.root, el("p", { class: "empty" }, "No clusters yet. ", el("code", {}, "federate join"), " registers one."));
     }
     const map = mapOf(clusters);
     const shape = JSON.stringify(map.map(([part, regions]) => [part, regions.map(([region, all]) => [region, all.map((one) => one.name)])]));
@@ -111,16 +111,16 @@ class Tile {
     this.button.classList.toggle("dim", Boolean(paint) && !painted);
     this.button.classList.toggle("lit", Boolean(painted));
     this.sign.textContent = health.sign;
-    const findings = cluster.findings.map((one) => (one.type === "DeletionsWait" ? "deletions wait" : one.type));
+    const findings = cluster.findings.map((one) => (one.type === "DeletionsWait" ? "deletions blocked" : one.type));
     const time = health.tone === "good" ? "" : since(cluster.since, Date.now());
-    this.word.textContent = [time ? `${health.says} ${time}` : health.says, cluster.cordoned ? "cordoned" : "", ...findings].filter(Boolean).join(", ");
+    this.word.textContent = [time ? `${health.label} ${time}` : health.label, cluster.cordoned ? "cordoned" : "", ...findings].filter(Boolean).join(", ");
     this.badge.textContent = painted?.label ?? "";
     this.badge.dataset.tone = painted?.tone ?? "";
     const zones = cluster.zones.length ? many(cluster.zones.length, "zone") : "";
-    const isHeard = cluster.phase !== "Unreachable";
-    const nodes = isHeard ? `${cluster.nodes.ready}/${cluster.nodes.total} nodes` : `had ${many(cluster.nodes.total, "node")}`;
+    const isReachable = cluster.phase !== "Unreachable";
+    const nodes = isReachable ? `${cluster.nodes.ready}/${cluster.nodes.total} nodes` : `had ${many(cluster.nodes.total, "node")}`;
     this.facts.textContent = [cluster.version, nodes, zones].filter(Boolean).join(" · ");
-    this.cpu.element.hidden = this.memory.element.hidden = !isHeard;
+    this.cpu.element.hidden = this.memory.element.hidden = !isReachable;
     this.cpu.show(cluster.cpu, round);
     this.memory.show(cluster.memory, bytes);
     const objects = [many(tally.objects, "object")];
@@ -133,13 +133,13 @@ class Tile {
     this.objects.title = spokenObjects;
     this.objects.dataset.tone = tally.failing ? "bad" : tally.pending || tally.leaving ? "warn" : "";
     const spoken = [cluster.name, this.word.textContent, cluster.region && `region ${cluster.region}`, this.facts.textContent,
-      isHeard && `CPU ${this.cpu.spoken}`, isHeard && `memory ${this.memory.spoken}`, spokenObjects, painted?.spoken];
+      isReachable && `CPU ${this.cpu.spoken}`, isReachable && `memory ${this.memory.spoken}`, spokenObjects, painted?.spoken];
     this.button.setAttribute("aria-label", spoken.filter(Boolean).join(", "));
     this.button.title = cluster.why && cluster.health !== "Ready" ? cluster.why.slice(0, 500) : "";
   }
 }
 
-/** Asked of allocatable. */
+/** A bar that shows requested against allocatable resources. */
 class Bar {
   constructor(label) {
     this.value = el("span", { class: "value" });
@@ -153,7 +153,7 @@ class Bar {
     this.used.style.inlineSize = `${Math.round((share ?? 0) * 100)}%`;
     this.used.dataset.tone = share !== null && share > 0.9 ? "bad" : share !== null && share > 0.75 ? "warn" : "good";
     this.value.textContent = share === null ? "–" : `${Math.round(share * 100)} %`;
-    this.spoken = share === null ? "unknown" : `${Math.round(share * 100)} percent asked of ${format(all)}`;
-    this.element.title = share === null ? "" : `${format(used)} asked of ${format(all)}`;
+    this.spoken = share === null ? "unknown" : `${Math.round(share * 100)} percent requested of ${format(all)}`;
+    this.element.title = share === null ? "" : `${format(used)} requested of ${format(all)}`;
   }
 }

@@ -1,4 +1,4 @@
-// The two lists beside the map: objects with where they are, and DNS names with what they answer.
+// The two side lists: objects with their placement, and DNS names with their targets.
 
 import { byId, el, fill, foreign } from "./dom.js";
 import { Rows } from "./rows.js";
@@ -6,7 +6,7 @@ import { MOVING, TROUBLE, isNotable, stateNow } from "./records.js";
 import { STATE, many, named } from "./words.js";
 import { tag } from "./details.js";
 
-const OBJECT_STATES = [["", "Any state"], ["attention", "Needs attention"], ...Object.keys(STATE).filter((one) => one !== "Gone").map((one) => [one, STATE[one].says])];
+const OBJECT_STATES = [["", "Any state"], ["attention", "Needs attention"], ...Object.keys(STATE).filter((one) => one !== "Gone").map((one) => [one, STATE[one].label])];
 
 class Filtered {
   #sorted = null;
@@ -21,7 +21,7 @@ class Filtered {
     if (after) this.count_(after, 1);
   }
 
-  /** Sorted anew only when one comes or goes; else each is looked up again. */
+  /** Return the items in order. The order is recomputed only after an addition or removal. */
   sorted() {
     this.#sorted ??= this.keys().sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
     return this.#sorted.map(([, get]) => get()).filter(Boolean);
@@ -53,7 +53,7 @@ class Filtered {
 export class ObjectList extends Filtered {
   label = "Objects";
   noun = "object";
-  notable = new Map(); // placements of which there is more to say than where they are
+  notable = new Map(); // placements that are changing or need attention
 
   open() {
     this.options([["workloads", "Applications"], ["", "All objects"]], OBJECT_STATES);
@@ -78,14 +78,14 @@ export class ObjectList extends Filtered {
 
   row(one) {
     const state = stateNow(one, Date.now());
-    const { sign, tone, says } = STATE[state];
+    const { sign, tone, label } = STATE[state];
     const left = [...new Set(one.tombstones.map((each) => each.cluster))];
     const replicas = one.wanted === null ? "" : `${one.ready ?? "–"}/${one.wanted} ${one.kind === "Job" ? "done" : "ready"}`;
     return [
       el("span", { class: "row-sign", "data-tone": tone, "aria-hidden": "true" }, sign),
       el("span", { class: "row-main" }, el("span", { class: "row-name" }, foreign(one.name, 253)),
         el("span", { class: "hint" }, foreign(one.kind, 63), one.namespace ? [" in ", foreign(one.namespace, 63)] : "")),
-      el("span", { class: "row-side" }, el("span", { "data-tone": tone }, state === "Moved" ? `Moved from ${named(left, 1)}` : says),
+      el("span", { class: "row-side" }, el("span", { "data-tone": tone }, state === "Moved" ? `Moved from ${named(left, 1)}` : label),
         el("span", { class: "hint" }, [many(one.copies.length, "cluster"), replicas].filter(Boolean).join(" · "))),
     ];
   }
@@ -96,7 +96,7 @@ export class ObjectList extends Filtered {
       const words = placement.copies.length ? ["moved away", "moved away from here"] : ["⌫", "is being deleted here"];
       marks.set(one.cluster, { label: words[0], spoken: words[1], tone: placement.copies.length ? "quiet" : "warn" });
     }
-    for (const one of placement.evicting) marks.set(one.cluster, { label: `⇢ ${one.replicas ?? ""}`, spoken: "is to leave this cluster", tone: "warn" });
+    for (const one of placement.evicting) marks.set(one.cluster, { label: `⇢ ${one.replicas ?? ""}`, spoken: "is being evicted from this cluster", tone: "warn" });
     for (const one of placement.copies) {
       const { sign, tone } = STATE[one.state];
       const label = one.wanted === null ? sign : `${one.ready ?? "–"}/${one.wanted}`;
@@ -114,7 +114,7 @@ export class NameList extends Filtered {
   stale = 0;
 
   open() {
-    this.options([["", "All names"]], [["", "Any state"], ["stale", "Stale"], ["trouble", "In trouble"]]);
+    this.options([["", "All names"]], [["", "Any state"], ["stale", "Stale"], ["trouble", "Failing"]]);
     this.rows = new Rows(byId("lists"), (one) => this.row(one), (one) => this.app.select("name", one.key));
   }
 
@@ -140,7 +140,7 @@ export class NameList extends Filtered {
       el("span", { class: "row-main" }, el("span", { class: "row-name" }, foreign(one.records[0]?.name ?? one.name, 253)),
         el("span", { class: "hint" }, foreign(`${one.namespace}/${one.name}`))),
       el("span", { class: "row-side" }, one.stale ? tag("stale", "warn") : el("span", {}, many(one.clusters.size, "cluster")),
-        el("span", { class: "hint" }, many(answers, "answer"))),
+        el("span", { class: "hint" }, many(answers, "target"))),
     ];
   }
 
@@ -151,7 +151,7 @@ export class NameList extends Filtered {
     }
     return (cluster) => {
       const count = answers.get(cluster);
-      return count ? { label: many(count, "answer"), spoken: `is in ${many(count, "answer")}`, tone: names.stale ? "warn" : "good" } : null;
+      return count ? { label: many(count, "target"), spoken: `is in ${many(count, "target")}`, tone: names.stale ? "warn" : "good" } : null;
     };
   }
 }

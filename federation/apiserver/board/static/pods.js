@@ -1,8 +1,8 @@
-// The Pods of one application in all clusters, with what went wrong with them last. Pure.
+// Summarizes an application's Pods across clusters, with the last error of each. Pure.
 
 const CLUSTER = "federation.hanse.io/cluster";
 
-/** Of a Deployment they belong to a ReplicaSet with its name and a hash, of a CronJob to a Job with its name and a time. */
+/** Return whether a Pod belongs to a workload, through a NAME-HASH ReplicaSet for a Deployment or a NAME-TIME Job for a CronJob. */
 export function isOf({ kind, name }, pod) {
   return (pod.metadata.ownerReferences ?? []).some((owner) => {
     if (kind === "Deployment") return owner.kind === "ReplicaSet" && owner.name.replace(/-[^-]+$/, "") === name;
@@ -11,7 +11,7 @@ export function isOf({ kind, name }, pod) {
   });
 }
 
-/** The ones in trouble first. */
+/** Return Pod records with the unready ones first. */
 export function podRecords(pods) {
   return pods.map(podRecord).sort((a, b) => Number(a.ready) - Number(b.ready) || (a.cluster + a.name < b.cluster + b.name ? -1 : 1));
 }
@@ -36,11 +36,11 @@ function stateOf(status, containers, ready) {
   return waiting?.state.waiting.reason ?? status.reason ?? (status.phase === "Running" && !ready ? "Not ready" : status.phase ?? "Unknown");
 }
 
-/** Its last one, in the words of who met it: a container that cannot start or has ended badly, or nowhere to run. */
+/** Return the Pod's last error: a container that cannot start or has failed, or a scheduling failure. */
 function errorOf(status, containers, conditions) {
   for (const one of containers) {
     const ended = [one.state?.terminated, one.lastState?.terminated].find((each) => each && each.exitCode !== 0);
-    const said = [one.state?.waiting?.message, ended && `${one.name} ended with ${ended.exitCode} (${ended.reason ?? "Error"})${ended.message ? `: ${ended.message}` : ""}`];
+    const said = [one.state?.waiting?.message, ended && `${one.name} exited with ${ended.exitCode} (${ended.reason ?? "Error"})${ended.message ? `: ${ended.message}` : ""}`];
     if (said.some(Boolean)) return said.filter(Boolean).join("; ");
   }
   const unplaced = conditions.find((one) => one.type === "PodScheduled" && one.status === "False");

@@ -1,8 +1,8 @@
-// Which DNS policy is in force for a Service, as federation/dns/policies.py decides it. Pure.
+// Finds the DNS policy for a Service, mirroring federation/dns/policies.py. Pure.
 
 import { compare } from "./regions.js";
 
-/** The first by name that selects the Service: of its namespace, else of the whole federation; null for none. */
+/** Return the first policy by name that selects the Service: namespaced, else cluster-wide, else null. */
 export function policyFor(service, namespaced, clusterWide) {
   for (const candidates of [namespaced, clusterWide]) {
     const sorted = [...candidates].sort((a, b) => (a.metadata.name < b.metadata.name ? -1 : 1));
@@ -30,7 +30,7 @@ function matches({ operator, values = [] }, value) {
   }
 }
 
-/** What a policy says, in words; of none what holds then. */
+/** Describe a policy, or the default behavior if there is none. */
 export function described(policy) {
   const spec = policy?.spec ?? {};
   const strategy = String(spec.strategy ?? "Locality");
@@ -41,6 +41,6 @@ export function described(policy) {
   }[strategy]?.();
   return {
     strategy: said ? `${strategy}: ${said}` : strategy,
-    policy: policy ? [policy.metadata.namespace, policy.metadata.name].filter(Boolean).join("/") : "none: near clusters first",
+    policy: policy ? [policy.metadata.namespace, policy.metadata.name].filter(Boolean).join("/") : "none: nearest clusters first",
   };
 }

@@ -1,14 +1,14 @@
-// What the page keeps of an object: few fields, whatever the object holds. Pure.
+// Reduces API objects to the few validated fields that the page uses. Pure.
 
 const PHASES = ["Ready", "Suspect", "Unreachable", "Pending", "Leaving"];
-const USUAL = new Set(["Ready", "Offline", "Isolated"]); // which the health says already
+const USUAL = new Set(["Ready", "Offline", "Isolated"]); // already covered by the health indicator
 const STATES = ["Applied", "Pending", "Conflict", "Failed", "Deleting", "Gone"];
-const LATE = 180_000; // ms without all Pods ready from which on an application is not just starting
+const LATE = 180_000; // ms of unready Pods after which an application no longer counts as starting
 const WORKLOADS = new Set(["Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "ReplicationController", "Job", "CronJob"]);
 
-/** A text of ours for one that an object holds; `fallback` for what is none of them. */
-export function known(value, words, fallback) {
-  return words.includes(value) ? value : fallback;
+/** Return `value` if it is one of `allowed`, otherwise `fallback`. */
+export function known(value, allowed, fallback) {
+  return allowed.includes(value) ? value : fallback;
 }
 
 export function clusterRecord(object) {
@@ -50,16 +50,16 @@ function usage(resources, name) {
 export function placementRecord(object) {
   const spec = object.spec ?? {};
   const template = spec.template ?? {};
-  const said = new Map(list(object.status?.clusters).map((one) => [one.name, one]));
-  const copies = list(spec.clusters).map((one) => copy(text(template.kind), one, said.get(one.name)));
+  const reported = new Map(list(object.status?.clusters).map((one) => [one.name, one]));
+  const copies = list(spec.clusters).map((one) => copy(text(template.kind), one, reported.get(one.name)));
   const there = new Set(copies.map((one) => one.name));
   const evicting = list(spec.evicting).map((one) => ({
     cluster: text(one.name), replicas: one.replicas ?? null, reason: text(one.reason), since: text(one.since),
-    ...found(said.get(one.name)),
+    ...found(reported.get(one.name)),
   }));
   const tombstones = list(spec.tombstones).map((one) => ({
     cluster: text(one.cluster), why: text(one.why), propagation: text(one.propagation), since: text(one.since),
-    ...found(said.get(one.cluster)),
+    ...found(reported.get(one.cluster)),
   }));
   const record = {
     key: `${object.metadata.namespace ?? ""}/${object.metadata.name}`,
@@ -90,18 +90,18 @@ export function placementRecord(object) {
   return record;
 }
 
-/** One cluster's part of an object, and how many of its replicas, or of a Job's completions, are there. */
-function copy(kind, wanted, said) {
-  const status = said?.status ?? {};
-  const counted = kind === "Job" ? jobCounts(wanted, status) : replicaCounts(kind, wanted, status, Boolean(said?.status));
-  return { name: text(wanted.name), why: text(wanted.why), surge: number(wanted.surge), ...found(said), ...counted };
+/** Return one cluster's share of an object, with its ready replicas or completed Job Pods. */
+function copy(kind, wanted, reported) {
+  const status = reported?.status ?? {};
+  const counted = kind === "Job" ? jobCounts(wanted, status) : replicaCounts(kind, wanted, status, Boolean(reported?.status));
+  return { name: text(wanted.name), why: text(wanted.why), surge: number(wanted.surge), ...found(reported), ...counted };
 }
 
 function replicaCounts(kind, wanted, status, isKnown) {
   if (kind === "HorizontalPodAutoscaler") return { wanted: null, ready: null, short: false, shortSince: "" };
   const replicas = wanted.replicas ?? wanted.scaled ?? status.desiredNumberScheduled ?? null;
   const there = status.readyReplicas ?? status.numberReady ?? (isKnown && replicas !== null ? 0 : null);
-  // More than are wanted run for a while when some move: they are not more of what is wanted.
+  // Surge replicas run temporarily during a move, so cap the count at the desired number.
   const ready = there === null || replicas === null ? there : Math.min(there, replicas);
   const short = replicas !== null && ready !== null && ready < replicas;
   const conditions = list(status.conditions);
@@ -109,7 +109,7 @@ function replicaCounts(kind, wanted, status, isKnown) {
   return { wanted: replicas, ready, short, shortSince: short ? text(down?.lastTransitionTime) : "" };
 }
 
-/** A Job is short of Pods while some that should run are not ready; how much of its work is done is another matter. */
+/** Return a Job's counts. It is short while active Pods are unready, regardless of its completions. */
 function jobCounts(wanted, status) {
   const end = list(status.conditions).find((one) => ["Complete", "Failed"].includes(one.type) && one.status === "True");
   const ended = Boolean(end);
@@ -118,11 +118,11 @@ function jobCounts(wanted, status) {
   return { wanted: wanted.completions ?? 1, ready: number(status.succeeded), short, shortSince: short ? text(status.startTime) : "", ended, ...broken };
 }
 
-function found(said) {
-  return { state: known(said?.state, STATES, "Pending"), message: text(said?.message) };
+function found(reported) {
+  return { state: known(reported?.state, STATES, "Pending"), message: text(reported?.message) };
 }
 
-/** The one word for an object: the worst of what its members say. Copies that are left behind elsewhere do not count. */
+/** Return an object's overall state: the worst that its members report, ignoring copies pending deletion. */
 function stateOf(record) {
   const states = new Set(record.copies.map((one) => one.state));
   if (states.has("Failed") || record.fault) return "Failed";
@@ -138,12 +138,12 @@ function stateOf(record) {
   return record.copies.length ? "Applied" : "Nowhere";
 }
 
-/** The same, when what should take a moment has taken minutes. */
+/** Return the current state, which is NotReady if the object has been starting for minutes. */
 export function stateNow(record, now) {
   return record.state === "Starting" && now - Date.parse(record.shortSince) > LATE ? "NotReady" : record.state;
 }
 
-/** When somebody wrote what an object is to be, and not how it is. */
+/** Return when an object's spec, rather than its status, was last written. */
 function written(object) {
   const times = list(object.metadata.managedFields).filter((one) => !one.subresource).map((one) => text(one.time));
   return times.sort().at(-1) || text(object.metadata.creationTimestamp);
@@ -151,11 +151,11 @@ function written(object) {
 
 export const TROUBLE = new Set(["Failed", "Conflict", "Unplaced", "Nowhere"]);
 export const MOVING = new Set(["Pending", "Deleting", "Moving", "Starting"]);
-const AS_IT_SHOULD = new Set(["Applied", "Running", "Suspended"]);
+const HEALTHY = new Set(["Applied", "Running", "Suspended"]);
 
-/** Whether there is anything to say about it but where it is. */
+/** Return whether the object is changing or needs attention. */
 export function isNotable(record) {
-  return !AS_IT_SHOULD.has(record.state) || record.displaced.length > 0 || record.tombstones.length > 0;
+  return !HEALTHY.has(record.state) || record.displaced.length > 0 || record.tombstones.length > 0;
 }
 
 export function namesRecord(object) {
@@ -200,7 +200,7 @@ const SUFFIXES = {
   Ki: 2 ** 10, Mi: 2 ** 20, Gi: 2 ** 30, Ti: 2 ** 40, Pi: 2 ** 50, Ei: 2 ** 60,
 };
 
-/** A Kubernetes quantity as a number; null for what is none. */
+/** Parse a Kubernetes quantity. Return null if it is invalid. */
 export function quantity(value) {
   if (typeof value === "number") return value;
   const taken = /^([+-]?[0-9.]+(?:[eE][+-]?[0-9]+)?)([numkMGTPE]|[KMGTPE]i)?$/.exec(String(value ?? ""));

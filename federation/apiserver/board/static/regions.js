@@ -1,4 +1,4 @@
-// Where in the world a region is, so that the board is laid out as a map is read. Pure.
+// Groups regions by part of the world, so that the dashboard reads like a map. Pure.
 
 const PARTS = [
   ["Americas", /^(us|usa|ca|can|canada|sa|na|mx|br|cl|north-?america|south-?america|latin|americas?|brazil|mexico|chile|virginia|ohio|oregon|california|new-?york|toronto|montreal|sao-?paulo)/],
@@ -9,17 +9,17 @@ const ELSEWHERE = "Other regions";
 
 export function partOfWorld(region) {
   const lower = region.toLowerCase();
-  const found = PARTS.find(([, words]) => words.test(lower) && boundary(lower, words));
+  const found = PARTS.find(([, pattern]) => pattern.test(lower) && boundary(lower, pattern));
   return found ? found[0] : ELSEWHERE;
 }
 
-/** `us-east-1` and `use1` are of the Americas; `usual` is not. */
-function boundary(region, words) {
-  const rest = region.slice(words.exec(region)[0].length);
+/** Require a word boundary after the prefix: `us-east-1` and `use1` are in the Americas, but `usual` is not. */
+function boundary(region, pattern) {
+  const rest = region.slice(pattern.exec(region)[0].length);
   return rest === "" || /^[^a-z]/.test(rest) || /^(east|west|north|south|central|[nsewc]+[0-9])/.test(rest);
 }
 
-/** Clusters as the map shows them: [[part of the world, [[region, [cluster, …]], …]], …], each in its order. */
+/** Group and sort the clusters as [[part of the world, [[region, [cluster, …]], …]], …]. */
 export function mapOf(clusters) {
   const parts = new Map([...PARTS.map(([name]) => [name, new Map()]), [ELSEWHERE, new Map()]]);
   for (const cluster of clusters) {

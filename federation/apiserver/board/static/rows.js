@@ -1,4 +1,4 @@
-// A list of any length, of which only the rows in sight are elements.
+// A virtualized list: only the visible rows have DOM elements.
 
 import { el, fill } from "./dom.js";
 
@@ -9,7 +9,7 @@ export class Rows {
   #items = [];
   #active = -1;
 
-  /** `row(item)` gives a row's children; `choose(item)` hears what is picked. */
+  /** `row(item)` returns a row's children, and `choose(item)` is called on selection. */
   constructor(root, row, choose) {
     this.row = row;
     this.choose = choose;

@@ -1,23 +1,23 @@
-// What happened in the last hour, by the times that objects carry. Pure.
+// Builds a timeline of the last hour from the timestamps in objects. Pure.
 
 import { many, named } from "./words.js";
 
 const HOUR = 3_600_000;
-const LONGEST = 60;
-const FEW = 2; // events of one sort in one minute that are told one by one
+const MAX_EVENTS = 60;
+const FEW = 2; // maximum similar events per minute that are listed individually
 
 const CLUSTER = {
-  Ready: ["good", "answers"], Suspect: ["warn", "misses probes"], Unreachable: ["bad", "does not answer any more"],
-  Isolated: ["cut", "cannot be reached, and nor can others"], Leaving: ["quiet", "leaves"],
+  Ready: ["good", "is reachable"], Suspect: ["warn", "is missing probes"], Unreachable: ["bad", "is unreachable"],
+  Isolated: ["cut", "and other clusters are unreachable"], Leaving: ["quiet", "is leaving"],
 };
 
-/** Since when a cluster is as it is. */
+/** Return the event for a cluster's last health transition. */
 export function healthOf({ name, health, since }) {
-  const [tone, words] = CLUSTER[health] ?? ["quiet", "is not known yet"];
+  const [tone, words] = CLUSTER[health] ?? ["quiet", "has not been probed yet"];
   return { type: "cluster", key: name, time: since, tone, text: `Cluster ${name} ${words}` };
 }
 
-/** Newest first: [{time, tone, text, type, key}, …]; `seen` is what this page has seen itself and no object tells any more. */
+/** Return [{time, tone, text, type, key}, …], newest first. `seen` has events that only this page observed. */
 export function story(clusters, placements, names, seen, now) {
   const from = new Date(now - HOUR).toISOString();
   const found = [...seen];
@@ -33,7 +33,7 @@ export function story(clusters, placements, names, seen, now) {
     sorts.get(key).all.set(one.key, one);
   };
   for (const one of placements) {
-    for (const each of one.evicting) add(each.since, `evicting ${each.cluster}`, one, ["warn", "object", (what) => `${what} began to leave cluster ${each.cluster}`]);
+    for (const each of one.evicting) add(each.since, `evicting ${each.cluster}`, one, ["warn", "object", (what) => `${what} started leaving cluster ${each.cluster}`]);
     for (const each of one.tombstones) {
       if (one.copies.length) add(each.since, `moved ${each.cluster}`, one, ["good", "object", (what) => `${what} moved from cluster ${each.cluster}`]);
       else add(each.since, `deleted ${each.cluster}`, one, ["quiet", "object", (what, is) => `${what} ${is} deleted in cluster ${each.cluster}`]);
@@ -43,7 +43,7 @@ export function story(clusters, placements, names, seen, now) {
       add(one.written, `placed ${where}`, one, ["quiet", "object", (what, is) => `${what} ${is} placed in ${where}`]);
     }
   }
-  for (const one of names) add(one.written, "names", one, ["quiet", "name", (what) => `DNS: ${what} changed ${what.startsWith("the") ? "its" : "their"} answers`]);
+  for (const one of names) add(one.written, "names", one, ["quiet", "name", (what) => `DNS: ${what} changed ${what.startsWith("the") ? "its" : "their"} targets`]);
   for (const { time, words: [tone, type, say], all } of sorts.values()) {
     if (all.size > FEW) {
       const what = type === "name" ? many(all.size, "name") : many(all.size, "object");
@@ -53,7 +53,7 @@ export function story(clusters, placements, names, seen, now) {
     }
   }
   const told = new Map(found.filter((one) => one.time > from).map((one) => [`${one.time.slice(0, 16)} ${one.text}`, one]));
-  return [...told.values()].sort((a, b) => (a.time < b.time ? 1 : -1)).slice(0, LONGEST);
+  return [...told.values()].sort((a, b) => (a.time < b.time ? 1 : -1)).slice(0, MAX_EVENTS);
 }
 
 function called(one, type) {

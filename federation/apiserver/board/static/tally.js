@@ -1,4 +1,4 @@
-/** What is on each cluster, in numbers that are kept and not counted again. */
+/** Per-cluster object and replica counts, updated incrementally. */
 export class Tally {
   #of = new Map();
 

@@ -1,29 +1,29 @@
-// Signs and words for states, so that none is told by its colour alone.
+// Symbols and labels for states, so that none is conveyed by colour alone.
 
 export const HEALTH = {
-  Ready: { sign: "●", tone: "good", says: "Ready" },
-  Suspect: { sign: "◐", tone: "warn", says: "Suspect" },
-  Unreachable: { sign: "✕", tone: "bad", says: "Unreachable" },
-  Isolated: { sign: "◌", tone: "cut", says: "Isolated" },
-  Pending: { sign: "○", tone: "quiet", says: "Pending" },
-  Leaving: { sign: "→", tone: "quiet", says: "Leaving" },
+  Ready: { sign: "●", tone: "good", label: "Ready" },
+  Suspect: { sign: "◐", tone: "warn", label: "Suspect" },
+  Unreachable: { sign: "✕", tone: "bad", label: "Unreachable" },
+  Isolated: { sign: "◌", tone: "cut", label: "Isolated" },
+  Pending: { sign: "○", tone: "quiet", label: "Pending" },
+  Leaving: { sign: "→", tone: "quiet", label: "Leaving" },
 };
 
 export const STATE = {
-  Applied: { sign: "✓", tone: "good", says: "Applied" },
-  Running: { sign: "▸", tone: "good", says: "Running" },
-  Moved: { sign: "✓", tone: "good", says: "Moved" },
-  Starting: { sign: "◔", tone: "warn", says: "Starting" },
-  NotReady: { sign: "✕", tone: "bad", says: "Not ready" },
-  Pending: { sign: "…", tone: "warn", says: "Pending" },
-  Moving: { sign: "⇢", tone: "warn", says: "Moving" },
-  Deleting: { sign: "⌫", tone: "warn", says: "Deleting" },
-  Unplaced: { sign: "!", tone: "bad", says: "Unplaced" },
-  Conflict: { sign: "≠", tone: "bad", says: "Conflict" },
-  Failed: { sign: "✕", tone: "bad", says: "Failed" },
-  Suspended: { sign: "‖", tone: "quiet", says: "Suspended" },
-  Nowhere: { sign: "○", tone: "bad", says: "Nowhere" },
-  Gone: { sign: "–", tone: "quiet", says: "Gone" },
+  Applied: { sign: "✓", tone: "good", label: "Applied" },
+  Running: { sign: "▸", tone: "good", label: "Running" },
+  Moved: { sign: "✓", tone: "good", label: "Moved" },
+  Starting: { sign: "◔", tone: "warn", label: "Starting" },
+  NotReady: { sign: "✕", tone: "bad", label: "Not ready" },
+  Pending: { sign: "…", tone: "warn", label: "Pending" },
+  Moving: { sign: "⇢", tone: "warn", label: "Moving" },
+  Deleting: { sign: "⌫", tone: "warn", label: "Deleting" },
+  Unplaced: { sign: "!", tone: "bad", label: "Unplaced" },
+  Conflict: { sign: "≠", tone: "bad", label: "Conflict" },
+  Failed: { sign: "✕", tone: "bad", label: "Failed" },
+  Suspended: { sign: "‖", tone: "quiet", label: "Suspended" },
+  Nowhere: { sign: "○", tone: "bad", label: "Nowhere" },
+  Gone: { sign: "–", tone: "quiet", label: "Gone" },
 };
 
 export function many(count, one, more = `${one}s`) {
