@@ -210,7 +210,7 @@ def plain_entry(key: bytes, value: bytes, revision: int) -> Entry:
         is_encrypted = value.startswith(ENCRYPTED_HEAD)
         why = (
             "identity transformer tried to read encrypted data"
-            if ciphertext
+            if is_encrypted
             else f"the value is not a JSON object: {error}"
         )
         raise UnreadableError(key.decode(errors="replace"), why) from None
